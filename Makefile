@@ -114,7 +114,7 @@ bench-console: ## Pages at a million jobs, beside their limit.
 	@cargo build --release --bin waybill
 	@tests/bench/console.sh
 
-screenshots: ## Pictures of every page in target/screenshots, and those of docs/guides/deliveries/console.md.
+screenshots: ## Pictures of every page in target/screenshots, and those of docs/guides/deliveries/today.md.
 	@SCREENSHOTS=$$PWD/target/screenshots tests/installed.sh
 	@cp target/screenshots/{day,job}-light.png docs/pictures/
 
@@ -131,7 +131,7 @@ plugins: ## Builds the plugins into target/plugins.
 	@tests/setup.sh packages
 	@tests/setup.sh plugins
 
-prepare: ## Rewrites the unreleased migration from sql/, checks all SQL, and writes .sqlx and schema.sql anew.
+prepare: ## Rewrites the unreleased migration from sql/, checks all SQL, and regenerates .sqlx, schema.sql and tests/messages.
 	@tests/prepare.sh
 
 lint: ## Formatting, lints and rustdoc; nothing is changed.
@@ -145,7 +145,7 @@ lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@target/tools/python/bin/ruff check --quiet --no-cache tests/bench tests/simulation tests/tools tests/servers tests/released tests/examples plugins/python/*.py plugins/examples/{workbook,workbook-answers,http-signatures} host/src/cli/plugin/build/python host/tests/installed/plugin_commands/mistakes.py
 	@target/tools/python/bin/ruff check --quiet --no-cache --line-length 120 host/src/cli/plugin/template/python
 	@tests/setup.sh bench
-	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py tests/tools/sql_sources.py tests/tools/kubelet.py tests/tools/chart_references.py
+	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py tests/tools/sql_sources.py tests/tools/messages.py tests/tools/kubelet.py tests/tools/chart_references.py
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports plugins/examples/workbook/builder plugins/examples/workbook-answers/*.py plugins/examples/http-signatures/destination
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports host/src/cli/plugin/{build,template}/python
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports tests/tools/clients

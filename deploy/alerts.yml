@@ -1,7 +1,7 @@
-# Alert rules for Prometheus. docs/guides/operation/monitoring.md has a paragraph for each.
-# An installation is told from another by the labels job and namespace, which every rule keeps.
+# Alert rules for Prometheus. docs/guides/operation/monitoring.md explains each.
+# Installations are distinguished by the labels job and namespace, which every rule keeps.
 # Every host reports the gauges of the whole installation, so they are joined with max.
-# The rules that also ask waybill_doctor_findings are quiet while those findings are acknowledged.
+# The rules that also query waybill_doctor_findings do not fire while those findings are snoozed.
 groups:
   - name: waybill
     rules:
@@ -15,11 +15,11 @@ groups:
           or max by (job, namespace) (waybill_doctor_findings{check="hosts"}) > 0
         for: 3m
         labels: { severity: critical }
-        annotations: { summary: "Nothing is delivered: the database, the workers or upkeep are away." }
+        annotations: { summary: "Deliveries have stopped: the database is down, or no worker or upkeep host is running." }
       - alert: WaybillHeldAfterRestore
         expr: max by (job, namespace) (waybill_doctor_findings{check="restore"}) > 0
         labels: { severity: critical }
-        annotations: { summary: "All jobs are held back since a restore or failover." }
+        annotations: { summary: "Recovery mode is blocking all jobs after a database restore or failover." }
       - alert: WaybillNotDelivered
         expr: max by (job, namespace, tenant, destination) (waybill_undelivered_files) > 0
         for: 2m
@@ -28,55 +28,55 @@ groups:
       - alert: WaybillContradiction
         expr: sum by (job, namespace) (increase(waybill_contradictions_total[1h])) > 0
         labels: { severity: critical }
-        annotations: { summary: "Evidence speaks against a recorded outcome." }
+        annotations: { summary: "Evidence contradicts a recorded outcome." }
       - alert: WaybillPersonNeeded
         expr: max by (job, namespace, check) (waybill_doctor_findings{check=~"small_export|unclear_answer|answer_needs_person|answers_not_fetched|answer_overdue|order_blocked|disabled_owes|jobs_lost|retired_owes|serial_held|rows_held|rows_question|rows_missed|rows_without_job|rows_backlog|rows_limited|source_behind|query_fails|balance_failed|standing_order_held|unknown_file|name_taken|schedule_stuck|open_periods|schedule_overdue|schedules_overlap|query_changed|hosts_disagree"}) > 0
         for: 2m
         labels: { severity: critical }
-        annotations: { summary: "Files wait for a person: {{ $labels.check }}." }
+        annotations: { summary: "Deliveries need attention ({{ $labels.check }}). Run waybill doctor." }
       - alert: WaybillApprovalWaits
         expr: max by (job, namespace) (waybill_doctor_findings{check="approval"}) > 0
         for: 30m
         labels: { severity: warning }
-        annotations: { summary: "Built files wait for an approval." }
+        annotations: { summary: "Files are waiting for approval." }
       - alert: WaybillOutcomeUnknown
         expr: >-
           max by (job, namespace, tenant, destination) (waybill_jobs{state="OutcomeUnknown"}) > 0
           and on (job, namespace) max by (job, namespace) (waybill_doctor_findings{check="unknown_outcomes"}) > 0
         for: 30m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.destination }} may or may not have a file." }
+        annotations: { summary: "It is not known whether a file reached {{ $labels.destination }}." }
       - alert: WaybillDestinationNeedsAttention
         expr: max by (job, namespace) (waybill_doctor_findings{check="needs_attention"}) > 0
         labels: { severity: warning }
-        annotations: { summary: "A destination's jobs wait for a person." }
+        annotations: { summary: "A destination needs attention, and its jobs are blocked." }
       - alert: WaybillJobsWaiting
         expr: max by (job, namespace, check) (waybill_doctor_findings{check=~"oldest_queued|unserved"}) > 0
         for: 10m
         labels: { severity: warning }
-        annotations: { summary: "Jobs are due and do not start." }
+        annotations: { summary: "Jobs are due but are not starting." }
       - alert: WaybillSerialRunsOut
         expr: max by (job, namespace) (waybill_doctor_findings{check="serial_runs_out"}) > 0
         labels: { severity: warning }
-        annotations: { summary: "A counter of serial numbers has few numbers left." }
+        annotations: { summary: "A destination has few serial numbers left." }
       - alert: WaybillSweptOften
         expr: >-
           max by (job, namespace, tenant, destination) (waybill_jobs_swept_often) > 0
           and on (job, namespace) max by (job, namespace) (waybill_doctor_findings{check="swept_often"}) > 0
         labels: { severity: warning }
-        annotations: { summary: "Wake-ups for {{ $labels.destination }} do not reach a worker." }
+        annotations: { summary: "Workers are not receiving job notifications for {{ $labels.destination }}." }
       - alert: WaybillDeadLetters
         expr: >-
           max by (job, namespace, channel) (waybill_outbox_entries{state="dead"}) > 0
           and on (job, namespace) max by (job, namespace) (waybill_doctor_findings{check="dead_letters"}) > 0
         labels: { severity: warning }
-        annotations: { summary: "The outbox has given up on entries for {{ $labels.channel }}." }
+        annotations: { summary: "Waybill has stopped retrying some notifications for {{ $labels.channel }}." }
       - alert: WaybillLeasesLost
         expr: >-
           sum by (job, namespace) (increase(waybill_takeovers_total[1h])) > 20
           or sum by (job, namespace) (increase(waybill_leases_lost_total[1h])) > 5
         labels: { severity: warning }
-        annotations: { summary: "Workers keep dying, or stall for longer than their lease." }
+        annotations: { summary: "Workers keep crashing, or stall for longer than their lease." }
       # The purge is no host, so its result comes from kube-state-metrics, or from node_exporter's collector for systemd.
       - alert: WaybillPurgeFails
         expr: >-

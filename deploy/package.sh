@@ -19,7 +19,7 @@ install -D -m 644 -t "$root/lib/systemd/system" deploy/debian/*.{service,timer}
 # The manual and the examples and files that it sends a user to, at the paths that its links expect.
 mkdir -p "$manual"
 tar --create --mode=u+w,go=rX --exclude={target,node_modules,__pycache__,'*.wasm'} \
-    {README,CHANGELOG,SECURITY,ARCHITECTURE}.md LICENSE-* docs wit plugins/{README.md,bundles,examples} \
+    {README,CHANGELOG,SECURITY,ARCHITECTURE,CONTRIBUTING}.md LICENSE-* docs host/docs wit plugins/{README.md,bundles,examples} \
     deploy/{alerts.yml,grafana.json,nginx.conf,debian,helm} | tar --extract --no-same-owner --directory "$manual"
 deploy/notices.sh >"$manual/LICENSE-THIRD-PARTY"
 cat "$manual"/LICENSE-* >"$manual/copyright"

@@ -169,7 +169,7 @@ BEGIN
     -- A host may be trying to read one of them again.
     UPDATE public.answers
     SET needs_person = false, dismissed_by = added.added_by, dismissed_at = clock_timestamp(),
-        dismissed_because = format('The answer %s stands for it.', added.id)
+        dismissed_because = format('The answer %s replaces it.', added.id)
     WHERE destination_id = added.destination_id
       AND needs_person
       AND outcome IS DISTINCT FROM 'read'
@@ -6723,7 +6723,7 @@ BEGIN
             )
             SELECT gen_random_uuid(), failed.tenant_id, 'Queued', 1, failed.destination_id, failed.scope,
                    failed.priority, failed.delivery_key, coalesce(failed.replaces_job_id, failed.id),
-                   in_force.ordered_by, format('standing order %s: %s', in_force.id, in_force.reason), in_force.id,
+                   in_force.ordered_by, format('automatic retry %s: %s', in_force.id, in_force.reason), in_force.id,
                    clock_timestamp(), here.system, here.timeline
             FROM export_jobs AS failed
             CROSS JOIN standing_order_outlook(failed) AS outlook
@@ -7446,6 +7446,7 @@ BEGIN
                     'place', max(place) FILTER (WHERE (job).delivery_key = own.delivery_key),
                     'has_begun', public.set_has_begun(of_set),
                     'given_up_by', public.set_given_up_by(of_set),
+                    'is_retired', public.is_retired(own.destination_id),
                     'files', jsonb_agg(
                         jsonb_build_object(
                             'job', (job).id,
@@ -8935,12 +8936,13 @@ DECLARE
     digests bigint[];
     places integer[];
     labels bytea := decode(content ->> 'labels', 'base64');
+    newest_batch bigint := (SELECT max(id) FROM row_batches);
 BEGIN
     SELECT array_agg(key), array_agg(digest), array_agg(place)
     INTO keys, digests, places
     FROM journaled_rows(content) AS one
     WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
-    -- A row leaves after it has arrived only if a person has released it, or under `changes` if its values differ.
+    -- A delivered row is sent again only by a person's decision, or under `changes` if its values differ.
     PERFORM release_rows(
         own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows were sent again.'
     )
@@ -8971,7 +8973,21 @@ BEGIN
         GROUP BY batch_id
     ) AS holder, unnest(held_keys, positions) AS held (key, place)
     WHERE place <@ arrived
+       -- The restore may also have lost the proof that the earlier file arrived.
+       OR (batch_id, key) IN (
+           SELECT earlier.id, resent.key
+           FROM journal_lines AS line, jsonb_populate_record(NULL::audit, line.content -> 'entry') AS noted,
+                jsonb_populate_record(NULL::row_batches, line.content #> '{write_off,batch}') AS was,
+                row_batches AS earlier, journaled_rows(line.content -> 'write_off') AS resent
+           WHERE line.part = 'request'
+             AND noted.action = 'resend_rows'
+             AND noted.recorded_at BETWEEN last_acceptance() AND own.built_at
+             AND (earlier.job_id, earlier.began_at, earlier.record_id) = (was.job_id, was.began_at, own.record_id)
+       )
     GROUP BY batch_id;
+    -- That decision came before this file. With the time of the recovery, the second copy would look like an accident.
+    UPDATE row_batches SET built_at = own.began_at
+    WHERE id > newest_batch AND kind = 'release' AND record_id + 0 = own.record_id;
     WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
     UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
     INSERT INTO row_entries (key, digest, batch_id, position)
@@ -10883,7 +10899,7 @@ BEGIN
     RETURN released;
 END $$;
 COMMENT ON FUNCTION release_rows IS
-    'Lets rows leave again, by a person''s decision, and returns how many had been withheld.';
+    'Lets rows be sent again, by a person''s decision, and returns how many counted as already sent.';
 REVOKE ALL ON FUNCTION release_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_rows TO waybill_api;
 
@@ -13720,7 +13736,7 @@ REVOKE ALL ON FUNCTION former_record FROM PUBLIC;
 
 CREATE OR REPLACE VIEW awaited_statements AS
 SELECT 'standing_order_held'::text AS kind, id AS destination_id, NULL::uuid AS job_id,
-       'standing order'::text AS subject
+       'automatic retry'::text AS subject
 FROM destinations
 WHERE id IN (SELECT destination_id FROM standing_orders) AND standing_order_is_held(id)
 UNION ALL

@@ -13,7 +13,7 @@ tests:
         alertname: WaybillDown
         exp_alerts:
           - exp_labels: { severity: critical, job: production }
-            exp_annotations: &down { summary: "Nothing is delivered: the database, the workers or upkeep are away." }
+            exp_annotations: &down { summary: "Deliveries have stopped: the database is down, or no worker or upkeep host is running." }
           - exp_labels: { severity: critical, job: waybill, namespace: gone }
             exp_annotations: *down
   - name: no host was ever seen
@@ -33,7 +33,7 @@ tests:
         alertname: WaybillDeadLetters
         exp_alerts:
           - exp_labels: { severity: warning, job: staging, channel: broker }
-            exp_annotations: { summary: "The outbox has given up on entries for broker." }
+            exp_annotations: { summary: "Waybill has stopped retrying some notifications for broker." }
   - name: a purge has failed, has never succeeded or has failed under systemd; others have succeeded, still run or are not ours
     interval: 1m
     input_series:

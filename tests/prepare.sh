@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # `make prepare`: rewrites the unreleased migration that is generated from sql/, checks the functions, and writes schema.sql
-# and .sqlx, the cache from which the build without a database checks every SQL statement.
+# and .sqlx, the cache from which the build without a database checks every SQL statement. It also writes tests/messages.
 # A run that fails may leave the generated migration missing, until the next one succeeds.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 python3 tests/tools/sql_sources.py check
 tests/setup.sh packages
+python3 -B tests/tools/messages.py
 new=$(mktemp -d)
 trap 'rm -rf "$new"' EXIT
 cp -a migrations "$new/"

@@ -1,4 +1,4 @@
-//! Waybill: a WebAssembly-pluggable delivery host.
+//! Waybill builds files from database rows, delivers them to partners, and records each outcome.
 //!
 //! This crate is the `waybill` program. As a library it offers [`rehearsal`], with which the author of a plugin tests a
 //! bundle from Rust. Other programs use the HTTP API. `docs/reference/stability.md` says what stays compatible.

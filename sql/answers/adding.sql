@@ -174,7 +174,7 @@ BEGIN
     -- A host may be trying to read one of them again.
     UPDATE public.answers
     SET needs_person = false, dismissed_by = added.added_by, dismissed_at = clock_timestamp(),
-        dismissed_because = format('The answer %s stands for it.', added.id)
+        dismissed_because = format('The answer %s replaces it.', added.id)
     WHERE destination_id = added.destination_id
       AND needs_person
       AND outcome IS DISTINCT FROM 'read'

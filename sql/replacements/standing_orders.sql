@@ -167,7 +167,7 @@ BEGIN
             )
             SELECT gen_random_uuid(), failed.tenant_id, 'Queued', 1, failed.destination_id, failed.scope,
                    failed.priority, failed.delivery_key, coalesce(failed.replaces_job_id, failed.id),
-                   in_force.ordered_by, format('standing order %s: %s', in_force.id, in_force.reason), in_force.id,
+                   in_force.ordered_by, format('automatic retry %s: %s', in_force.id, in_force.reason), in_force.id,
                    clock_timestamp(), here.system, here.timeline
             FROM export_jobs AS failed
             CROSS JOIN standing_order_outlook(failed) AS outlook

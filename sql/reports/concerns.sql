@@ -204,7 +204,7 @@ GRANT EXECUTE ON FUNCTION installation_health TO waybill_api, waybill_reader, wa
 
 CREATE VIEW awaited_statements AS
 SELECT 'standing_order_held'::text AS kind, id AS destination_id, NULL::uuid AS job_id,
-       'standing order'::text AS subject
+       'automatic retry'::text AS subject
 FROM destinations
 WHERE id IN (SELECT destination_id FROM standing_orders) AND standing_order_is_held(id)
 UNION ALL

@@ -143,6 +143,7 @@ BEGIN
                     'place', max(place) FILTER (WHERE (job).delivery_key = own.delivery_key),
                     'has_begun', public.set_has_begun(of_set),
                     'given_up_by', public.set_given_up_by(of_set),
+                    'is_retired', public.is_retired(own.destination_id),
                     'files', jsonb_agg(
                         jsonb_build_object(
                             'job', (job).id,

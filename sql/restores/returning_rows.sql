@@ -8,12 +8,13 @@ DECLARE
     digests bigint[];
     places integer[];
     labels bytea := decode(content ->> 'labels', 'base64');
+    newest_batch bigint := (SELECT max(id) FROM row_batches);
 BEGIN
     SELECT array_agg(key), array_agg(digest), array_agg(place)
     INTO keys, digests, places
     FROM journaled_rows(content) AS one
     WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
-    -- A row leaves after it has arrived only if a person has released it, or under `changes` if its values differ.
+    -- A delivered row is sent again only by a person's decision, or under `changes` if its values differ.
     PERFORM release_rows(
         own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows were sent again.'
     )
@@ -44,7 +45,21 @@ BEGIN
         GROUP BY batch_id
     ) AS holder, unnest(held_keys, positions) AS held (key, place)
     WHERE place <@ arrived
+       -- The restore may also have lost the proof that the earlier file arrived.
+       OR (batch_id, key) IN (
+           SELECT earlier.id, resent.key
+           FROM journal_lines AS line, jsonb_populate_record(NULL::audit, line.content -> 'entry') AS noted,
+                jsonb_populate_record(NULL::row_batches, line.content #> '{write_off,batch}') AS was,
+                row_batches AS earlier, journaled_rows(line.content -> 'write_off') AS resent
+           WHERE line.part = 'request'
+             AND noted.action = 'resend_rows'
+             AND noted.recorded_at BETWEEN last_acceptance() AND own.built_at
+             AND (earlier.job_id, earlier.began_at, earlier.record_id) = (was.job_id, was.began_at, own.record_id)
+       )
     GROUP BY batch_id;
+    -- That decision came before this file. With the time of the recovery, the second copy would look like an accident.
+    UPDATE row_batches SET built_at = own.began_at
+    WHERE id > newest_batch AND kind = 'release' AND record_id + 0 = own.record_id;
     WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
     UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
     INSERT INTO row_entries (key, digest, batch_id, position)

@@ -67,7 +67,7 @@ BEGIN
     RETURN released;
 END $$;
 COMMENT ON FUNCTION release_rows IS
-    'Lets rows leave again, by a person''s decision, and returns how many had been withheld.';
+    'Lets rows be sent again, by a person''s decision, and returns how many counted as already sent.';
 REVOKE ALL ON FUNCTION release_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_rows TO waybill_api;
 

@@ -98,18 +98,24 @@ def balance(rig: Rig, plan: Plan) -> Figures:
     for name, condition in {"all": "", "half": " AND number % 2 = 0"}.items():
         file = Path(f"partners/{name}/destinations.toml")
         file.write_text(file.read_text().replace("FROM contacts", f"FROM contacts{recent}{condition}"))
-    remote = ("env", "-uWAYBILL_AS", f"WAYBILL_SERVER=http://127.0.0.1:{rig.api_port}", f"WAYBILL_TOKEN={rig.token}", WAYBILL)
+    remote = (
+        "env",
+        "-uWAYBILL_AS",
+        f"WAYBILL_SERVER=http://127.0.0.1:{rig.api_port}",
+        f"WAYBILL_TOKEN={rig.token}",
+        WAYBILL,
+    )
 
     def turn() -> dict[str, float]:
         rig.sql("TRUNCATE row_entries, row_batches CASCADE")
         rig.sql("CHECKPOINT")
         export = job(rig, host, "all", rows, changing=0, all=0)
         rig.sql("CHECKPOINT")
-        return {"export": export, "balance": timed(*remote, "row", "balance", "all")}
+        return {"export": export, "balance": timed(*remote, "partner", "balance", "all")}
 
     def peak(name: str, delivered: int) -> list[float]:
         with rig.host() as fresh:
-            if f"{delivered:,} delivered" not in (said := run(*remote, "row", "balance", name)):
+            if f"{delivered:,} delivered" not in (said := run(*remote, "partner", "balance", name)):
                 raise RuntimeError(said)
             return [fresh.peak_mib()]
 

@@ -86,7 +86,7 @@ impl RealServers {
         let job = self.ok(&create).json()["job"].as_str().unwrap().to_owned();
         let ended = wait::until("the job's end", async || {
             tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-            let state = self.ok(&format!("waybill job show {job} --json")).json()["state"].take();
+            let state = self.ok(&format!("waybill job explain {job} --json")).json()["state"].take();
             Ok(["Queued", "Running", "Delivering"].iter().all(|open| state != *open).then_some(state == "Completed"))
         });
         ended.await.map(|completed| (job, completed))

@@ -257,7 +257,7 @@ impl SftpPartner {
             tokio::time::sleep(Duration::from_millis(500)).await;
             Ok((self.count("export_jobs WHERE status = 'Completed'") >= jobs).then_some(()))
         });
-        done.await.with_context(|| self.run("waybill job list; waybill destination list").said)
+        done.await.with_context(|| self.run("waybill job list; waybill partner list").said)
     }
 
     pub fn use_nats(&self, nats: &NatsServer) {

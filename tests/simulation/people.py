@@ -103,7 +103,7 @@ def complete_ledger(partner: Partner) -> None:
 
 
 def wind_up(partner: Partner) -> None:
-    """Ends what a retired partner is still owed, as docs/reference/retirement.md says."""
+    """Ends what a retired partner is still owed, as docs/guides/partners/onboarding.md says."""
     for job in partner.get(f"/v1/jobs?destination={partner.destination}&status=Queued")["items"]:
         give_up(partner, job["job"])
     partner.log(partner.post("row-decisions", send=False, reason="paid by hand")["sentence"])

@@ -9,7 +9,7 @@ const DECIDED = { Reason: 'Their clerk read the totals back', Evidence: 'Ticket 
 const sees = (within, text) => loaded(within.getByText(text).filter({ visible: true }));
 const press = async (within, name) => (await loaded(within.getByRole('button', { name }))).click();
 const becomes = (page, state) => sees(page.locator('h1'), state);
-const inbox = (page) => page.getByRole('region', { name: 'Needs a person' });
+const inbox = (page) => page.getByRole('region', { name: 'Needs attention' });
 const steps = (page) => page.getByRole('list', { name: 'Steps' });
 const search = (page, text) => page.goto(`/jobs?q=${encodeURIComponent(text)}`);
 
@@ -132,7 +132,7 @@ export async function phoneCall(page) {
   for (const title of ['Evidence', 'What you can tell', 'Timeline']) await unfold(page, title);
   assert.match(
     await page.locator('.compare').innerText(),
-    /Expected.*PO-4711.*Baseline.*No file.*Found.*same.*not read/s,
+    /Expected.*PO-4711.*Before.*No file.*After.*same.*not read/s,
   );
   await sees(page, /E[SD]T at the partner/);
   await sees(page.locator('time'), /CES?T/);
@@ -162,7 +162,7 @@ export async function approval(page) {
   await page.goto('/');
   await follow(inbox(page), 'Review');
   await becomes(page, 'Needs approval');
-  assert.match(await steps(page).innerText(), /^Built.*Approved\s+waits.*Delivered\s+not yet\s*$/s);
+  assert.match(await steps(page).innerText(), /^Built.*Approved\s+waiting.*Delivered\s+not yet\s*$/s);
   const checksum = await page.locator('#kept .checksum').innerText();
   await sees(page.locator('#kept'), '2 rows');
   await page.setViewportSize({ width: 390, height: 660 });
@@ -207,7 +207,7 @@ export async function cancellations(page) {
   await open(page, 'plain');
   await act(page, 'Cancel the job', { Reason: HOSTILE });
   await becomes(page, 'Closed');
-  await unfold(page, 'Requests');
+  await unfold(page, 'Audit log');
   await sees(page.locator('tbody'), HOSTILE);
 
   // Somebody else is quicker: the page notices, or while it is paused, the answer says so.
@@ -215,7 +215,7 @@ export async function cancellations(page) {
   await unfold(page, 'Other actions');
   await press(page, 'Start now');
   await post(page, `/jobs/${seen.job}/cancellations`, {});
-  await sees(page, 'no longer possible');
+  await sees(page, 'Something changed');
   await open(page, 'unseen');
   await press(page, 'Pause updates');
   await post(page, `/jobs/${unseen.job}/cancellations`, {});
@@ -230,7 +230,7 @@ export async function cancellations(page) {
   assert.equal(await page.getByRole('button', { name: /cancel/i, includeHidden: true }).count(), 0);
   await search(page, 'partner:acme');
   await follow(page, 'Cancel these');
-  await sees(page, /too late: 1 job.*would be canceled: 1 job/);
+  await sees(page, /too late to cancel: 1 job.*would be canceled: 1 job/);
   await post(page, `/jobs/${gone.job}/cancellations`, {});
   await Promise.all(['new-1', 'new-2'].map((key) => queue(page, key)));
   await fill(page, { Reason: 'Wrong month' });
@@ -256,11 +256,11 @@ export async function missedFile(page) {
   await press(page, 'Copy the receipt');
   assert.match(await page.evaluate('navigator.clipboard.readText()'), /^Delivered .* to \/orders-\d+\.csv: 1 row, /);
   await page.goto(day);
-  await sees(summary, 'The one file of this day is delivered.');
+  await sees(summary, 'The only file due is delivered.');
   assert.match(await summary.getAttribute('class'), /\bgood\b/);
   assert.match(await download(page), /"acme","orders-\d+","orders-\d+\.csv","Delivered"/);
   await page.goto('/partners');
-  await page.getByRole('link', { name: 'The one file of this day is delivered' }).waitFor();
+  await page.getByRole('link', { name: 'The only file due is delivered' }).waitFor();
   await follow(page, 'acme');
   await sees(page, /[01] of 1 in the last 30 days/);
 }
@@ -344,7 +344,7 @@ export async function searches(page) {
     assert.equal(await page.locator('tbody tr').count(), rows, text);
   }
   await search(page, 'since:soon');
-  await sees(page, 'is no time');
+  await sees(page, 'not a valid time');
   await follow(page, 'This week');
   await sees(page, '0052');
   await queue(page, 'arrives-live');
@@ -402,7 +402,7 @@ export async function partners(page) {
   await sees(page, 'Final names stay visible for at least');
   await sees(page, 'Their host key');
   await act(page, 'Preview', {}, /preview\.csv.*2 rows.*2,Jürg/s);
-  await act(page, 'Check the server', {}, /agree with the contract/);
+  await act(page, 'Check the server', {}, /check passed/);
   await act(page, 'Disable', { Reason: 'Maintenance' });
   await becomes(page, 'Disabled');
   await act(page, 'Resume', { Reason: 'It is over' });
@@ -432,7 +432,7 @@ export async function rows(page) {
   await page.reload();
   for (const [name, key, answer] of [
     ['Skip rows', '5', /Recorded 1 row/],
-    ['Release rows', '2', /Released 1 row/],
+    ['Resend rows', '2', /Marked 1 row/],
   ]) {
     await press(page, `${name}…`);
     await page.getByRole('dialog').getByLabel('Dry run').uncheck();
@@ -444,15 +444,15 @@ export async function rows(page) {
 
 export async function balance(page) {
   await page.goto('/partners/acme');
-  await act(page, 'Balance now', {}, /1 older than a run looks back/);
+  await act(page, 'Balance now', {}, /1 row is owed \(older than/);
   await page.reload();
   await sees(page.getByRole('figure'), /1 owed\s*7 EUR/);
   await press(page, 'List the owed rows');
-  await sees(page.getByRole('dialog'), 'a balance or a release');
+  await sees(page.getByRole('dialog'), 'a balance check or resend');
   await accessible(page);
   await page.keyboard.press('Escape');
   await follow(page, /^Rows$/);
-  await act(page, 'Send the older rows', { Reason: 'It was entered late' }, /reaches back for 1 row/);
+  await act(page, 'Send the older rows', { Reason: 'It was entered late' }, /include 1 row/);
 }
 
 export async function answers(page) {
@@ -468,7 +468,7 @@ export async function answers(page) {
   for (const _ of [1, 2]) await page.waitForResponse(/shown=refused/);
   await sees(page.getByRole('row', { name: /R-7/ }), 'Closed & <b>gone');
   await press(page, 'Retry the refused rows…');
-  await confirm(page, { Reason: 'They have new accounts' }, /gets its 2 refused rows/);
+  await confirm(page, { Reason: 'They have new accounts' }, /^Done.*2 refused rows/s);
   await page.goto('/partners/acme');
   await follow(page, 'Statement');
   await sees(page, 'Statement for acme');

@@ -16,7 +16,7 @@ use crate::error::RoundError;
 use crate::round_session::{LONGEST_ROUND, RoundSession};
 use crate::visit::Visit;
 
-const ASK_THE_PARTNER: &str = "ask the partner which rows they have taken, and record that with `waybill answer add`";
+const ASK_THE_PARTNER: &str = "ask the partner which rows they accepted, and record that with `waybill answer add`";
 
 pub(crate) async fn fetch_due(visit: &Visit<'_>, terms: &ApiTerms, sessions: &SessionCache) -> Result<(), RoundError> {
     if visit.round.was_requested {
@@ -42,7 +42,8 @@ async fn fetch_all(
         for route in &awaited.routes {
             if route == COMMIT {
                 let why = format!(
-                    "the reply to the commit was lost, cut or longer than 8 MiB, and may have refused rows; {ASK_THE_PARTNER}"
+                    "the reply to the commit was lost, truncated or longer than 8 MiB, and may have refused rows; \
+                     {ASK_THE_PARTNER}"
                 );
                 api_results::add_missing(visit.pool, awaited.job, route, &why).await?;
                 continue;
@@ -86,7 +87,7 @@ async fn fetch_one(
         Err(NoResult::NotReady) => "the result was not ready within `period_seconds`".to_owned(),
         Err(NoResult::Interrupted(why) | NoResult::Unusable(why)) => why,
     };
-    tracing::warn!(%job, route, why, "the API's result needs a person");
+    tracing::warn!(%job, route, why, "the API's result needs attention");
     let why = format!("{why}; try again with `waybill answer fetch`, or {ASK_THE_PARTNER}");
     Ok(api_results::add_missing(visit.pool, job, route, &why).await?)
 }
@@ -102,7 +103,7 @@ async fn download(
     // At another server, the same id stands for another import.
     if let Some(server) = awaited.server.as_ref().filter(|server| !visit.served.destination.sees(server)) {
         return Ok(Err(NoResult::Unusable(format!(
-            "the file went to {server}, and the destination lies elsewhere now"
+            "the file was sent to {server}, but the destination's address has changed since"
         ))));
     }
     let mut pages = match ResultPages::open(session, terms, route, awaited.values.clone()).await {

@@ -13,7 +13,7 @@ pub(crate) enum RoundError {
     Connect(#[from] ConnectError),
     #[error("the folder {folder:?} cannot be listed ({error}); check `name` under [answers] in partner.toml")]
     Listing { folder: String, error: RemoteError },
-    #[error("the folder has more than {0} answers, so some may be missed; have old ones moved away")]
+    #[error("the folder has more than {0} answers, so some may be missed; ask the partner to archive old ones")]
     TooMany(usize),
     #[error("the answer {name:?} cannot be fetched: {error}")]
     Download { name: String, error: RemoteError },

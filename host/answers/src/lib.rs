@@ -1,8 +1,9 @@
-//! Fetches the partner's answers, has the bundle's reader read them, and records what it finds.
+//! Fetches the partner's answers, parses them with the bundle's reader, and records the results.
 //!
-//! A round at a destination has two steps. `folder` stores each new file as it was fetched, and changes nothing at the
-//! partner. `reading` then reads what is stored, so an answer survives a crash even if the partner offers it only once.
-//! At an API, `api_results` takes the place of `folder`. `recorder` stores the findings, which the database matches to jobs.
+//! Each poll of a destination has two steps. `folder` stores each new file as it was fetched, and changes nothing on
+//! the partner's server. `reading` then parses the stored copy, so an answer survives a crash even if it can be
+//! downloaded only once. For an API, `api_results` replaces `folder`. `recorder` stores the results, which the database
+//! matches to jobs.
 
 mod api_results;
 mod error;

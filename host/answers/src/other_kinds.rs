@@ -50,7 +50,8 @@ pub(crate) async fn search(
     let it = name.map_or_else(|| "it".to_owned(), |name| format!("its file {name:?}"));
     if is_among_answers && visit.served.destination.answer_rules().len() > 1 {
         return Ok(Some(format!(
-            "{it} may be for another reader than the rest, and one reader reads a whole archive; ask the partner for an archive for each kind"
+            "{it} may need a different reader than the other files, but an archive can have only one reader; ask the \
+             partner for a separate archive for each kind of answer"
         )));
     }
     for offset in (0..content.bytes()).step_by(BLOCK_BYTES) {
@@ -59,7 +60,9 @@ pub(crate) async fn search(
         let rows: Vec<_> = words.iter().map(|word| secret.key([word.as_str()])).collect();
         if let Some(key) = reading::delivery_quoted_by(visit.pool, visit.round, &words, &rows).await? {
             return Ok(Some(format!(
-                "{it} quotes the delivery {key} or one of its rows, in a kind of message that the reader does not read; see whether it refuses or returns something, and if such files never do, leave them out of `name` under [answers] in partner.toml"
+                "{it} mentions the delivery “{key}” or one of its rows, in a kind of message that the reader does not \
+                 support; check whether it refuses or returns something, and if such files never do, leave them out \
+                 of `name` under [answers] in partner.toml"
             )));
         }
     }

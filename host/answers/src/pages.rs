@@ -35,7 +35,9 @@ pub(crate) async fn read(
                 last = Some(reading);
                 continue;
             }
-            Ok(_) => "the reader does not take it for an answer; correct [answers.options] in partner.toml".to_owned(),
+            Ok(_) => {
+                "the reader does not recognize it as an answer; correct [answers.options] in partner.toml".to_owned()
+            }
             Err(AnswerError::Unreadable(why)) => why,
             Err(error) => return Err(error),
         };

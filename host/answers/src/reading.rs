@@ -50,7 +50,7 @@ async fn read_again(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<(), Roun
             Err(error) => return Err(error.into()),
         }
     }
-    tracing::info!(answer = %answer.id, "a kept answer cannot be opened any more, so its first reading stands");
+    tracing::info!(answer = %answer.id, "a stored answer can no longer be opened, so its earlier result still applies");
     Ok(reading::discard_rereading(visit.pool, answer.id).await?)
 }
 
@@ -80,7 +80,8 @@ async fn read_one(
     let end = match &answer.content {
         None => ReadingEnd::Unreadable {
             why: format!(
-                "It has more than {} MiB, so it was not fetched. Raise most_mib under [answers] in partner.toml.",
+                "The answer is larger than {} MiB, so it was not fetched. Raise most_mib under [answers] in \
+                 partner.toml.",
                 visit.most_bytes(&answer.name) >> 20
             ),
         },
@@ -90,7 +91,7 @@ async fn read_one(
                 None => return Ok(()),
             },
             Err(UploadError::Lost) => ReadingEnd::Unreadable {
-                why: "Our copy is missing or damaged. Ask the partner to write the answer again.".to_owned(),
+                why: "The stored copy is missing or damaged. Ask the partner to send the answer again.".to_owned(),
             },
             Err(error) => return Err(error.into()),
         },

@@ -70,7 +70,7 @@ impl<'a> Recorder<'a> {
             if !chunk.is_empty()
                 && !in_own_task(async move { reading::add_findings(&pool, reading, &chunk).await }).await?
             {
-                return Err(RoundError::Reading("another host has begun to read it".to_owned()));
+                return Err(RoundError::Reading("another host has started reading this answer".to_owned()));
             }
         }
         Ok(())
@@ -246,7 +246,9 @@ fn comparison_in_words(entry: &BankEntry, sent: Option<&SentPayment>) -> String 
             "; the trace number is not ours, and the reader has no `company_id` to compare"
         }
         EntryKind::Returned => "",
-        EntryKind::Doubtful => "; it has the other direction, is not booked yet, or is no ordinary return",
+        EntryKind::Doubtful => {
+            "; the entry has the opposite direction (credit or debit), is not booked yet, or is not an ordinary return"
+        }
         EntryKind::Possible => "; it is not marked as a return to our account",
         EntryKind::Other => "; the bank's codes say that it is another kind of payment, or another company's",
     };

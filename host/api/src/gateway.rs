@@ -83,7 +83,10 @@ impl Gateway {
 
     /// Performs a request whose answer is a file. Its entry is in the audit when this returns.
     pub async fn download(&self, call: Call) -> Result<Download> {
-        self.exchange(call, None).await?.1.ok_or_else(|| OperationError::invalid("this operation gives no file"))
+        self.exchange(call, None)
+            .await?
+            .1
+            .ok_or_else(|| OperationError::invalid("this operation does not return a file"))
     }
 
     /// A caller who lacks the role `downloader` gets the values and amounts of pieces masked.
@@ -172,7 +175,11 @@ impl Gateway {
         }
         let pool = if route.login == Role::Corrector { self.corrector.as_ref() } else { Some(&self.pool) };
         pool.ok_or_else(|| {
-            forbidden("CorrectionsOff", "this host does not have the corrector's login (`[http] corrections`); use one that does, or the command at the database")
+            forbidden(
+                "CorrectionsOff",
+                "corrections are not enabled on this host (`[http] corrections`); use a host where they are, or \
+                 run the command with direct database access",
+            )
         })
     }
 
@@ -260,14 +267,14 @@ impl Gateway {
             None => Ok(()),
         };
         if let Err(error) = recorded {
-            tracing::warn!(action = route.name, actor = entry.request.actor, outcome, %error, "the audit lacks this outcome");
+            tracing::warn!(action = route.name, actor = entry.request.actor, outcome, %error, "the outcome could not be written to the audit log");
         }
         if let Some(wrote) = &self.wrote {
             wrote.notify_one();
         } else if result.is_ok()
             && let Err(error) = store::hint_outbox(&self.pool).await
         {
-            tracing::debug!(%error, "the dispatchers were not told; they will look by themselves");
+            tracing::debug!(%error, "the dispatchers could not be notified; they will find the work when they next poll");
         }
         result
     }

@@ -41,11 +41,14 @@ pub(crate) async fn once(
         KeyState::Abandoned => return conflict(NOT_KNOWN, not_known),
         KeyState::Answered(answer) if answer == NOT_KNOWN => return conflict(NOT_KNOWN, not_known),
         KeyState::Answered(answer) if answer == ALREADY_DONE => {
-            return conflict(ALREADY_DONE, "This request was done. Its answer is confidential, and was not kept.");
+            return conflict(
+                ALREADY_DONE,
+                "This request already succeeded. Its response was confidential, so it was not stored.",
+            );
         }
         KeyState::Answered(answer) => return Ok(answer),
         KeyState::OtherContent => {
-            return conflict("OtherContent", "This key was used for a different request; use a new one.");
+            return conflict("OtherContent", "This idempotency key was used for a different request; use a new one.");
         }
         KeyState::InFlight => {
             return Err(OperationError::try_again(
@@ -62,7 +65,7 @@ pub(crate) async fn once(
         Err(_) => idempotency::release(pool, &key).await,
     };
     if let Err(error) = recorded {
-        tracing::warn!(%error, "an answer was not kept; its idempotency key stays in flight");
+        tracing::warn!(%error, "a response could not be stored; its idempotency key remains in progress");
     }
     result
 }

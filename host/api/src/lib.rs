@@ -1,8 +1,8 @@
-//! Everything that can be asked of an installation, as requests with typed answers.
+//! Every request that an installation supports, with its typed response.
 //!
-//! A request is an [`Operation`]: its fields, its [`Route`], and what it does. The HTTP server, the OpenAPI document and
-//! the command line are all made from these, so they cannot differ. Every request passes the [`Gateway`], which checks
-//! the caller's role, keeps the audit, and answers a repeated request as it did the first time.
+//! A request is an [`Operation`]: its fields, its [`Route`] and its handler. The HTTP server, the OpenAPI document and
+//! the command line all use these definitions. Every request passes through the [`Gateway`], which checks the caller's
+//! role, writes the audit log, and replays the stored response when an idempotency key is repeated.
 
 mod audit_entry;
 mod authorize;

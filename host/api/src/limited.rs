@@ -21,7 +21,9 @@ pub(crate) fn require_support(endpoint: &Endpoint, caller: &Caller) -> Result<()
     // To a search, an empty list would mean all destinations.
     if caller.grants.destinations().is_some_and(|own| own.is_empty() || endpoint.limiting == Limiting::Refused) {
         let (action, name) = (endpoint.route.name, &caller.name);
-        let text = format!("{action} needs a token that is not limited to destinations, as {name} is; ask an admin");
+        let text = format!(
+            "{action} needs a token for all destinations, but {name} is limited to specific ones; ask an admin"
+        );
         return Err(forbidden("Forbidden", text));
     }
     Ok(())
@@ -53,7 +55,7 @@ pub(crate) async fn resolve_subjects(
 
 async fn destination(pool: &Pool, tenant: Uuid, own: &[Uuid], typed: &str) -> Result<Uuid> {
     destinations::choose(&destinations::states(pool, tenant, Some(own)).await?, typed)?.ok_or_else(|| {
-        let message = Message::new(format!("{typed} is none of the destinations to which this token is limited; `"))
+        let message = Message::new(format!("{typed} is not one of the destinations that this token can access; `"))
             .action(Action::ListDestinations { tenant })
             .text("` shows them");
         OperationError::not_found("NoSuchDestination", message)

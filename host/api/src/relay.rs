@@ -39,7 +39,7 @@ impl Request {
     pub async fn run(self, pool: &Pool, partners: &PartnersDirectory, registry: Option<Registry>) -> Result<Value> {
         let endpoint = catalog::find(&self.operation)?;
         if !endpoint.route.at_worker {
-            return Err(OperationError::invalid(format!("{} is not a worker's to do", self.operation)));
+            return Err(OperationError::invalid(format!("{} cannot be run by a worker", self.operation)));
         }
         let context = Context {
             pool: pool.clone(),
@@ -109,7 +109,7 @@ impl Responder {
                 let answer =
                     async { serde_json::from_value::<Request>(request)?.run(&pool, &partners, registry).await }.await;
                 if let Err(error) = worker_requests::answer(&pool, id, json!(answer.map_err(Refusal::from))).await {
-                    tracing::warn!(%error, "an answer did not reach the host that asked");
+                    tracing::warn!(%error, "a response did not reach the requesting host");
                 }
                 drop(place);
             };

@@ -120,7 +120,8 @@ pub(super) async fn list_existing(
     match list(&reader, |_| false).await {
         AcknowledgmentList { names, unread: None } => Some(names),
         AcknowledgmentList { unread: Some(why), .. } => {
-            tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, why, "the partner's existing answers could not be read; for this attempt no acceptance will count, and any refusal will");
+            tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, why, "the partner's existing \
+                answers could not be read; this attempt will ignore acceptances, but not refusals");
             None
         }
     }
@@ -226,7 +227,7 @@ async fn read_all(
             match query.lookup.fits(&quotes).await {
                 Ok(fits) => expressions.set_fits(fits),
                 Err(error) => {
-                    findings.unread = Some(format!("what {name:?} quotes cannot be looked up: {}", error.why));
+                    findings.unread = Some(format!("the identifiers in {name:?} cannot be looked up: {}", error.why));
                     continue;
                 }
             }
@@ -241,12 +242,14 @@ async fn read_all(
                         findings.doubtful.extend(read);
                         findings
                             .not_understood
-                            .push(format!("{name:?} is there, but has more than the {MAX_BYTES} bytes that are read"));
+                            .push(format!("{name:?} exists, but exceeds the limit of {MAX_BYTES} bytes"));
                     }
                 }
             }
             Err(Disregarded::SaysNothing) if expressions.perhaps_accepted(file, parts).is_none() => {
-                findings.not_understood.push(format!("{name:?} is there, but matches no expression of the contract"));
+                findings
+                    .not_understood
+                    .push(format!("{name:?} exists, but matches none of the contract's regular expressions"));
             }
             Err(_) => match (expressions.perhaps_accepted(file, parts), Untied::of(&expressions, file, parts)) {
                 (Some(accepted), Some(untied)) if untied.is_shared() => {
@@ -256,7 +259,8 @@ async fn read_all(
                 (Some(accepted), _) => {
                     findings.doubtful.push(accepted);
                     findings.not_understood.push(format!(
-                        "{name:?} is there and accepts, but does not count: it may be older than this delivery, or the contract has changed since"
+                        "{name:?} contains an acceptance, but is ignored: it may be older than this delivery, or the \
+                         contract has changed since"
                     ));
                 }
                 (None, untied) => findings.uncounted.untied.extend(untied),

@@ -181,7 +181,7 @@ async fn authorize(
         Authorization::StopRecorded => Err(AttemptEnd::Stopped { during: "authorizing" }),
         Authorization::OriginalCompleted => Err(failed(
             FailureReason::OriginalDelivered,
-            "the original of this replacement is recorded as Completed; nothing was sent".to_owned(),
+            "the job that this one retries is already recorded as delivered; nothing was sent".to_owned(),
         )),
         Authorization::NameTaken { holder: None } if file_names::is_known_by_key(context) => Err(failed(
             FailureReason::FinalNameOccupied,
@@ -202,7 +202,8 @@ async fn authorize(
         Authorization::Moved => Err(failed(
             FailureReason::BuildFailed,
             format!(
-                "a replacement must go where the earlier attempts with its key went, under the same final name, but this one would write {:?} into {} at {}; if the outcome of one of them is unknown, settle it first",
+                "a retry must use the same location and file name as the earlier attempts, but this one would write \
+                 {:?} into {} at {}; if the outcome of one of them is unknown, settle it first",
                 prepared.expected.name, prepared.location.directory, prepared.location.endpoint
             ),
         )),

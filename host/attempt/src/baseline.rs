@@ -55,7 +55,8 @@ pub(super) async fn take(
     let reported =
         context.bundle.baseline(&context.destination, &context.job, name, reader, handed, &never_stopped).await.ok();
     for difference in reported.iter().flat_map(|reported| differences::of_listing(&seen.observation, reported)) {
-        tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, difference, "the plugin's baseline differs from the host's");
+        tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, difference,
+            "the plugin and the host saw different things on the server before the upload");
     }
     let evidence = Evidence::Baseline {
         look: seen.observation.clone(),
@@ -74,7 +75,8 @@ pub(super) async fn take(
             .await;
     }
     if let Err(error) = recorded {
-        tracing::error!(job = %context.job.id, attempt = %context.job.attempt, %error, "the baseline could not be recorded; nothing is sent");
+        tracing::error!(job = %context.job.id, attempt = %context.job.attempt, %error,
+            "the check of the file name before the upload could not be recorded; nothing is sent");
         return Err(AttemptEnd::Delivered(DeliveryResult::Concluded(Conclusion::NotDelivered(
             NotDeliveredProof::NeverSent,
         ))));
@@ -123,9 +125,10 @@ async fn existing_auxiliary_file<'a>(session: &Session, names: &'a Names) -> Opt
 
 fn auxiliary_name_taken(context: &AttemptContext, name: &str) -> String {
     let advice = if context.bundle.manifest.contract.auxiliary.iter().any(|file| file.removed_within().is_some()) {
-        "a removed trigger counts as a receipt, so first record the job that wrote it as not delivered, then have it removed and replace this job"
+        "a removed trigger counts as a receipt, so first record the job that wrote it as not delivered, then ask the \
+         partner to remove it, and retry this job"
     } else {
-        "have it removed, then replace this job"
+        "ask the partner to remove it, then retry this job"
     };
-    format!("{name:?} is already there, where this delivery writes its own after the data; {advice}")
+    format!("{name:?} already exists, but this delivery must write a file with that name after the data file; {advice}")
 }

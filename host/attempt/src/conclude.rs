@@ -103,7 +103,7 @@ pub(super) async fn conclude(
         let (who, hint) = if Refusal::of_code(*code) == Some(Refusal::Absent) {
             ("server", "; check that its folder exists")
         } else if form.has_temporary() {
-            ("server", "; if it holds new files to scan them, set `wait_before_publish_seconds`")
+            ("server", "; if the server locks new files to scan them, set `wait_before_publish_seconds`")
         } else {
             ("store", "")
         };

@@ -30,7 +30,7 @@ pub(super) async fn reconnect(context: &AttemptContext) -> Result<Session, Strin
     let connect = context.resources.sessions.checkout(context.destination.id, &account);
     match tokio::time::timeout(RECONNECT_TIMEOUT, connect).await {
         Ok(session) => Ok(session.map_err(|error| error.to_string())?.for_delivery(&context.job.delivery_key)),
-        Err(_) => Err(format!("no session to look with within {} s", RECONNECT_TIMEOUT.as_secs())),
+        Err(_) => Err(format!("could not connect within {} s to check the server", RECONNECT_TIMEOUT.as_secs())),
     }
 }
 

@@ -64,7 +64,7 @@ pub(super) async fn deliver(
         let why = if overwrite {
             "the server has no way to replace a file in one step, so the agreed overwrite is not possible"
         } else {
-            "the server has no way to publish a file without risking an existing one"
+            "the server has no way to publish a file without the risk of overwriting an existing one"
         };
         record.attention(why).await;
         return (never_sent(record.as_ref(), why.to_owned()).await, None);

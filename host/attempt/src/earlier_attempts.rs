@@ -112,7 +112,8 @@ async fn record_planned_removal(
 fn still_open(open: &[EarlierAttempt]) -> String {
     let jobs: Vec<String> = open.iter().map(|earlier| earlier.job.to_string()).collect();
     format!(
-        "an earlier attempt with this delivery key may still deliver its file (job {}): its temporary file could not be removed, and nobody has stated that it can no longer upload",
+        "an earlier attempt with this delivery key may still deliver its file (job {}): its temporary file could not \
+         be removed, and nobody has confirmed that it can no longer upload",
         jobs.join(", ")
     )
 }

@@ -53,7 +53,10 @@ impl Journal for AttemptJournal {
                 Err(error) => Err(error.to_string()),
             };
             if let Err(error) = stored {
-                tracing::error!(error, "the commit's reply could not be stored, so its answer will need a person");
+                tracing::error!(
+                    error,
+                    "the commit's reply could not be stored, so the partner's answer will need attention"
+                );
             }
         })
     }
@@ -68,7 +71,10 @@ impl Journal for AttemptJournal {
             let evidence = Evidence::Observation(seen);
             match self.record.append(&evidence).await {
                 Ok(()) => self.seen.lock().await.push(evidence),
-                Err(error) => tracing::error!(%error, "what the attempt saw could not be recorded, and does not count"),
+                Err(error) => {
+                    tracing::error!(%error,
+                        "the attempt's observations could not be recorded, so they do not count as evidence");
+                }
             }
         })
     }

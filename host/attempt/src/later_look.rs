@@ -160,7 +160,10 @@ pub async fn remove_unless_published(session: &Session, final_name: &str, tempor
         Ok(Found::Present(_) | Found::NotVisible { .. } | Found::Unknown { .. }) | Err(_) => false,
     };
     if !still_absent && !overwrites {
-        return Answer::Refused { code: None, text: "not sent: the final name is no longer seen absent".to_owned() };
+        return Answer::Refused {
+            code: None,
+            text: "not sent: the final name is no longer known to be free".to_owned(),
+        };
     }
     remove_temporary(session, temporary).await
 }

@@ -35,8 +35,8 @@ pub(super) async fn check(
         for one in unneeded {
             if is_in_the_way(context, record, &session, one).await? {
                 let why = format!(
-                    "{:?} of the delivery {:?} is still at the partner, and the new set has no such file, so they would take it \
-                     for a part of the new set. Nothing was sent. Have them remove it",
+                    "{:?} of the delivery {:?} is still on the partner's server, and would be mistaken for part of \
+                     the new set. Nothing was sent. Ask the partner to remove it",
                     one.name, one.delivery_key
                 );
                 return Err(AttemptEnd::Released(ReleaseReason::Attention { why }));

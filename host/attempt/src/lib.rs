@@ -1,16 +1,16 @@
-//! One attempt, from the confirmed claim to its last write. It builds the file, names it, checks the name and the
-//! server, passes cutoff 2, records the baseline, uploads, publishes, observes the result and concludes.
+//! Runs one attempt to deliver a job, from the confirmed claim to the last database write. An attempt builds and names
+//! the file, checks the name and the server, and gets the delivery authorized ("cutoff 2" in the code). It then records
+//! what is already under the name (the baseline), uploads and publishes the file, and checks the result.
 //!
-//! Everything that an attempt records goes through one trait, [`AttemptRecord`]. The worker implements it with the
-//! store and a rehearsal implements it in memory, so both run the same steps. Ownership, the cutoffs and the publish
-//! fence are decided by the record, never here.
+//! An attempt records everything through one trait, [`AttemptRecord`]. The worker implements it with the database and
+//! bundle tests implement it in memory, so both run the same steps. That implementation, never this crate, decides who
+//! owns the job and whether the attempt may upload and publish.
 //!
-//! The steps keep two rules:
+//! No job data reaches the partner before authorization. Until then, the host only reads from the server or tests it
+//! with scratch files.
 //!
-//! - Nothing of a job reaches the partner before cutoff 2. Until then the host only reads at the server, or checks it
-//!   with scratch files.
-//! - After cutoff 2 a stop request no longer ends the delivery, and its evidence is recorded before the last write or
-//!   in the same commit. Only the removal of a temporary file follows that write.
+//! After authorization, a stop request no longer ends the delivery. Evidence is recorded before the last write or in
+//! the same commit, and only the removal of a temporary file follows that write.
 
 // The steps up to cutoff 2, in order. `authorize` runs the two checks first.
 mod build_file;

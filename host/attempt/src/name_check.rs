@@ -164,7 +164,8 @@ async fn acceptance_of(
     let doubtful = findings.doubtful.iter().find(|one| compare::acceptance(&on_record, &[one]).is_of_the_delivery());
     match (compare::acceptance(&on_record, &findings.said.iter().collect::<Vec<_>>()), doubtful) {
         (acceptance, Some(answer)) if !acceptance.is_of_the_delivery() => Err(format!(
-            "{:?} may be its acceptance, but the contract was different when it was sent, or the file may have been there before, or it fits several deliveries",
+            "{:?} may be an acceptance of the original delivery, but the contract was different when that was sent, \
+             or the file may have been there before, or it matches several deliveries",
             answer.name
         )),
         (acceptance, _) => Ok(acceptance),
@@ -189,7 +190,7 @@ async fn removed_trigger(
     for name in trigger_receipt::awaited_triggers(earlier, recorded) {
         let look = session.observe(&name, 0).await;
         if let Found::Unknown { why } | Found::NotVisible { why } = &look.found {
-            return Err(format!("its trigger {name:?} cannot be observed: {why}"));
+            return Err(format!("its trigger {name:?} cannot be checked: {why}"));
         }
         observation.triggers.push(look);
     }
@@ -222,8 +223,8 @@ impl FinalNameCheck {
                 entry.bytes.map_or_else(|| "a file".to_owned(), |bytes| format!("a file of {bytes} bytes"))
             }
             Found::NotVisible { why } if why == NO_ID_YET.text => return self.decision.sentence().to_owned(),
-            Found::NotVisible { why } => format!("nothing, because the server does not let us look ({why})"),
-            Found::Unknown { why } => format!("nothing certain ({why})"),
+            Found::NotVisible { why } => format!("nothing, because the server does not allow the check ({why})"),
+            Found::Unknown { why } => format!("nothing conclusive ({why})"),
         };
         format!("{} At {:?} the host found {seen}.", self.decision.sentence(), self.observation.at)
     }

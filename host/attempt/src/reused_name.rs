@@ -35,8 +35,9 @@ pub(super) async fn wait_if_taken_meanwhile<T>(
     Err(match previous_holder(record, location).await? {
         Some(holder) if Some(&holder) != before => wait(location, &holder),
         Some(holder) => {
-            let rule = "Its file is replaced only under `overwrites_last`, and recognized only up to `read_back_mib`. \
-                        If a restore has forgotten a later delivery, `waybill job adopt` accepts its file.";
+            let rule = "Waybill overwrites its own earlier file only if `overwrites_last` is set, and recognizes it \
+                only up to the size `read_back_mib`. If the file is from a delivery that was lost in a database \
+                restore, use `waybill job adopt`.";
             failed(reason, format!("{cause} The name was last used by {}. {rule}", describe(&holder)))
         }
         None => failed(reason, cause),

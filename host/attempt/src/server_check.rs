@@ -153,7 +153,8 @@ fn describe_contradictions(context: &AttemptContext, against: &[&Finding]) -> St
     }
     let resume = resume_command(context);
     format!(
-        "the contract promises more than the server does: {}. Have the partner fix it, or correct partner.toml. Then run: {resume}",
+        "the server does not behave as the contract says: {}. Have the partner fix it, or correct partner.toml. Then \
+         run: {resume}",
         points.join("; ")
     )
 }

@@ -27,7 +27,7 @@ pub(super) async fn let_older_jobs_pass(
     // This also holds under `overwrites_last`, which may have been agreed while jobs were waiting.
     if context.bundle.manifest.contract.names_reused && record.can_wait_for_name() && record.is_behind(name).await? {
         record.wait_for_name(name, None).await?;
-        let why = format!("An older job waits for the name {name:?}.");
+        let why = format!("An older job is waiting for the file name {name:?}.");
         return Err(AttemptEnd::Released(ReleaseReason::Withheld { why }));
     }
     Ok(())
@@ -64,9 +64,9 @@ pub(super) async fn wait_for_previous(
         }
     }
     let why = if like_last.identifies(context.bundle.manifest.contract.name_and_size_identify) {
-        format!("The partner has not taken our previous file {:?} yet.", look.at)
+        format!("The partner has not collected our previous file {:?} yet.", look.at)
     } else {
-        format!("The partner still has a file {:?}, of the size of our previous one.", look.at)
+        format!("The partner still has a file {:?}, with the same size as our previous one.", look.at)
     };
     wait(context, record, &look.at, look, why).await
 }

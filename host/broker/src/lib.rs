@@ -1,7 +1,7 @@
-//! Carries wake-ups from the outbox to workers.
+//! Carries job notifications, called wake-ups, from the outbox to workers.
 //!
 //! A wake-up is only a hint. It names a job, and the worker reads everything else from the job's row. The dispatcher
-//! publishes what the outbox holds, and workers receive it. The broker is either the database or NATS.
+//! publishes the outbox's entries, and workers receive them. The broker is either the database or NATS.
 //!
 //! - A message has the id of its outbox row, so publishing it again makes no second wake-up while the first is
 //!   unsettled.

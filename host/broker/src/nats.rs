@@ -233,7 +233,7 @@ impl Nats {
                 }
                 match failure {
                     Some(error) if received.is_empty() => return Err(error.into()),
-                    Some(error) => tracing::warn!(%error, "could not receive the wake-ups of every destination"),
+                    Some(error) => tracing::warn!(%error, "could not receive job notifications for every destination"),
                     None => {}
                 }
                 Ok(received)

@@ -135,7 +135,7 @@ impl Subscription {
         if self.hints.is_none() && self.receiver.nats.is_none() {
             match store::listen_wakeups(&self.receiver.pool).await {
                 Ok(hints) => self.hints = Some(hints),
-                Err(error) => tracing::debug!(%error, "not listening for wake-ups; polling for them"),
+                Err(error) => tracing::debug!(%error, "not listening for job notifications; polling for them"),
             }
         }
         // Pending hints are dropped, because the poll that follows finds their wake-ups.
@@ -156,7 +156,7 @@ impl Subscription {
                 Ok(WakeupHint::For(destination)) if !served.contains(&destination) => {}
                 Ok(WakeupHint::For(_) | WakeupHint::Missed) => return,
                 Err(error) => {
-                    tracing::debug!(%error, "no longer listening for wake-ups; polling for them");
+                    tracing::debug!(%error, "no longer listening for job notifications; polling for them");
                     self.hints = None;
                 }
             }

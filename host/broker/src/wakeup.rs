@@ -50,7 +50,7 @@ pub enum BrokerError {
         "{act}: the broker could not be reached, and nothing was sent; check that it is running and accepts this login"
     )]
     Unreachable { act: &'static str, source: Box<dyn Error + Send + Sync> },
-    #[error("{act}: the broker's answer was lost; it may have been done")]
+    #[error("{act}: the broker's reply was lost; the request may have succeeded")]
     Unanswered { act: &'static str, source: Box<dyn Error + Send + Sync> },
     #[error("{act}: the broker refused it")]
     Refused { act: &'static str, source: Box<dyn Error + Send + Sync> },

@@ -1,6 +1,6 @@
-//! The ready-made plugins of `plugins/`, compiled to WebAssembly by this crate's build script.
+//! The built-in plugins from `plugins/`, compiled to WebAssembly by this crate's build script.
 //!
-//! They are bytes like those of any bundle, and get no more trust: the host checks, compiles and confines them alike.
+//! They get no special trust: the host validates, compiles and sandboxes them like any other plugin.
 
 /// A plugin that is part of the program.
 #[derive(Clone, Copy)]
@@ -29,11 +29,11 @@ const CSV: Builtin = builtin!("csv", "builder", "CSV, with any delimiter and enc
 pub static ALL: [Builtin; 18] = [
     CSV,
     builtin!("fixed-width", "builder", "fixed-width records, with header and trailer"),
-    builtin!("json-lines", "builder", "one JSON object a line"),
-    builtin!("xml", "builder", "XML with one element a row"),
+    builtin!("json-lines", "builder", "one JSON object per line"),
+    builtin!("xml", "builder", "XML with one element per row"),
     builtin!("xlsx", "builder", "an Excel workbook with one sheet of typed cells"),
     builtin!("template", "builder", "nested XML and JSON, or several kinds of records, from a template"),
-    builtin!("file", "builder", "only finished files, which come with their jobs"),
+    builtin!("file", "builder", "only existing files that are uploaded with their jobs"),
     Builtin { name: "openpgp", description: "CSV that must be encrypted with OpenPGP", ..CSV },
     builtin!("sftp", "destination", "a file and its done-file, to SFTP, a directory or a bucket"),
     builtin!("https", "destination", "a file in one PUT or POST to an API, raw or as a form"),

@@ -1,7 +1,7 @@
 //! Reads and checks the documents of a bundle: `partner.toml` (the manifest) and `destinations.toml`.
 //!
 //! Nothing here compiles or runs a plugin; `waybill-plugin` does that with what this crate has read. People write these
-//! files, so every fault names its file and line and says what to do, and an unknown key is a fault.
+//! files, so every error names its file and line and says what to do, and an unknown key is an error.
 
 mod conflicts;
 mod destinations;

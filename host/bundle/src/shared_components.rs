@@ -33,7 +33,7 @@ pub(crate) fn check_pin(bundle: &Path, file: &str, found: Sha256) -> Result<(), 
     let fault = |why: String| BundleFault::Component {
         file: file.to_owned(),
         what: format!(
-            "{why}; if it is the right component, {PINS} needs this as its only line about it: {found}  {name}"
+            "{why}; if it is the right component, {PINS} must have exactly this line for it: {found}  {name}"
         ),
     };
     let bytes = files::read(&bundle.join(PINS), files::DOCUMENT_BYTES).map_err(|error| error.to_string());

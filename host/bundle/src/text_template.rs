@@ -164,7 +164,7 @@ impl Piece {
             ),
             _ => {
                 let known = [known.as_slice(), &Placeholder::NAMES].concat().join("}, {");
-                return Err(format!("there is no placeholder {{{written}}}; known are {{{known}}}"));
+                return Err(format!("there is no placeholder {{{written}}}; the placeholders are {{{known}}}"));
             }
         };
         Ok(Self::Value { name: name.to_owned(), digits })

@@ -73,10 +73,7 @@ function withdrawIfGone() {
   const form = dialog?.querySelector('form');
   // Once it was sent, it may be what changed the page.
   if (!form || document.getElementById(opener) || form.dataset.key) return;
-  notice(
-    form,
-    'This is no longer possible as described: things changed while it was open. Close it to see how they stand.',
-  );
+  notice(form, 'Something changed while this dialog was open. Close it to see the current status.');
   form.querySelector('.primary')?.setAttribute('disabled', '');
 }
 
@@ -102,7 +99,7 @@ function showPlan(form) {
       if (form.querySelector('.bad') || place.textContent?.includes('--cannot-upload'))
         form.querySelector('details')?.setAttribute('open', '');
     })
-    .catch(() => place.replaceChildren('The host has not said what this would do.'));
+    .catch(() => place.replaceChildren('The preview of this action could not be loaded.'));
 }
 
 /** @param {HTMLFormElement} form */
@@ -140,11 +137,11 @@ function answered(form, request) {
     form.querySelector('.answer')?.replaceChildren(...parse(request.responseText).body.childNodes);
   else if (request.status === 401) notice(form, 'Your sign-in has ended, and nothing was done. Load the page again.');
   else if (request.status >= 400 && request.status < 500)
-    notice(form, `The host did not take the request (${request.status} ${request.statusText}).`);
+    notice(form, `The host did not accept the request (${request.status} ${request.statusText}).`);
   else
     notice(
       form,
-      'No answer came, so it is not known whether this was done. You can send it again: it is done at most once.',
+      'The host did not respond, so it is not known whether this was done. It is safe to submit this form again.',
     );
   if (request.status === 200 && dialog?.contains(form) && !form.querySelector('[data-done]')) showPlan(form);
   if (form.querySelector('[data-selection]') && form.querySelector('[data-done]')) clearSelection();

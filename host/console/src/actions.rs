@@ -86,7 +86,7 @@ async fn for_each_job(
     }
     Ok(html! {
         p.note.good[done == rows.len()].warn[done < rows.len()] { "Done for " (done) " of " (words::counted(rows.len() as u64, "job")) "." }
-        (Table::new(["Delivery", "Answer"], rows).markup(""))
+        (Table::new(["Delivery", "Result"], rows).markup(""))
     })
 }
 
@@ -94,7 +94,7 @@ async fn for_each_job(
 fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
     let known = visit.parameter("known").and_then(|known| serde_json::from_str(&known).ok());
     let mut input: Map<String, Value> =
-        known.ok_or_else(|| OperationError::invalid("the form is damaged; load the page again"))?;
+        known.ok_or_else(|| OperationError::invalid("the form is invalid; reload the page"))?;
     let (mut scope, mut roles, mut destinations, mut jobs) = (Vec::new(), Vec::new(), Vec::new(), Map::new());
     for (name, value) in visit.parameters.iter().map(|(name, value)| (name.as_str(), value.trim())) {
         match (name, name.strip_prefix("scope.")) {
@@ -108,7 +108,7 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
                     .map(|line| line.split_once('=').map(|(name, value)| (name.trim(), value.trim().to_owned())))
                     .collect();
                 scope.extend(
-                    pairs.ok_or_else(|| OperationError::invalid("write each parameter as name=value, one a line"))?,
+                    pairs.ok_or_else(|| OperationError::invalid("write each parameter as name=value, one per line"))?,
                 );
             }
             _ if name.starts_with("jobs.") => drop(jobs.insert(name.replacen("jobs.", "", 1), value.into())),
@@ -155,7 +155,7 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
     let creations =
         [job_changes::CreateJob::ROUTE.name, job_changes::SendFile::ROUTE.name, periods::RunNow::ROUTE.name];
     Ok(if creations.contains(&route.name) {
-        html! { p.note.good { "The job is created. " a data-follow href=(visit.job_link(field("job"))) { "Open it" } } }
+        html! { p.note.good { "The job was created. " a data-follow href=(visit.job_link(field("job"))) { "Open it" } } }
     } else if route.is_verb() {
         verb(visit, &serde_json::from_value(answer.clone())?)
     } else if visit.parameter("dry_run").is_some() {
@@ -184,7 +184,7 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
     } else if route.name == partners::CheckServer::ROUTE.name {
         let check: partners::ServerCheck = serde_json::from_value(answer.clone())?;
         html! {
-            @if check.outcome == "Agrees" { p.note.good { "The server and the queries agree with the contract." } }
+            @if check.outcome == "Agrees" { p.note.good { "The check passed: the server and the queries match the contract." } }
             @else { p.note.bad { b { "The check did not pass. " } (prose(visit, field("problem"))) } }
             (findings(visit, &[check.queries, check.findings].concat()))
         }
@@ -194,7 +194,7 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
         let needs_care = is_pending || answer.get("may_be_sent").is_some();
         html! {
             p.note.warn[needs_care].good[!needs_care] {
-                b { @if is_look { "Checking their server…" } @else if is_pending { "Requested. " } @else { "Done. " } }
+                b { @if is_look { "Checking the partner's server…" } @else if is_pending { "Requested. " } @else { "Done. " } }
                 @if !is_look && !field("sentence").is_empty() { (prose(visit, &words::sentence(field("sentence")))) }
             }
             @if is_pending { p.faint { "The page will show the result." } }
@@ -208,7 +208,7 @@ fn verb(visit: &Visit<'_>, done: &Done<Performed>) -> Markup {
     let (is_plan, is_blocked) = (done.outcome == "DryRun", more.get("is_blocked") == Some(&true.into()));
     html! {
         div.note.idle[is_plan].warn[is_blocked].good[!is_plan && !is_blocked] {
-            @if !is_plan { b { @if is_blocked { "Its jobs still wait. " } @else { "Done. " } } }
+            @if !is_plan { b { @if is_blocked { "Jobs are still blocked. " } @else { "Done. " } } }
             @for line in done.sentence.lines().filter(|line| !line.is_empty()) { p { (prose(visit, line)) } }
         }
         @if is_plan { input type="hidden" name="confirm" value=(plan_code); }
@@ -234,7 +234,7 @@ fn cancellations(visit: &Visit<'_>, sentence: &str, all: &bulk::Cancellations) -
     });
     html! {
         p.note.good[is_clean].warn[!is_clean] { (sentence) }
-        (Table::new(["Delivery key", "Result", "Answer"], rows).markup(""))
+        (Table::new(["Delivery key", "Result", "Details"], rows).markup(""))
     }
 }
 
@@ -251,7 +251,7 @@ fn each_answer(visit: &Visit<'_>, sentence: &str, answers: &[Value]) -> Markup {
     };
     html! {
         p.note.idle { (sentence) }
-        (Table::new(["Delivery key", "Result", "Answer"], answers.iter().map(row)).markup(""))
+        (Table::new(["Delivery key", "Result", "Details"], answers.iter().map(row)).markup(""))
     }
 }
 

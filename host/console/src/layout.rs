@@ -108,7 +108,7 @@ pub(crate) fn framed(visit: &Visit<'_>, path: &str, page: &Page) -> String {
         }
         footer {
             span #zone data-live { "Times are in " (visit.preferences.zone.name()) "." }
-            span { kbd { "/" } " searches. " kbd { "g" } " and a section's first letter go there." }
+            span { kbd { "/" } " to search. " kbd { "g" } " then a section's first letter to open it." }
         }
         dialog aria-label="Action" {}
     };

@@ -1,7 +1,8 @@
-//! The console: pages for people, made from the answers of `waybill_api`.
+//! The web console: server-rendered pages built from the responses of `waybill_api`.
 //!
-//! It asks the gateway in its visitor's name, so it can show and do only what the API would. Markup comes from templates
-//! that escape all text. `assets/console.js` keeps pages fresh and sends their forms; it has no rules of its own.
+//! Every request goes through the API gateway as the signed-in user, so the console has exactly that user's
+//! permissions. Templates escape all text. `assets/console.js` refreshes pages and submits forms, and contains no
+//! business rules.
 
 mod actions;
 mod layout;

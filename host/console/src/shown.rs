@@ -40,6 +40,6 @@ mod tests {
             "<p title=\"a\u{202e}&lt;b&gt;\">a[U+202E]&lt;b&gt;</p><textarea>a\u{202e}&lt;b&gt;</textarea>"
         );
         let long = page(&html! { p { ("<&lt;".repeat(1000)) } }.into_string());
-        assert!(long.contains("3000 characters are left out") && long.matches('<').count() == 2, "{long}");
+        assert!(long.contains("3000 characters") && long.matches('<').count() == 2, "{long}");
     }
 }

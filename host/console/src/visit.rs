@@ -36,7 +36,7 @@ impl<'a> Visit<'a> {
     pub async fn begin(gateway: &'a Gateway, caller: Caller, preferences: Preferences, encoded: &[u8]) -> Result<Self> {
         let parameters: Vec<(String, String)> = url::form_urlencoded::parse(encoded).into_owned().collect();
         if parameters.iter().any(|(name, value)| name.contains('\0') || value.contains('\0')) {
-            return Err(OperationError::invalid("a text has the character NUL"));
+            return Err(OperationError::invalid("the input contains a NUL character"));
         }
         let mut visit = Self {
             gateway,
@@ -56,7 +56,7 @@ impl<'a> Visit<'a> {
         if wanted.is_some() && visit.tenant.is_none() {
             return Err(OperationError::not_found(
                 "NotFound",
-                Message::new("There is no such tenant among those that you may see."),
+                Message::new("The tenant does not exist, or you do not have access to it."),
             ));
         }
         Ok(visit)

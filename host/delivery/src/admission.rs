@@ -44,10 +44,10 @@ fn refused_file(read: &PolicyFacts, served: &ServedDestination) -> Option<Reject
 async fn refused_replacement(pool: &Pool, job: Uuid) -> Result<Option<Rejection>, StoreError> {
     let outlook = store::delivery_outlook(pool, job).await?;
     Ok(if outlook.is_by_order && outlook.was_canceled {
-        let sentence = "A standing order created this job, and a person has canceled the delivery.".to_owned();
+        let sentence = "This job is an automatic retry of a delivery that someone has canceled.".to_owned();
         Some(Rejection { code: "delivery_canceled", sentence })
     } else {
-        let sentence = "Its file is older than one that was sent under the same name.";
+        let sentence = "A newer file has already been sent under the same name.";
         outlook.is_overtaken.then(|| Rejection { code: "overtaken", sentence: sentence.to_owned() })
     })
 }

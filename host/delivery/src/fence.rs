@@ -22,7 +22,9 @@ impl Fence for JobRecord {
         Box::pin(async move {
             // An attempt may ask only once, so any fence in the row must be the one that this call wrote.
             if self.fence_asked.swap(true, Ordering::SeqCst) {
-                return Err(FenceRefused { why: "this attempt has asked before".to_owned() });
+                return Err(FenceRefused {
+                    why: "this attempt has already asked for permission to publish".to_owned(),
+                });
             }
             if !self.conditions.keyed.queries.is_empty() {
                 let journaled = self.with_retries(|| store::journal_rows(&self.pool, self.job, self.attempt));
@@ -31,7 +33,7 @@ impl Fence for JobRecord {
             let accepted = self.with_retries(|| store::accepted_meanwhile(&self.pool, self.job));
             if self.original.is_some() && accepted.await.map_err(|error| FenceRefused { why: error_chain(&error) })? {
                 self.original_delivered.store(true, Ordering::SeqCst);
-                return Err(FenceRefused { why: "the partner has accepted an earlier attempt by now".to_owned() });
+                return Err(FenceRefused { why: "the partner has since accepted an earlier attempt".to_owned() });
             }
             let was_interrupted =
                 |write: &Write<()>| matches!(write, Write::Refused(found) if self.obstacle(found).is_none());
@@ -48,7 +50,7 @@ impl Fence for JobRecord {
                     self.original_delivered.store(found.original == Some(Status::Completed), Ordering::SeqCst);
                     self.obstacle(&found).unwrap_or_else(|| "the database did not record it".to_owned())
                 }
-                Ok(Write::Absent) => "the job is not there".to_owned(),
+                Ok(Write::Absent) => "the job does not exist".to_owned(),
                 // The fence may or may not be committed, and nothing is published without that certainty.
                 Err(error) => error_chain(&error),
             };
@@ -88,7 +90,7 @@ impl JobRecord {
         } else if !found.history_known {
             Some(HELD_AFTER_RESTORE.to_owned())
         } else if found.original == Some(Status::Completed) {
-            Some("the original is recorded as Completed by now".to_owned())
+            Some("the original job has since been recorded as delivered".to_owned())
         } else {
             None
         }

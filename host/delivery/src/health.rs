@@ -32,7 +32,8 @@ impl DestinationHealth {
         let login =
             store::RefusedLogin { destination, attempt: Some((job, &self.worker)), began, idle: self.session_idle };
         store::blame_other_session(&self.pool, &login).await.unwrap_or_else(|error| {
-            tracing::warn!(%destination, error = error_chain(&error), "could not ask for our other sessions");
+            tracing::warn!(%destination, error = error_chain(&error),
+                "could not check for other open sessions with this account");
             false
         })
     }

@@ -35,12 +35,12 @@ pub(crate) async fn choose_host(
     let version = served.map(|one| one.destination.version());
     let is_misdirected = version.is_some_and(|own| facts.conditions.keyed.misdirected_versions.contains(&own.digest));
     if is_misdirected && facts.conditions.too_late().is_none() {
-        tracing::debug!(%job, "the job is left to a host with the address that is in force");
+        tracing::debug!(%job, "the job is left to a host with the destination's current address");
         return Ok(HostChoice::Elsewhere(soon()));
     }
     let is_unprotected = version.is_some_and(|own| facts.conditions.keyed.unprotected_versions.contains(&own.digest));
     if is_unprotected && facts.conditions.too_late().is_none() {
-        tracing::debug!(%job, "the job is left to a host with the protection that is asked for");
+        tracing::debug!(%job, "the job is left to a host that provides the required encryption or signature");
         return Ok(HostChoice::Elsewhere(soon()));
     }
     // A kept file needs no query, and its scope was judged before it was built.
@@ -52,11 +52,11 @@ pub(crate) async fn choose_host(
     }
     let has_other_keys = version.is_some_and(|own| !facts.conditions.keyed.are_met_by(&own.rows, &own.query_digest));
     if has_other_keys && facts.conditions.too_late().is_none() {
-        tracing::debug!(%job, "the job is left to a host with the row_key that is in force");
+        tracing::debug!(%job, "the job is left to a host with the current row_key");
         return Ok(HostChoice::Elsewhere(soon()));
     }
     if served.is_some_and(|own| lacks_protection(own, facts)) && facts.conditions.too_late().is_none() {
-        tracing::debug!(%job, "the job is left to a host that encrypts and signs as the version in force does");
+        tracing::debug!(%job, "the job is left to a host with the current encryption and signing settings");
         return Ok(HostChoice::Elsewhere(soon()));
     }
     let has_period = PERIOD.iter().any(|bound| facts.scope.get(bound).is_some());

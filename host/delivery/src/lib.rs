@@ -1,8 +1,8 @@
-//! The worker: from a wake-up to the end of an attempt.
+//! The worker, which receives job notifications ("wake-ups" in the code) and runs delivery attempts.
 //!
-//! A wake-up is only a hint, so the worker first reads the job's row. It asks policy, claims the job (cutoff 1), and
-//! runs the steps of `waybill_attempt` while the lease keeper and the stop watcher run beside them. This crate
-//! implements the attempt's record with the store. It does not know how a file is built or sent.
+//! A notification is only a hint, so the worker first reads the job from the database. It checks the destination's
+//! rules, claims the job ("cutoff 1"), and runs the steps of `waybill_attempt` while renewing the lease and watching
+//! for stop requests. This crate records the attempt in the database. It does not know how a file is built or sent.
 
 mod admission;
 mod fair_share;

@@ -29,7 +29,7 @@ pub async fn probe(
             sessions.give_back(destination.id, session).await;
             written.map_err(|error| {
                 let remedy = if error.needs_attention() { Remedy::Person } else { Remedy::Reachable };
-                (remedy, format!("the server does not take a scratch file: {error}"))
+                (remedy, format!("the server does not accept a scratch file: {error}"))
             })?;
         }
         Err(error) => {
@@ -62,7 +62,7 @@ async fn write_scratch(session: &Session, names: &NamePatterns) -> Result<(), Re
     if written.as_ref().err().is_none_or(|failed| failed.may_exist)
         && let Err(error) = session.remove(&name).await
     {
-        tracing::warn!(name, %error, "a scratch file stays at the partner");
+        tracing::warn!(name, %error, "a scratch file was left on the partner's server");
     }
     match written {
         // The delivery may make the folder itself.

@@ -48,7 +48,7 @@ const RECONCILIATION_LEASE: Duration = Duration::from_secs(120);
 const LONGEST_NAME_CHECK_DELAY: Duration = Duration::from_mins(5);
 
 /// Why the database refuses an attempt's writes during a hold.
-pub(crate) const HELD_AFTER_RESTORE: &str = "the job is held back after a restore or failover";
+pub(crate) const HELD_AFTER_RESTORE: &str = "the job is paused by recovery mode after a restore or failover";
 
 /// How often and how soon a job is tried again.
 #[derive(Debug, Clone)]
@@ -393,12 +393,12 @@ impl AttemptRecord for JobRecord {
             let appended = store::append_evidence(&self.pool, job, attempt, &self.worker, &evidence).await;
             // A lease that cannot be released expires by itself.
             if let Err(error) = store::give_back_look(&self.pool, job, attempt, lease_token).await {
-                tracing::warn!(%job, %attempt, error = %error_chain(&error), "the lease for looking at an earlier attempt could not be released");
+                tracing::warn!(%job, %attempt, error = %error_chain(&error), "the lease for checking an earlier attempt could not be released");
             }
             match appended.map_err(record_error)? {
                 Write::Written(_) => Ok(()),
                 Write::Refused(_) | Write::Absent => {
-                    Err(RecordError { why: "the earlier attempt is not there".to_owned() })
+                    Err(RecordError { why: "the earlier attempt does not exist".to_owned() })
                 }
             }
         })
@@ -457,7 +457,7 @@ impl AttemptRecord for JobRecord {
                     tracing::warn!(job = %self.job, attempt = %self.attempt, why = %describe_end(end), "the job was taken over; its row was left unchanged");
                 }
                 LastWrite::Unwritten { why } if why == HELD_AFTER_RESTORE => {
-                    tracing::warn!(job = %self.job, attempt = %self.attempt, key = self.key, why, saw = %describe_end(end), "attempt ended; its outcome waits until the job is released");
+                    tracing::warn!(job = %self.job, attempt = %self.attempt, key = self.key, why, saw = %describe_end(end), "attempt ended; its outcome will be recorded when the job leaves recovery mode");
                 }
                 LastWrite::Unwritten { why } => {
                     tracing::error!(job = %self.job, attempt = %self.attempt, why, "the attempt's end could not be recorded; recovery takes over");
@@ -484,7 +484,7 @@ impl JobRecord {
         {
             Ok(Write::Written(_)) => Ok(()),
             Ok(Write::Refused(_) | Write::Absent) => {
-                Err(RecordError { why: "the job or the attempt is not there".to_owned() })
+                Err(RecordError { why: "the job or the attempt does not exist".to_owned() })
             }
             Err(error) => Err(record_error(error)),
         }

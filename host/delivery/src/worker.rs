@@ -180,7 +180,7 @@ impl Worker {
                 Ok(wakeups) if wakeups.is_empty() => {}
                 Ok(wakeups) => return Some(wakeups.into_iter().zip(permits).collect()),
                 Err(error) => {
-                    tracing::warn!(error = error_chain(&error), "could not receive wake-ups; trying again");
+                    tracing::warn!(error = error_chain(&error), "could not receive job notifications; trying again");
                     tokio::select! {
                         () = shutdown.cancelled() => return None,
                         () = tokio::time::sleep(Duration::from_secs(1)) => {}
@@ -211,10 +211,12 @@ impl WakeupHandler {
                 if !after.is_zero()
                     && let Err(error) = store::defer(&self.pool, wakeup.job, after).await
                 {
-                    tracing::debug!(job = %wakeup.job, error = error_chain(&error), "the sweeper may wake this job early");
+                    tracing::debug!(job = %wakeup.job, error = error_chain(&error),
+                        "this job may be checked again earlier than planned");
                 }
                 if let Err(error) = self.receiver.hand_back(&wakeup, after).await {
-                    tracing::warn!(job = %wakeup.job, error = error_chain(&error), "could not return a wake-up to the queue; it will come back by itself");
+                    tracing::warn!(job = %wakeup.job, error = error_chain(&error),
+                        "could not return a job notification to the queue; it will be redelivered automatically");
                 }
             }
             WakeupAction::Leave => {}
@@ -236,7 +238,7 @@ impl WakeupHandler {
                     || facts.conditions.name_wait.is_some()
                     || last_write == Some(LastWrite::Written(Status::Queued));
                 if may_wake_others && let Err(error) = store::hint_outbox(&self.pool).await {
-                    tracing::debug!(%error, "the next job of the order or the set is woken a little later");
+                    tracing::debug!(%error, "the next job in the sequence or set will start slightly later");
                 }
             }
         }
@@ -252,7 +254,8 @@ impl WakeupHandler {
     async fn settle(&self, wakeup: &Wakeup) {
         if let Err(error) = self.receiver.settle(wakeup).await {
             // The repeated wake-up will find the job claimed or ended, and do nothing.
-            tracing::warn!(job = %wakeup.job, error = error_chain(&error), "the wake-up was not settled; it will come again");
+            tracing::warn!(job = %wakeup.job, error = error_chain(&error),
+                "the job notification was not acknowledged; it will be redelivered");
         }
     }
 
@@ -366,7 +369,8 @@ impl WakeupHandler {
     }
 
     fn leave(&self, wakeup: &Wakeup, error: &store::StoreError) -> WakeupAction {
-        tracing::warn!(job = %wakeup.job, worker = self.name, error = error_chain(error), "the wake-up is left unsettled; it will come back");
+        tracing::warn!(job = %wakeup.job, worker = self.name, error = error_chain(error),
+            "the job notification is left unacknowledged; it will be redelivered");
         WakeupAction::Leave
     }
 
@@ -432,7 +436,8 @@ impl WakeupHandler {
 
 /// Defers a held job. Accepting the loss wakes it, so this wake-up is only a fallback.
 fn defer_held_job(wakeup: &Wakeup) -> WakeupAction {
-    tracing::info!(job = %wakeup.job, history_known = false, "the job is held back after a restore or failover (waybill database show)");
+    tracing::info!(job = %wakeup.job, history_known = false,
+        "the job is paused by recovery mode after a restore or failover (waybill database show)");
     WakeupAction::HandBack(LONGEST_DEFERRAL)
 }
 

@@ -71,7 +71,7 @@ pub async fn check(demo: &Installation, jobs: &[DemoJob], copies: &Path) -> anyh
         // Harbor has a schedule, which may deliver a file of its own while the demo runs.
         if site != PartnerSite::Harbor {
             let others = server.files.keys();
-            findings.expect(server.files.is_empty(), format!("{} has files of no job: {others:?}", site.name()));
+            findings.expect(server.files.is_empty(), format!("{} has unexpected files: {others:?}", site.name()));
         }
     }
     Ok(findings)
@@ -108,7 +108,7 @@ impl Findings {
             self.temporary_files += usize::from(temporary.is_some());
         }
         if self.failures.len() > failures_before {
-            "WRONG: see the end".clone_into(&mut finding.evidence);
+            "CHECK FAILED: see below".clone_into(&mut finding.evidence);
         }
         self.jobs.push(finding);
         Ok(())
@@ -124,23 +124,23 @@ impl Findings {
     ) -> anyhow::Result<()> {
         let path = job.final_path(record);
         let publishes = server.publishes(&path).count();
-        self.expect(publishes == 1, format!("the partner's log shows {publishes} publishes of {path}"));
+        self.expect(publishes == 1, format!("the partner's log shows that {path} was published {publishes} times"));
         let content = server.files.remove(&path);
         self.expect(content.is_some(), format!("the partner does not have {path}"));
         let Some(content) = content else { return Ok(()) };
 
         let sha256 = finding.note_file(&path, &content);
         let is_authorized = record.expected.as_ref().is_some_and(|file| file.sha256.to_string() == sha256);
-        self.expect(is_authorized, format!("{path} is not the file that was authorized"));
+        self.expect(is_authorized, format!("{path} does not match its recorded checksum"));
 
         let script = job.site.file_script().context("the demo cannot compute this partner's files")?;
         let country = record.scope.get("country").and_then(|country| country.as_str()).unwrap_or_default();
         let computed = demo.customers.compute_file(script, job.tenant, country).await?;
-        self.expect(computed.sha256 == sha256, format!("{path} is not the file that PostgreSQL computes"));
+        self.expect(computed.sha256 == sha256, format!("{path} does not match the source data"));
 
         if let Some((auxiliary, agreed)) = job.site.auxiliary_file(&path, &sha256) {
             let found = server.files.remove(&auxiliary);
-            self.expect(found == Some(agreed.into_bytes()), format!("{auxiliary} is missing or not as agreed"));
+            self.expect(found == Some(agreed.into_bytes()), format!("{auxiliary} is missing or has the wrong content"));
         }
         finding.rows = Some(computed.rows);
         finding.evidence = format!("{sha256:.12}…  {} rows", computed.rows);
@@ -159,15 +159,15 @@ impl Findings {
         let is_own = |line: &str| {
             job.case != Case::KilledBeforePublish || record.attempt.is_none_or(|id| line.contains(&id.to_string()))
         };
-        self.expect(!server.publishes(&path).any(is_own), format!("the partner's log shows a publish of {path}"));
-        self.expect(record.publish_intended_at.is_none(), format!("the job {} passed the publish fence", job.key));
+        self.expect(!server.publishes(&path).any(is_own), format!("the partner's log shows that {path} was published"));
+        self.expect(record.publish_intended_at.is_none(), format!("the job {} was authorized to publish", job.key));
         finding.evidence = String::from("never published");
 
         if job.case == Case::NameOccupied {
             let content = server.files.remove(&path).unwrap_or_default();
-            self.expect(content == FOREIGN_FILE, format!("the other file under {path} was changed"));
+            self.expect(content == FOREIGN_FILE, format!("the existing file {path} was changed"));
             finding.note_file(&path, &content);
-            finding.evidence.push_str("; the other file is unchanged");
+            finding.evidence.push_str("; the existing file is unchanged");
         }
     }
 }

@@ -74,7 +74,7 @@ impl Installation {
 
         let contacts: u32 = TENANTS.iter().map(|tenant| tenant.contacts).sum();
         output
-            .step(&format!("loading {contacts} contacts of two tenants, and compiling the plugins of four partners"))?;
+            .step(&format!("loading {contacts} contacts for two tenants, and compiling plugins for four partners"))?;
         let shutdown = CancellationToken::new();
         let start_host = async {
             let host = Host::start(&config, shutdown.clone()).await?;
@@ -119,7 +119,7 @@ impl Installation {
         while !condition().await? {
             if started.elapsed() > WAIT_AT_MOST || self.worker.as_ref().is_some_and(WorkerProcess::has_ended) {
                 let log = self.worker.as_ref().map(WorkerProcess::last_log_lines).unwrap_or_default();
-                bail!("the demo waited in vain until {what}; the worker's last log lines:\n{log}");
+                bail!("the demo gave up waiting until {what}; the worker's last log lines:\n{log}");
             }
             tokio::time::sleep(POLL_EVERY).await;
         }

@@ -32,12 +32,12 @@ impl Case {
             Self::Ordinary => "",
             Self::CanceledWhileQueued => "canceled while queued",
             Self::StoppedWhileBuilding => "asked to stop during the build",
-            Self::NameOccupied => "another file already had its final name",
+            Self::NameOccupied => "a file with the same name already existed",
             Self::NotEncodable => "its data does not fit the partner's encoding",
             Self::ServerDown => "the partner's server was down at first",
             Self::KilledBeforePublish => "its worker was killed during the upload",
-            Self::KilledAfterPublish => "its worker was killed right after publishing",
-            Self::Replacement => "the replacement, with the same key",
+            Self::KilledAfterPublish => "its worker was killed just after the file arrived",
+            Self::Replacement => "the retry, with the same delivery key",
         }
     }
 

@@ -33,13 +33,13 @@ pub fn instructions(demo: &Installation, directory: &DemoDirectory, link: &str) 
         commands.push(format!("sftp -P {port} -i {} {user}@127.0.0.1    # {}", key.display(), site.name()));
     }
     format!(
-        "\nEverything keeps running until Ctrl-C, in {}.\n\n  {}\n\n\
+        "\nEverything keeps running until you press Ctrl-C. The files are in {}. Commands to try:\n\n  {}\n\n\
          In the console:\n  \
-         approve the payments of {AWAITING}\n  \
+         approve the payments in {AWAITING}\n  \
          see the two payments that the bank has refused, and retry them\n  \
          settle the unknown outcome of PO-4711\n  \
          look at the set {SET}, and cancel PO-4712\n\n\
-         Sign in, once and within an hour: {link}\n",
+         Sign in with this link, which works once and expires in an hour: {link}\n",
         directory.path().display(),
         commands.join("\n  ")
     )

@@ -1,10 +1,10 @@
-//! `waybill demo`: real hosts deliver to private OpenSSH servers while things go wrong.
+//! `waybill demo` delivers files to local OpenSSH servers, causes failures along the way, and verifies the results.
 //!
-//! `installation` starts the database, the servers and the hosts. `scenes` is what happens to the jobs. `checks` compares
-//! the record with what the partners' servers have, and `summary` prints the result. `showcase` and `keep` leave work
-//! in the console.
+//! `installation` starts the database, the servers and the hosts. `scenes` creates the jobs and causes the failures.
+//! `checks` compares each job's recorded outcome with the files on the partners' servers, and `summary` prints the
+//! result. With `--keep`, `showcase` and `keep` add deliveries to explore in the console.
 //!
-//! The demo shows a few failures. The crash matrix and the chaos run of the tests cover all the others.
+//! The demo shows only a few failures. The crash matrix and the chaos test cover many more.
 
 mod checks;
 mod customers;
@@ -55,7 +55,7 @@ impl Demo {
         let started = Instant::now();
         let plugins = self.plugins.as_deref().map(partners::plugin_files).transpose()?;
         let directory = DemoDirectory::prepare(self.directory.as_deref())?;
-        let mut stop_signal = Box::pin(stop_signal().context("signals cannot be received")?);
+        let mut stop_signal = Box::pin(stop_signal().context("the signal handlers could not be installed")?);
 
         let mut installation = tokio::select! {
             () = &mut stop_signal => bail!(INTERRUPTED),
@@ -80,13 +80,13 @@ impl Demo {
         output: Output,
     ) -> anyhow::Result<()> {
         if self.keep {
-            output.step("adding a bank with the example for SEPA, and a partner who gets a set of files")?;
+            output.step("adding a bank that receives SEPA payments, and a partner that receives a set of files")?;
             showcase::add_partners(installation, directory).await?;
         }
         let mut jobs = scenes::ordinary_day(installation, output).await?;
         jobs.extend(scenes::killed_worker(installation, output).await?);
 
-        output.step("fetching every file with OpenSSH's sftp, and computing it again in PostgreSQL")?;
+        output.step("downloading every file with OpenSSH's sftp, and comparing it with the source data")?;
         let findings = checks::check(installation, &jobs, &directory.fetched()).await?;
         Summary::new(installation, &jobs, findings, started).await?.print(output, !self.keep)?;
 

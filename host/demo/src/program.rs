@@ -51,7 +51,7 @@ impl Program {
         let mut command = self.command()?;
         command.args(["serve", "--roles", "worker"]).stdout(file.try_clone()?).stderr(file);
         let child = command.spawn().context("a worker could not be started")?;
-        let pid = child.id().context("a worker ended as it started")?;
+        let pid = child.id().context("a worker exited right after it started")?;
         let watchdog = Watchdog::start(pid, Signal::KILL).context("a worker's watchdog could not be started")?;
         Ok(WorkerProcess { child, pid, log, _watchdog: watchdog })
     }

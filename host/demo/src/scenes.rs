@@ -36,7 +36,7 @@ pub async fn ordinary_day(demo: &mut Installation, output: Output) -> anyhow::Re
 
     let canceled = demo.create((ALDER, Northwind, "alder-nw-gb", "country=GB"), Case::CanceledWhileQueued).await?;
     demo.cancel(&canceled, "Wrong country").await?;
-    output.step(&format!("{}: canceled before a worker claims it", canceled.key))?;
+    output.step(&format!("{}: canceled before a worker starts it", canceled.key))?;
 
     let stopped = demo.create((ALDER, Harbor, "PO-4710", "seconds=3000"), Case::StoppedWhileBuilding).await?;
     demo.wait_for_state(&stopped, "Running").await?;
@@ -45,7 +45,7 @@ pub async fn ordinary_day(demo: &mut Installation, output: Output) -> anyhow::Re
 
     demo.servers.kestrel.put(FOREIGN_FILE, "alder/inbox/alder-ks-at.csv").await?;
     let occupied = demo.create((ALDER, Kestrel, "alder-ks-at", "country=AT"), Case::NameOccupied).await?;
-    output.step(&format!("{}: someone else has uploaded a file under its final name", occupied.key))?;
+    output.step(&format!("{}: another file with the same name is already on the server", occupied.key))?;
 
     let not_encodable = demo.create((ALDER, Meridian, "alder-md-pl", "country=PL"), Case::NotEncodable).await?;
     output.step(&format!("{}: the partner's encoding, windows-1252, lacks Polish letters", not_encodable.key))?;
@@ -54,7 +54,7 @@ pub async fn ordinary_day(demo: &mut Installation, output: Output) -> anyhow::Re
     for order in ORDINARY_JOBS {
         jobs.push(demo.create(order, Case::Ordinary).await?);
     }
-    output.step(&format!("{} more jobs go to two partners with different formats and names", ORDINARY_JOBS.len()))?;
+    output.step(&format!("{} more jobs go to two partners with different file formats", ORDINARY_JOBS.len()))?;
     for job in &jobs {
         demo.wait_for_state(job, job.case.final_state()).await?;
         output.step(&format!("{} → {}", job.key, job.case.final_state()))?;
@@ -70,7 +70,7 @@ pub async fn killed_worker(demo: &mut Installation, output: Output) -> anyhow::R
 
     // The proxies keep the worker from getting any further than these two points.
     let files = demo.servers.kestrel.files();
-    demo.wait_until("an upload has begun", async || {
+    demo.wait_until("an upload has started", async || {
         let Some(attempt) = demo.read(&uploading).await?.attempt else { return Ok(false) };
         let temporary = files.join(format!("{}/inbox/.{attempt}.part", uploading.tenant.name));
         Ok(temporary.metadata().is_ok_and(|file| file.len() > 0))
@@ -79,7 +79,7 @@ pub async fn killed_worker(demo: &mut Installation, output: Output) -> anyhow::R
     output.step(&format!("{}: the connection stalls in the middle of the upload", uploading.key))?;
     let final_path = files.join(published.final_path(&demo.read(&published).await?));
     demo.wait_until("a file is published", async || Ok(final_path.exists())).await?;
-    output.step(&format!("{}: the file is published, but the server's reply does not arrive", published.key))?;
+    output.step(&format!("{}: the file reaches the partner, but the server's confirmation is lost", published.key))?;
 
     let worker = demo.worker.take().context("no worker is running")?;
     output.step(&format!("the worker (process {}) is killed, and the partner's server goes down", worker.pid))?;
@@ -88,22 +88,25 @@ pub async fn killed_worker(demo: &mut Installation, output: Output) -> anyhow::R
     demo.servers.upload_proxy.repair();
     demo.servers.reply_proxy.repair();
     let pid = demo.start_worker().await?;
-    output.step(&format!("another worker starts (process {pid}); recovery waits until the old leases have expired"))?;
+    output.step(&format!("another worker starts (process {pid}); the killed worker's jobs must time out first"))?;
 
     demo.wait_for_event(&uploading, EventKind::ResolvedByRecovery).await?;
-    output.step(&format!("{}: recovery cannot know what the worker did → OutcomeUnknown", uploading.key))?;
+    output.step(&format!("{}: the worker did not record a result → OutcomeUnknown", uploading.key))?;
     demo.wait_for_state(&published, "OutcomeUnknown").await?;
     output
         .step(&format!("{}: the partner cannot be reached → OutcomeUnknown; nothing is sent again", published.key))?;
     demo.servers.kestrel.start_again().await?;
     output.step("the partner's server is up again")?;
     demo.wait_for_state(&published, "Completed").await?;
-    output.step(&format!("{}: the host finds the complete file under its final name → Delivered", published.key))?;
+    output.step(&format!("{}: Waybill finds the complete file on the partner's server → Delivered", published.key))?;
 
     demo.wait_for_state(&uploading, "Failed/NotDelivered").await?;
-    output.step(&format!("{}: its worker never passed the publish fence → Failed", uploading.key))?;
+    output.step(&format!(
+        "{}: the partial upload never got its final name, so nothing was delivered → Failed",
+        uploading.key
+    ))?;
     let replacement = demo.replace(&uploading, "The partner is still waiting for the file").await?;
     demo.wait_for_state(&replacement, "Completed").await?;
-    output.step(&format!("{}: a person retries the job (waybill job retry) → Delivered", uploading.key))?;
+    output.step(&format!("{}: an operator retries the job (waybill job retry) → Delivered", uploading.key))?;
     Ok([uploading, replacement, published])
 }

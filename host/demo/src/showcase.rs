@@ -94,13 +94,13 @@ pub async fn deliver(demo: &Installation, directory: &DemoDirectory, output: Out
 
     let admin = token(program, "admin", "admin").await?;
     let link: Value = program.run(&["console"], Some((console, &admin))).await?;
-    Ok(link.get("url").and_then(Value::as_str).context("the host gave no link")?.to_owned())
+    Ok(link.get("url").and_then(Value::as_str).context("the host returned no sign-in link")?.to_owned())
 }
 
 async fn token(program: &Program, name: &str, role: &str) -> anyhow::Result<String> {
     let issued: Value =
         program.run(&["token", "create", name, "--role", role, "--all-tenants", "--as", ADMIN], None).await?;
-    Ok(issued.get("token").and_then(Value::as_str).context("the answer has no token")?.to_owned())
+    Ok(issued.get("token").and_then(Value::as_str).context("the response contains no token")?.to_owned())
 }
 
 /// Creates a job for the bank, and returns the checksum of its file once that waits.
@@ -109,7 +109,7 @@ async fn await_approval(demo: &Installation, key: &str) -> anyhow::Result<String
     demo.program.job::<Value>(ALDER, &["create", "--destination", "bank", "--key", key]).await?;
     told(demo, key, CHECKSUM, Value::is_string).await?;
     let story: Value = demo.program.run(&["job", "explain", key, "--tenant", ALDER.name], None).await?;
-    Ok(story.pointer(CHECKSUM).and_then(Value::as_str).context("the file no longer waits")?.to_owned())
+    Ok(story.pointer(CHECKSUM).and_then(Value::as_str).context("the file no longer awaits approval")?.to_owned())
 }
 
 /// Waits until the job's explanation has a wanted value at this place.

@@ -16,9 +16,9 @@ use crate::jobs::{Case, DemoJob};
 use crate::output::Output;
 
 const ABOUT_EVIDENCE: &str = "\
-The evidence of a delivered job is the SHA-256 of its file, fetched from the partner with OpenSSH's sftp. It matches the
-file that was authorized, and the file that PostgreSQL computes from the customers' data. Done-files and checksum files
-are as agreed. The partners' own logs show that each of these jobs published once, and that no other job published.";
+For each delivered job, the evidence is the SHA-256 of the file on the partner's server. It matches both the checksum
+that Waybill recorded and one that PostgreSQL computed from the source data. Trigger and checksum files are correct too.
+The servers' own logs show that each of these jobs delivered its file once, and that no other job delivered a file.";
 
 /// What the demo prints at its end. The serialized names are the keys of `waybill demo --json`.
 #[derive(Debug, Serialize)]
@@ -100,7 +100,7 @@ impl Summary {
         let delivered = jobs.iter().filter(|job| job.state == "Completed").count();
         output.say(&format!(
             "\n{ABOUT_EVIDENCE}\n\nAll {checks} checks passed: {delivered} of {} jobs delivered, and all \
-             {files_at_partners} files at the partners accounted for. {:.0} s.",
+             {files_at_partners} files on the partners' servers accounted for. The demo took {:.0} s.",
             jobs.len(),
             self.seconds
         ))

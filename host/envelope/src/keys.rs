@@ -32,7 +32,7 @@ impl KeyError {
             return self;
         }
         Self {
-            why: format!("{} (the file holds {keys} keys: remove this one if another replaces it)", self.why),
+            why: format!("{} (the file contains {keys} keys: remove this one if another replaces it)", self.why),
             ..self
         }
     }
@@ -76,14 +76,11 @@ pub(crate) fn usable_part(
     }
     let own = own_signatures(whole);
     if own.is_empty() {
-        return Err(refused(
-            whole,
-            &format!("has no signature by itself that can be verified ({KINDS}); get another key"),
-        ));
+        return Err(refused(whole, &format!("has no self-signature that can be verified ({KINDS}); get another key")));
     }
     let expires = own.iter().find_map(|signature| expiry(primary, signature));
     if let Some(end) = expires.filter(|end| *end <= now) {
-        let why = format!("expired on {}; get it with a later date, or its successor", end.date());
+        let why = format!("expired on {}; get a renewed copy or a new key", end.date());
         return Err(KeyError { expired: Some(end), ..refused(whole, &why) });
     }
     let ciphers =
@@ -116,7 +113,7 @@ pub(crate) fn usable_part(
             let why = format!("has a subkey for {}, which {why}; get it with a new subkey", purpose.noun());
             Err(KeyError { expired, ..refused(whole, &why) })
         }
-        None => Err(refused(whole, &format!("has no part for {}; get a key that has one", purpose.noun()))),
+        None => Err(refused(whole, &format!("cannot be used for {}; get a key that can", purpose.noun()))),
     }
 }
 

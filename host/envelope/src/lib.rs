@@ -1,5 +1,5 @@
-//! Wraps a file in gzip or a ZIP archive, then in OpenPGP's signature and encryption, and takes the same layers off a
-//! partner's answer. No plugin sees a private key or a password.
+//! Wraps a file in gzip or a ZIP archive, then in OpenPGP's signature and encryption, and removes the same layers from
+//! a partner's answer. No plugin sees a private key or a password.
 //!
 //! Any program that follows RFC 4880 can read the message: it is signed in one pass, inside a packet with a
 //! modification detection code. Wrapping streams the file and blocks the thread.

@@ -24,7 +24,7 @@ const CLEAR_SIGNED: &[u8] = b"-----BEGIN PGP SIGNED MESSAGE-----";
 /// A message that is signed in clear text is verified in memory.
 const MOST_CLEAR_SIGNED_BYTES: u64 = 16 << 20;
 const UNSIGNED: &str =
-    "it has no OpenPGP signature, and `signed_by` under [answers] demands one; ask the partner to sign its answers";
+    "it has no OpenPGP signature, and `signed_by` under [answers] requires one; ask the partner to sign its answers";
 
 /// Why a file cannot be opened. It continues a sentence about the file, and says what to do.
 #[derive(Debug, thiserror::Error)]

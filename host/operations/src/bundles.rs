@@ -178,7 +178,9 @@ impl DestinationStatus {
             why,
             in_database: state.as_ref().map(|state| state.revision),
             next: state.as_ref().and_then(resumed_by),
-            checked: check.as_ref().map_or_else(|| "not since its last change".to_owned(), CheckSummary::in_few_words),
+            checked: check
+                .as_ref()
+                .map_or_else(|| "not checked since last change".to_owned(), CheckSummary::in_few_words),
             check,
         })
     }
@@ -266,7 +268,8 @@ fn apart(
     let differ = store::differing_digests(&state.digests, &own);
     Ok(if order == Some(Ordering::Greater) {
         let why = format!(
-            "hosts still use revision {in_database}, not {revision}: they are compiling the new one, or their log says why they refuse it"
+            "hosts still use revision {in_database}, not {revision}: either they are compiling the new one, or \
+             they refused it (see their logs)"
         );
         Some(("older version serves", why))
     } else if order == Some(Ordering::Less) {
@@ -275,7 +278,12 @@ fn apart(
         );
         Some(("older than the database's", why))
     } else if order.is_none() && !differ.is_empty() {
-        Some(("not joined", "another partner.toml is in force: no host has loaded this one yet, or it is an outdated copy (see `waybill doctor`)".to_owned()))
+        Some((
+            "not joined",
+            "a different partner.toml is active: no host has loaded this one yet, or it is an outdated copy (see \
+             `waybill doctor`)"
+                .to_owned(),
+        ))
     } else if !differ.is_empty() {
         refused(manifest, destination, &goes_on(Some(state), hosts), &JoinOutcome::SameRevision { differ })
     } else if state.digests != own || state.name != destination.name {

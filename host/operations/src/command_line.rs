@@ -83,7 +83,7 @@ fn known_part(action: &Action) -> String {
 }
 
 /// The placeholder for what becomes of the rows of a delivery that is given up.
-pub(crate) const ANY_ROWS_DECISION: &str = "OWED_OR_HELD_OR_WRITTEN-OFF";
+pub(crate) const ANY_ROWS_DECISION: &str = "'owed|held|written-off'";
 
 /// An input's option, and the placeholder for its value.
 const fn option(input: Input) -> (&'static str, &'static str) {

@@ -154,7 +154,7 @@ impl Automation {
             let (state, verb) = if one.waits {
                 (format!("waits for `waybill partner resume {destination} --schedule {name} --last-run TIME`"), "would")
             } else {
-                ("goes on".to_owned(), "will")
+                ("continues".to_owned(), "will")
             };
             let runs = if one.missed_runs.is_empty() {
                 "No run is due.".to_owned()
@@ -162,7 +162,7 @@ impl Automation {
                 let more = if one.more_runs { "more than " } else { "" };
                 let jobs = if one.merged { " in one job" } else { "" };
                 let count = counted(one.missed_runs.len() as u64, "run");
-                format!("It {verb} make up for {more}{count}{jobs}: {}.", named(&one.missed_runs))
+                format!("It {verb} catch up on {more}{count}{jobs}: {}.", named(&one.missed_runs))
             };
             let text = format!("The schedule {name} of {destination} {state}. {runs}");
             AutomationLine { tenant: one.tenant, destination: one.destination, waits: one.waits, text }
@@ -171,14 +171,15 @@ impl Automation {
             let destination = &one.destination_name;
             let state = if one.waits {
                 format!(
-                    "waits for `waybill partner serial {destination} --last NUMBER`, and so do the jobs that it numbers"
+                    "waits for `waybill partner serial {destination} --last NUMBER`, and so do jobs that need a \
+                     serial number"
                 )
             } else {
-                "goes on".to_owned()
+                "continues".to_owned()
             };
             let last = one.last.map_or_else(
-                || "No number is on record.".to_owned(),
-                |last| format!("The last number on record is {last}."),
+                || "No number is recorded.".to_owned(),
+                |last| format!("The last recorded number is {last}."),
             );
             let text = format!("The counter of {destination} {state}. {last}");
             AutomationLine { tenant: one.tenant, destination: one.destination, waits: one.waits, text }
@@ -188,14 +189,16 @@ impl Automation {
             let state = if one.waits {
                 format!("waits for `waybill job retry --destination {destination} --automatically {}`", one.times)
             } else {
-                "goes on".to_owned()
+                "continues".to_owned()
             };
             let keys = match (one.delivery_keys.is_empty(), one.waits) {
                 (true, _) => "It covers no failed delivery.".to_owned(),
-                (false, true) => format!("It would have replaced these keys, which are left to you: {keys}."),
-                (false, false) => format!("It will replace these keys: {keys}."),
+                (false, true) => {
+                    format!("It would have retried these deliveries, which you must now decide about: {keys}.")
+                }
+                (false, false) => format!("It will retry these deliveries: {keys}."),
             };
-            let text = format!("The standing order of {destination} {state}. {keys}");
+            let text = format!("Automatic retry for {destination} {state}. {keys}");
             AutomationLine { tenant: one.tenant, destination: one.destination, waits: one.waits, text }
         });
         schedules.chain(counters).chain(orders).chain(self.rows.iter().map(line_of_rows)).collect()
@@ -207,14 +210,14 @@ impl Automation {
             let counts = [
                 (self.schedules.iter().filter(|one| one.waits == waits).count(), "schedule"),
                 (self.counters.iter().filter(|one| one.waits == waits).count(), "counter"),
-                (self.standing_orders.iter().filter(|one| one.waits == waits).count(), "standing order"),
-                (self.rows.iter().filter(|one| one.waits_because.is_some() == waits).count(), "row record"),
+                (self.standing_orders.iter().filter(|one| one.waits == waits).count(), "automatic retry rule"),
+                (self.rows.iter().filter(|one| one.waits_because.is_some() == waits).count(), "ledger"),
             ];
             let named =
                 counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| counted(count as u64, what));
             named.collect::<Vec<_>>().join(", ")
         };
-        [("Going on", count(false)), ("Waiting for a statement of their own", count(true))]
+        [("Continuing", count(false)), ("Waiting for a separate confirmation", count(true))]
             .into_iter()
             .filter(|(_, counts)| !counts.is_empty())
             .fold(String::new(), |text, (heading, counts)| text + " " + heading + ": " + &counts + ".")
@@ -224,14 +227,18 @@ impl Automation {
 fn line_of_rows(rows: &RowsInHold) -> AutomationLine {
     let destination = &rows.destination_name;
     let text = match rows.waits_because {
-        None => format!("The record of rows of {destination} goes on."),
-        Some(why) if why.is_question() => format!("The record of rows of {destination} waits. {}", why.sentence()),
+        None => format!("The ledger of {destination} needs no confirmation."),
+        Some(why) if why.is_question() => format!("The ledger of {destination} needs confirmation. {}", why.sentence()),
         Some(why) => {
-            let lacking =
-                if why == RowsWait::Restored { "in the time that was lost" } else { "before it had this row_key" };
+            let lacking = if why == RowsWait::Restored {
+                "during the time that the database lost"
+            } else {
+                "before this row_key was set"
+            };
             format!(
-                "The record of rows of {destination} waits for `waybill partner resume {destination} --rows-complete --reason WORDS`, and so do its jobs. \
-                 First add the rows that left {lacking} with `waybill row skip {destination} --keys FILE`, or they leave again."
+                "Jobs for {destination} wait until its ledger is confirmed. First record the rows that were sent \
+                 {lacking} with `waybill row skip {destination} --keys FILE`, or they will be sent again. Then run \
+                 `waybill partner resume {destination} --rows-complete --reason WHY`."
             )
         }
     };
@@ -254,7 +261,10 @@ pub async fn warnings(pool: &Pool, acceptance: &LossAcceptance) -> Result<String
     };
     let (forgotten, mut warnings) = (store::forgotten_deliveries(pool, only).await?, String::new());
     if !forgotten.is_empty() {
-        let known = format!("a host was cleared to publish {}, and the database has forgotten that", named(&forgotten));
+        let known = format!(
+            "the database has no record of deliveries that a host was authorized to publish ({})",
+            named(&forgotten)
+        );
         if standing && acceptance.fences_intact {
             let text = format!(
                 "commits were lost: {known}. Nothing was recorded. Settle the jobs that were delivered with \
@@ -262,11 +272,11 @@ pub async fn warnings(pool: &Pool, acceptance: &LossAcceptance) -> Result<String
             );
             return Err(OperationError::conflict("DeliveryForgotten", Message::new(text)));
         }
-        warnings = format!("Warning: {known}. Other deliveries may be forgotten too. ");
+        warnings = format!("Warning: {known}. Other deliveries may be missing too. ");
     }
     if standing && !store::waits_for_standby(pool).await? {
-        warnings += "Warning: this server waits for no standby (synchronous_standby_names is empty), so a failover may \
-                     lose commits and send files twice. Make the standby synchronous. ";
+        warnings += "Warning: this server has no synchronous standby (synchronous_standby_names is empty), so a failover \
+             may lose commits and send files twice. Make the standby synchronous. ";
     }
     Ok(warnings)
 }
@@ -286,16 +296,19 @@ pub async fn accept(pool: &Pool, acceptance: LossAcceptance) -> Result<String, O
         (false, _) => "Interrupted deliveries stay unknown until evidence settles them.",
     };
     match store::accept_loss(pool, acceptance).await? {
-        LossAcceptanceOutcome::Recorded { system, timeline } => {
-            Ok(format!("{about} released on system {system}, timeline {timeline}{later}. {interrupted}"))
-        }
+        LossAcceptanceOutcome::Recorded { system, timeline } => Ok(format!(
+            "{about} taken out of recovery mode on PostgreSQL system {system}, timeline {timeline}{later}. \
+             {interrupted}"
+        )),
         LossAcceptanceOutcome::NoSuchJob => Err(OperationError::not_found(
             "NotFound",
             Message::new(format!("there is no {about}; nothing was recorded")),
         )),
         LossAcceptanceOutcome::NothingLost => {
-            let text =
-                format!("{about}: not held back, so nothing was recorded; `waybill database show` shows what is");
+            let text = format!(
+                "{about}: not blocked by recovery mode, so nothing was recorded; `waybill database show` lists \
+                     what is blocked"
+            );
             Err(OperationError::conflict("NothingLost", Message::new(text)))
         }
         LossAcceptanceOutcome::WordsMissing => {

@@ -112,12 +112,12 @@ impl Keeping {
             ("Kept files", kept),
             (
                 "Clear text",
-                either(self.keep_clear_text, "kept beside an encrypted file", "not kept of an encrypted file"),
+                either(self.keep_clear_text, "stored alongside an encrypted file", "not stored for encrypted files"),
             ),
             (
                 "Approval",
                 either(self.approval, "a second person approves each file", "no second person is needed")
-                    + &either(self.independent_approver, ", with a token that no author issued", ""),
+                    + &either(self.independent_approver, ", with a token that the job's authors did not issue", ""),
             ),
             ("Same content", either(self.same_content_waits, "waits for an approval", "is delivered")),
         ]
@@ -141,10 +141,12 @@ impl DestinationProfile {
     /// A label and a text for each thing that its record of rows says.
     pub fn row_facts(&self) -> Vec<(&'static str, String)> {
         let record = &self.record_of_rows;
-        let times =
-            record.delivered_until.iter().map(|(query, time)| ("Delivered until", format!("{time} (query {query})")));
+        let times = record.delivered_until.iter().map(|(query, time)| {
+            let which = if self.keyed_queries.len() > 1 { format!(" (query {query})") } else { String::new() };
+            ("Watermark", format!("{time}{which}"))
+        });
         let owed = crate::row_words::owed(&record.owed)
-            .unwrap_or_else(|| "No row that was found is waiting for a later file.".to_owned());
+            .unwrap_or_else(|| "No rows are known to be waiting for a later file.".to_owned());
         let balance = record
             .balanced_at
             .zip(record.balance.as_ref())
@@ -212,7 +214,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
                 expected.times().rule_for_days_off().map(|rule| format!(" ({})", rule.in_words())).unwrap_or_default();
             let (cron, zone) = (expected.cron, expected.time_zone.unwrap_or_default());
             format!(
-                "Another program creates its jobs. A file is due by the times of `{cron}` in {}{days_off}.",
+                "Another program creates the jobs. Files are due on the schedule `{cron}` in {}{days_off}.",
                 zone.name()
             )
         }),

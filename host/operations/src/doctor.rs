@@ -3,6 +3,7 @@
 pub mod acknowledge;
 pub(crate) mod concerns;
 mod diagnosis;
+mod outbox;
 mod rows;
 mod schedules;
 pub(crate) mod storage;
@@ -13,7 +14,7 @@ use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
 use waybill_rules::policy::WaitReason;
 use waybill_store::Pool;
-use waybill_store::health::{self, ChannelHealth, DestinationHealth, Health};
+use waybill_store::health::{self, DestinationHealth, Health};
 use waybill_store::hosts::{self, Host, HostRole};
 use waybill_store::order::{self, ShortCounter};
 use waybill_store::owed::findings::{self, Acknowledgment, RecordedFinding};
@@ -30,12 +31,8 @@ use crate::waiting;
 use crate::words::counted;
 
 const QUEUED_TOO_LONG_SECONDS: u32 = 3600;
-const UNDRAINED_TOO_LONG_SECONDS: u32 = 300;
-const UNSENT_TOO_LONG_SECONDS: u32 = 900;
 /// The most files of one state that a check names.
 const MOST_FILES: u16 = 50;
-/// This many reclaimed outbox entries in an hour are more than two pages of the default size.
-const FREQUENT_RECLAIMS: u32 = 25;
 const CLOCK_TOLERANCE_SECONDS: f64 = 5.0;
 const LEAST_FREE_MIB: u32 = 1024;
 const EXPIRY_NOTICE: Duration = Duration::days(14);
@@ -101,6 +98,7 @@ impl Examination {
             self.schedules.diagnoses(),
             self.of_outbox(),
             self.of_hosts(),
+            self.of_credentials(),
         ]
         .concat()
         .into_iter()
@@ -120,7 +118,7 @@ impl Examination {
                 one.acknowledged.truncate(MOST_FILES.into());
             }
             if all > one.findings.len() {
-                one.findings.push(format!("and {} more, which makes {all}", all - one.findings.len()));
+                one.findings.push(format!("and {} more ({all} in total)", all - one.findings.len()));
             }
         }
         diagnoses
@@ -152,7 +150,7 @@ impl Examination {
             problem(
                 "restore",
                 self.health.held.then(|| "the database was restored or failed over".to_owned()),
-                "All jobs are held back. Run `waybill database recover`; `waybill database show` lists what is held.",
+                "Waybill is in recovery mode, so no job starts. Run `waybill database recover`.",
             ),
             problem(
                 "database_settings",
@@ -189,12 +187,13 @@ impl Examination {
                         one.queued
                     ))
                 }),
-                "Its jobs wait for a person. Fix the cause, then run `waybill partner resume`.",
+                "Jobs for these destinations are blocked. Fix the cause, then run `waybill partner resume`.",
             ),
             problem_at(
                 "unserved",
                 each(&|one| some(one.queued, "queued").filter(|_| one.enabled && !is_served(one))),
-                "No running worker has its bundle. See `waybill partner list` and `waybill host list`.",
+                "No running worker has loaded the bundle for these destinations. See `waybill partner list` and \
+                 `waybill host list`.",
             ),
             problem_at(
                 "oldest_queued",
@@ -209,12 +208,13 @@ impl Examination {
                             format!("{} minutes{}", one.oldest_queued_seconds / 60, why.unwrap_or_default())
                         })
                 }),
-                "A job has been due for over an hour. `waybill job explain` says what it waits for.",
+                "A job has been due for over an hour. See `waybill job explain` for what it is waiting for.",
             ),
             problem_at(
                 "swept_often",
                 each(&|one| some(one.swept_often, "queued")),
-                "These jobs were woken three times, and no worker got the wake-up. Check the broker and the dead letters.",
+                "Workers were notified of these jobs three times, but none received the notification. Check the \
+                 broker and `waybill outbox list`.",
             ),
         ]
     }
@@ -228,75 +228,10 @@ impl Examination {
         vec![problem_at(
             "serial_runs_out",
             self.short_counters.iter().map(|one| (one.destination, finding(one))),
-            "A job without a number fails, and holds up later ones. Agree with the partner on more digits in `{serial:N}` or a higher `last`, or on a counter that starts again, as in `serial = { first = 1, last = 999 }` or `{ first = 1, reset = \"daily\" }`. Then replace a job that has failed.",
+            "When no serial number is left, the next job fails and blocks later ones. Agree with the partner on \
+             more digits in `{serial:N}`, a higher `last`, or a counter that restarts, as in `serial = { first = \
+             1, last = 999 }` or `{ first = 1, reset = \"daily\" }`. Then retry any failed job.",
         )]
-    }
-
-    fn of_outbox(&self) -> Vec<Diagnosis> {
-        let each = |find: fn(&ChannelHealth) -> Option<String>| {
-            self.health.channels.iter().filter_map(move |one| Some(format!("{}: {}", one.name, find(one)?)))
-        };
-        let owners: Vec<_> = self.hosts.iter().filter_map(|host| host.report.outbox_owner.as_ref()).collect();
-        let collides = |host: &Host| {
-            let owner = host.report.outbox_owner.as_ref()?;
-            if host.report.claim_leases_off && owners.len() > 1 {
-                return Some("drains without claim leases, and not alone".to_owned());
-            }
-            (owners.iter().filter(|other| **other == owner).count() > 1).then(|| format!("shares the owner {owner}"))
-        };
-        vec![
-            problem(
-                "dead_letters",
-                each(|one| some(one.dead, "dead")),
-                "The drain has given up on these. See `waybill outbox list`, fix the cause, then `waybill outbox replay`.",
-            ),
-            note(
-                "retries",
-                each(|one| some(one.retrying, "retrying")),
-                "These failed and will be tried again. `waybill outbox list --retrying` shows why.",
-            ),
-            problem(
-                "undrained",
-                each(|one| some(one.ready, "ready").filter(|_| one.oldest_ready_seconds > UNDRAINED_TOO_LONG_SECONDS)),
-                "Entries have been ready for over five minutes. Run a host with the role upkeep, and with this channel in its configuration.",
-            ),
-            problem(
-                "unsent_events",
-                each(|one| {
-                    (one.oldest_unsent_seconds > UNSENT_TOO_LONG_SECONDS)
-                        .then(|| format!("{} minutes", one.oldest_unsent_seconds / 60))
-                }),
-                "An event or a message has not been sent for over 15 minutes. Its receiver fails, or keeps asking to wait. The host's log says which.",
-            ),
-            problem(
-                "refused_recipients",
-                self.health.refused_recipients.iter().map(|one| {
-                    format!("{} of the channel {}: {}", one.address, one.channel, one.reply.replace(": ", ", "))
-                }),
-                "These people did not get the latest mail, and the others did. Correct `to` under [[notify]] and reload the hosts, or have the mailbox repaired. The finding also ends with the next mail that reaches them.",
-            ),
-            problem(
-                "expired_claims",
-                each(|one| some(one.expired, "expired")),
-                "A dispatcher died or hangs, and no other has taken over. Check the hosts with the role upkeep.",
-            ),
-            problem(
-                "frequent_reclaims",
-                each(|one| some(one.reclaimed, "in the last hour").filter(|_| one.reclaimed >= FREQUENT_RECLAIMS))
-                    .filter(|_| !storage::explains_reclaims(&self.hosts, self.now)),
-                "Dispatchers crash, or take longer than their lease. Read their logs, or raise `[dispatcher] lease_seconds`.",
-            ),
-            problem(
-                "duplicate_workers",
-                self.each_host(collides),
-                "Entries may be emitted twice, or nobody can tell by whom. Turn claim leases on, and give each host its own owner.",
-            ),
-            note(
-                "claim_leases",
-                self.each_host(|host| host.report.claim_leases_off.then(|| "claim leases are off".to_owned())),
-                "Only one host may have the role upkeep while `[dispatcher] claim_leases` is false.",
-            ),
-        ]
     }
 
     fn of_hosts(&self) -> Vec<Diagnosis> {
@@ -306,27 +241,20 @@ impl Examination {
         let brokers: BTreeSet<_> = self.hosts.iter().filter_map(|host| host.report.broker.as_ref()).collect();
         let mut broker = self.each_host(|host| host.report.broker_unreachable.then(|| "cannot reach it".to_owned()));
         broker.extend((brokers.len() > 1).then(|| "some hosts use PostgreSQL and others NATS".to_owned()));
-        let expiries = || self.hosts.iter().flat_map(|host| &host.report.expiries);
-        let ending = expiries().filter_map(|one| {
-            let at = one.at.filter(|at| at.0 < self.now + EXPIRY_NOTICE)?;
-            Some(format!("{} {} at {at}", one.what, if at.0 < self.now { "ended" } else { "ends" }))
-        });
-        let tokens = self.health.expiring_tokens.iter().map(|token| {
-            let ends = if token.has_expired { "ended" } else { "ends" };
-            format!("the token {} ({:.8}) {ends} at {}", token.name, token.id.to_string(), token.expires_at)
-        });
         vec![
             if self.health.is_read_only {
                 problem(
                     "hosts",
                     ["no host can work, because the database is read-only".to_owned()],
-                    "Providers do that when its disk is full. Make room, turn `default_transaction_read_only` off, and restart the hosts.",
+                    "Cloud providers make a database read-only when its disk is full. Free up space, turn \
+                     `default_transaction_read_only` off, and restart the hosts.",
                 )
             } else {
                 problem(
                     "hosts",
                     missing.map(|role| format!("no running host has the role {}", role.as_str())),
-                    "Nothing is delivered without both a worker and upkeep. Start `waybill serve`. If it is running, read its log: the database's disk may be full.",
+                    "Deliveries need both of the host roles worker and upkeep. Start `waybill serve`. If it is \
+                     running, read its log: the database's disk may be full.",
                 )
             },
             problem(
@@ -339,16 +267,17 @@ impl Examination {
                 self.each_host(|host| {
                     Some(host.report.clock_ahead_seconds)
                         .filter(|ahead| ahead.abs() > CLOCK_TOLERANCE_SECONDS)
-                        .map(|ahead| format!("{ahead:+.0} s against the database"))
+                        .map(|ahead| format!("its clock differs from the database's by {ahead:+.0} s"))
                 }),
-                "Leases are safe, but buckets, receivers of webhooks and sign-ins may refuse the host. Run NTP on both machines.",
+                "This host's clock differs from the database's, so bucket uploads, webhooks and sign-ins may fail. \
+                 Run NTP on both machines.",
             ),
             problem(
                 "disk",
                 self.each_host(|host| {
                     host.report.free_mib.filter(|free| *free < LEAST_FREE_MIB).map(|free| format!("{free} MiB free"))
                 }),
-                "Files are built in the data directory, and their jobs wait while it is full. Make room.",
+                "Free up space in the data directory. Files are built there, so jobs wait while it is full.",
             ),
             self.of_bundles(),
             problem(
@@ -357,39 +286,58 @@ impl Examination {
                     let logins = &host.report.refused_logins;
                     (!logins.is_empty()).then(|| format!("cannot log in to the database as {}", logins.join(", ")))
                 }),
-                "The work of these logins waits. Give the host and the database the same passwords; the host's log has the database's reply.",
+                "Work that needs these database roles is blocked. Make sure that the host has their current \
+                 passwords. The database's error is in the host's log.",
             ),
             problem(
                 "reload",
                 self.each_host(|host| {
                     host.report.reload_refused.then(|| "did not reload its configuration".to_owned())
                 }),
-                "It runs with its earlier settings, and its log says why. Correct the cause, and reload it again.",
+                "The host still uses its previous settings. Fix the error shown in its log, and reload again.",
             ),
             note(
                 "needs_restart",
                 self.each_host(|host| Some(host.report.needs_restart.join(", ")).filter(|keys| !keys.is_empty())),
-                "These keys have changed, and a reload does not apply them. Restart the host.",
+                "These settings have changed, but a reload cannot apply them. Restart the host.",
             ),
+        ]
+    }
+
+    fn of_credentials(&self) -> Vec<Diagnosis> {
+        let expiries = || self.hosts.iter().flat_map(|host| &host.report.expiries);
+        let ending = expiries().filter_map(|one| {
+            let at = one.at.filter(|at| at.0 < self.now + EXPIRY_NOTICE)?;
+            Some(format!("{} {} at {at}", one.what, if at.0 < self.now { "expired" } else { "expires" }))
+        });
+        let tokens = self.health.expiring_tokens.iter().map(|token| {
+            let ends = if token.has_expired { "expired" } else { "expires" };
+            format!("the token {} ({:.8}) {ends} at {}", token.name, token.id.to_string(), token.expires_at)
+        });
+        vec![
             problem(
                 "expiry",
                 ending.chain(tokens),
-                "These end within 14 days, or have ended. Renew them. A token of Waybill stays here until a new one with its name is in use, or you run `waybill token revoke ID`.",
+                "These credentials have expired, or will within 14 days. Renew them. A Waybill token stays listed \
+                 until a new one with the same name is used, or you run `waybill token revoke ID`.",
             ),
             problem(
                 "keys",
                 expiries().filter_map(|one| Some(format!("{} cannot be used: {}", one.what, one.unusable.as_ref()?))),
-                "Jobs of these destinations wait, or their answers cannot be read if the key is for those. Correct the key, then run `waybill partner check`.",
+                "An unusable key blocks the destination's jobs or, if it is a key for answers, the reading of \
+                 answers. Fix the key, then run `waybill partner check`.",
             ),
             note(
                 "signs_finished_files",
                 self.hosts.iter().flat_map(|host| host.report.signs_finished_files.clone()),
-                "Whoever may create a job there can have a file of their choice signed with your key. Unless that is meant, set `files = false` under [destination.rules]. Otherwise limit tokens to their destinations, or set `approval = true`.",
+                "Anyone who can create jobs for these destinations can have any file signed with your key. To \
+                 prevent that, set `files = false` under [destination.rules]. If you need uploads, limit tokens to \
+                 their destinations, or set `approval = true`.",
             ),
             note(
                 "expiry_unknown",
                 expiries().filter(|one| one.at.is_none() && one.unusable.is_none()).map(|one| one.what.clone()),
-                "The host cannot tell when these end.",
+                "The host cannot determine when these credentials expire.",
             ),
         ]
     }
@@ -398,7 +346,8 @@ impl Examination {
         let mut diagnosis = problem(
             "bundles",
             self.hosts.iter().flat_map(|host| host.report.refused_bundles.clone()),
-            "Correct the bundle. Until then, a host that has an earlier version goes on delivering with that one, unless the change asks for encryption, signing or approval.",
+            "Fix the bundle. Until then, hosts that loaded an earlier version keep delivering with it, unless the \
+             change requires encryption, signing or approval.",
         );
         for (why, unchanged) in self.hosts.iter().flat_map(|host| &host.report.refused_destinations) {
             diagnosis.destinations.entry(why.clone()).or_default().extend(unchanged);
@@ -433,6 +382,7 @@ fn some(count: u32, what: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
+    use waybill_store::health::ChannelHealth;
 
     use super::*;
 

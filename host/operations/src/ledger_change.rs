@@ -15,17 +15,19 @@ pub(crate) fn sentence(change: &LedgerChange) -> Option<String> {
     let was = if was == "renamed_query" { "its rows under another name and with other SQL" } else { was };
     let mut text = match change.wait {
         RowsWait::OtherReceiver => format!("The address was {was}, and is now {now}."),
-        RowsWait::OtherSource => format!("The query {query} read {was}, and now reads {now}."),
+        RowsWait::OtherSource => format!("The query {query} used to read {was}, and now reads {now}."),
         RowsWait::OtherKeyType => format!("The key of the query {query} was {was}, and is now {now}."),
         RowsWait::EarlierFiles => format!(
-            "Rows that were skipped or written off under a former key must be skipped again. Their number is {}.",
+            "Rows that were skipped or written off under the previous row key ({} in total) must be skipped again.",
             change.write_offs?
         ),
         RowsWait::Takeover => format!("The other destination is {}.", change.other_destination.as_ref()?),
         RowsWait::Restored | RowsWait::Purged => return None,
     };
     if change.was_used_before {
-        text.push_str(" That was in use before, so its own record goes on after either answer.");
+        text.push_str(
+            " However, this configuration was used before, so its existing ledger is reused whichever answer you give.",
+        );
     }
     Some(text)
 }

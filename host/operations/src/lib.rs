@@ -1,11 +1,12 @@
-//! What can be said about jobs and partners, and what can be done with them: the same for every front end.
+//! Queries and actions on jobs and partners, shared by the command line, the API and the console.
 //!
-//! An operation takes a pool under the login that may do it, and the tenant on whose behalf it acts. Another tenant's
-//! job or destination looks like a missing one. It answers with a value or with a [`Refusal`], and prints nothing.
-//! [`bundles`] and [`database`] are about the installation as a whole, and so have no tenant.
+//! An operation takes a connection pool for the database role that it needs, and the tenant that it acts for. Another
+//! tenant's job or destination is reported as not found. Operations return a value or a [`Refusal`], and print nothing.
+//! [`bundles`] and [`database`] cover the whole installation, so they take no tenant.
 //!
-//! What a person can do next is an [`Action`]. A [`Message`] refers to actions and inputs by type, so that a terminal
-//! can show a command where a page shows a button. [`command_line`] is the terminal's notation, [`http`] the API's.
+//! An [`Action`] is a step that the user can take next. A [`Message`] refers to actions and inputs by type, so that a
+//! terminal can show a command where a page shows a button. [`command_line`] renders them for the terminal, and
+//! [`http`] for the API.
 
 mod action;
 pub mod answers;

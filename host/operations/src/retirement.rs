@@ -15,7 +15,7 @@ pub fn in_words(owed: &StillOwed, tenant: Uuid, destination: Uuid) -> String {
         (
             owed.open_jobs,
             "open job",
-            format!("Queued jobs will not leave. To give them up, see `waybill job list {at_it} --status queued`."),
+            format!("Queued jobs will not be sent. To give them up, see `waybill job list {at_it} --status queued`."),
         ),
         (
             owed.unknown_outcomes,
@@ -34,20 +34,22 @@ pub fn in_words(owed: &StillOwed, tenant: Uuid, destination: Uuid) -> String {
         .map(|(count, noun, advice)| format!("Still owed: {}. {advice}", counted(*count, noun)))
         .collect();
     let summary = if lines.is_empty() {
-        "No job, row or period is on record as owed."
+        "No job, row or period is recorded as owed."
     } else {
-        "Each of these needs a person until it is settled or given up. Nothing can be sent while the partner is retired."
+        "Each of these needs attention until it is settled or given up. Nothing can be sent while the partner is \
+         retired."
     };
     lines.push(summary.to_owned());
     lines.extend(owed.last_runs.iter().map(|run| match run.at {
         Some(last) => {
-            format!("The schedule {} last ran at {}. The time since then is in no file.", run.schedule, at(last.0))
+            format!("The schedule {} last ran at {}. No file covers the time since then.", run.schedule, at(last.0))
         }
         None => format!("The schedule {} has never run.", run.schedule),
     }));
     lines.extend(owed.answers_until.map(|until| {
         format!(
-            "The partner may still answer {}, until {}. Keep its bundle until then, so that hosts go on reading its answers.",
+            "The partner may still answer {}, until {}. Keep the bundle until then, so that hosts can read those \
+             answers.",
             counted(owed.awaited_answers, "file"),
             at(until.0)
         )
@@ -68,6 +70,7 @@ pub fn explain_refusal(error: OperationError) -> OperationError {
 }
 
 pub(crate) fn refusal() -> OperationError {
-    let text = "The destination is retired, and takes no new jobs. To send to it again, first run `waybill partner resume NAME --reason WHY`.";
+    let text = "The destination is retired, and accepts no new jobs. To send to it again, first run `waybill partner \
+         resume NAME --reason WHY`.";
     OperationError::conflict("Retired", Message::new(text))
 }

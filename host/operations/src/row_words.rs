@@ -9,13 +9,13 @@ use crate::words::{bounded, counted, grouped};
 
 pub const fn why_owed(why: WhyOwed) -> &'static str {
     match why {
-        WhyOwed::Bad => "refused by the builder",
-        WhyOwed::Held => "held by a person",
+        WhyOwed::Bad => "invalid",
+        WhyOwed::Held => "on hold",
         WhyOwed::Missing => "no longer returned by the query",
-        WhyOwed::Late => "older than a run looks back",
-        WhyOwed::Unsure => "not checked (a restore or a new key may have forgotten a delivery)",
-        WhyOwed::Due => "due for the next file",
-        WhyOwed::OnItsWay => "in a later file that is not settled",
+        WhyOwed::Late => "older than the query's lookback",
+        WhyOwed::Unsure => "possibly already sent before a restore or a change of row key",
+        WhyOwed::Due => "waiting to be sent",
+        WhyOwed::OnItsWay => "in a later file that is not confirmed yet",
     }
 }
 
@@ -23,20 +23,22 @@ pub const fn standing(standing: RowStanding) -> &'static str {
     match standing {
         RowStanding::Delivered => "delivered",
         RowStanding::OnItsWay => "on the way",
-        RowStanding::InDoubt => "in doubt",
+        RowStanding::InDoubt => "unconfirmed",
         RowStanding::Refused => "refused",
         RowStanding::Owed => "owed",
         RowStanding::WrittenOff => "skipped or written off",
-        RowStanding::NotOnRecord => "not on record",
+        RowStanding::NotOnRecord => "not in the ledger",
     }
 }
 
-/// For example `3 rows are owed: 1 refused by the builder, 2 due for the next file.`
+/// For example `3 rows are owed (1 invalid, 2 waiting to be sent).`
 pub fn owed(counts: &BTreeMap<WhyOwed, u64>) -> Option<String> {
     let all: u64 = counts.values().sum();
-    let parts: Vec<_> = counts.iter().map(|(why, rows)| format!("{} {}", grouped(*rows), why_owed(*why))).collect();
-    (all > 0)
-        .then(|| format!("{} {} owed: {}.", counted(all, "row"), if all == 1 { "is" } else { "are" }, parts.join(", ")))
+    let in_words = |(why, rows): (&WhyOwed, &u64)| {
+        if *rows == all { why_owed(*why).to_owned() } else { format!("{} {}", grouped(*rows), why_owed(*why)) }
+    };
+    let reasons = counts.iter().map(in_words).collect::<Vec<_>>().join(", ");
+    (all > 0).then(|| format!("{} {} owed ({reasons}).", counted(all, "row"), if all == 1 { "is" } else { "are" }))
 }
 
 /// An exact decimal with its currency, such as `-174,689.23 EUR`.
@@ -51,7 +53,7 @@ pub fn money(sum: &str, currency: &str) -> String {
 pub fn amounts(sums: &[AmountSum], figure: fn(&AmountSum) -> Option<&String>) -> String {
     let has_several_queries = sums.iter().any(|one| sums.first().is_some_and(|first| first.query != one.query));
     let in_words = |one: &AmountSum| {
-        let query = if has_several_queries { format!(" of {}", one.query) } else { String::new() };
+        let query = if has_several_queries { format!(" from {}", one.query) } else { String::new() };
         Some(money(figure(one)?, &bounded(&one.currency, 20)) + &query)
     };
     sums.iter().filter_map(in_words).collect::<Vec<_>>().join(" + ")
@@ -68,7 +70,7 @@ pub fn sums_and_rows(rows: Option<u64>, sums: &[AmountSum]) -> Option<String> {
 pub fn sums(sums: &[AmountSum]) -> Option<String> {
     let has_several_queries = sums.first().zip(sums.last()).is_some_and(|(first, last)| first.query != last.query);
     let in_words = |one: &AmountSum| {
-        let query = if has_several_queries { format!(" of {}", one.query) } else { String::new() };
+        let query = if has_several_queries { format!(" from {}", one.query) } else { String::new() };
         let mut parts = vec![format!("{} in {}{query}", money(&one.sent, &one.currency), counted(one.rows, "row"))];
         for (sum, verdict) in [(&one.accepted, "accepted"), (&one.refused, "refused")] {
             parts.extend(sum.iter().map(|sum| format!("{} {verdict}", money(sum, &one.currency))));
@@ -91,12 +93,12 @@ pub fn owed_cells(row: &OwedRow) -> [String; 4] {
     [
         row.key.as_ref().map_or_else(|| format!("({})", counted(row.rows, "row")), |key| bounded(&key.join(", "), 200)),
         row.query.clone(),
-        row.delivery_key.clone().unwrap_or_else(|| "a balance or a release".to_owned()),
+        row.delivery_key.clone().unwrap_or_else(|| "a balance check or resend".to_owned()),
         row.cause.iter().fold(why_owed(row.why).to_owned(), |why, cause| format!("{why}: {}", bounded(cause, 400))),
     ]
 }
 
-pub const LOOKED_UP_COLUMNS: [&str; 3] = ["Key", "Standing", "Delivery key"];
+pub const LOOKED_UP_COLUMNS: [&str; 3] = ["Key", "Status", "Delivery key"];
 
 pub fn looked_up_cells(row: &LookedUpRow) -> [String; 3] {
     let is_accepted =

@@ -71,7 +71,7 @@ pub fn open_periods(state: &ScheduleState, of_destination: &[ScheduleState]) -> 
     }
     if let Some(first) = due_for(state, if state.held { Duration::ZERO } else { OPEN_AFTER }) {
         let end = state.schedule.latest_through(state.now).map_or(first, |latest| latest.max(first));
-        let why = if state.held { "the schedule waits for a person" } else { "no host has run the schedule yet" };
+        let why = if state.held { "the schedule is waiting to be resumed" } else { "no host has run the schedule yet" };
         all.push(period(state.position().next_start(&state.schedule), end, Cause::Due, why));
     }
     all
@@ -103,7 +103,8 @@ pub fn is_overdue(state: &ScheduleState) -> bool {
 pub fn problem(state: &ScheduleState, open: &[OpenPeriod]) -> Option<&'static str> {
     let has = |cause| open.iter().any(|period| period.cause == cause);
     Some(if state.held {
-        "the database was restored, or a host with an older bundle brought the schedule back; it waits until a person states its last run: `waybill partner resume NAME --last-run TIME`"
+        "the database was restored, or a host with an older bundle brought the schedule back; it is paused until you \
+         enter the time of its last run: `waybill partner resume NAME --last-run TIME`"
     } else if is_overdue(state) {
         "it is overdue: no host with the role upkeep has its bundle, with this schedule and its queries; see `waybill doctor`"
     } else if has(Cause::NoJob) {

@@ -10,8 +10,8 @@ use waybill_store::{Pool, StoreError};
 use crate::words::{at, bounded, counted, grouped};
 
 /// Why the refused rows of a file from before a restore are not released together, and what to do instead.
-pub(crate) const AFTER_A_LOSS: &str = "The database has lost commits since this file left, so its refused rows may have left again \
-    already. Ask the partner which of them they still lack, resend those by their keys, and give this job up.";
+pub(crate) const AFTER_A_LOSS: &str = "The database lost data after this file was sent, so its refused rows may already have been sent again. Ask \
+     the partner which rows are still missing, resend those by key, and give up this job.";
 
 /// What the answers say of some jobs, and of all files of their sets.
 #[derive(Debug, Default)]
@@ -140,14 +140,18 @@ pub(crate) fn silence_in_words(Silence { state, until }: Silence, subject: &str)
     let until = at(until.0);
     match state {
         SilenceState::Accepted => {
-            format!("No refusal of {subject} came by {until}, and it is agreed that silence means acceptance.")
+            format!("No refusal of {subject} was received by {until}, which counts as acceptance under the contract.")
         }
         SilenceState::Open => format!("The partner can refuse {subject} until {until}."),
         SilenceState::Unconfirmed => format!(
-            "The time to refuse {subject} ended at {until}. Silence counts as acceptance once all answers are fetched, and none is unreadable or untied."
+            "The time to refuse {subject} ended at {until}. Silence counts as acceptance once all answers are \
+             fetched, read and matched to jobs."
         ),
         SilenceState::Lost => {
-            format!("Silence does not count for {subject}, because a restore or a failover may have lost a refusal.")
+            format!(
+                "Silence does not count as acceptance of {subject}, because a restore or failover may have lost a \
+                 refusal."
+            )
         }
     }
 }
@@ -208,11 +212,11 @@ pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
     let silence = standing.silence.filter(|one| (has_rest && one.state == SilenceState::Open) || !is_decided(standing));
     remarks
         .extend(silence.map(|one| silence_in_words(one, if standing.refused_rows == 0 { "it" } else { "the rest" })));
-    remarks.extend(standing.answer_with_notices.map(|_| "A notice of theirs needs a person.".to_owned()));
+    remarks.extend(standing.answer_with_notices.map(|_| "A notice from the partner needs attention.".to_owned()));
     remarks.extend(
         standing
             .answer_with_differences
-            .map(|_| "A changed reader has read an answer differently, which needs a person.".to_owned()),
+            .map(|_| "An answer reads differently since the reader changed, and needs review.".to_owned()),
     );
     remarks
 }
@@ -222,7 +226,7 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
     match (standing.result, standing.refused_rows, standing.released_rows) {
         (None, ..) => return remarks,
         (Some(AnswerResult::Refused), ..) if standing.was_accepted => remarks.push(
-            "They had accepted the file before. Ask them what they have processed, before you send any of it again."
+            "The partner had accepted the file earlier. Ask what they processed before you send any of it again."
                 .to_owned(),
         ),
         (Some(AnswerResult::PartlyAccepted), 0, _) if has_all_rows_accepted(standing) => {
@@ -231,12 +235,12 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
         (Some(AnswerResult::PartlyAccepted), 0, _)
             if standing.refused_groups == 0 && !standing.is_disputed && !standing.counts_disagree =>
         {
-            remarks.push("The partner did not accept all of it, and has not named the other rows.".to_owned());
+            remarks.push("The partner did not accept every row, and has not identified the remaining rows.".to_owned());
         }
         (Some(AnswerResult::Refused), ..) | (_, 0, _) => {}
         (_, refused, 0) => remarks.push(format!("The partner refused {}.", counted(refused, "row"))),
         (_, refused, released) => remarks.push(format!(
-            "The partner refused {}, of which a person has released {} to leave again.",
+            "The partner refused {} ({} now marked to be sent again).",
             counted(refused, "row"),
             grouped(released)
         )),
@@ -246,32 +250,37 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
         remarks.push(format!("The partner refused {groups} of rows, without naming those rows."));
     }
     if let Some(person) = &standing.added_by {
-        remarks.push(format!("This rests on the word of {}, who added an answer by hand.", bounded(person, 200)));
+        remarks.push(format!("This is based on an answer that {} added by hand.", bounded(person, 200)));
     }
     if standing.counts_disagree {
-        remarks.push("They count more or fewer rows than the file had, or more refusals than they name, so the rows that they do not name stay open.".to_owned());
+        remarks.push(
+            "The partner's totals do not match the file or the refusals they listed, so the rows that they did not \
+             list remain undecided."
+                .to_owned(),
+        );
     }
     if standing.has_unplaced_doubts && !is_decided(standing) && standing.result != Some(AnswerResult::Refused) {
         remarks.push(
-            "Something in their answer is unclear or undecided, so the rows that it does not name stay open."
+            "Part of the partner's answer is unclear or pending, so the rows that it does not list remain undecided."
                 .to_owned(),
         );
     }
     if standing.is_disputed {
-        remarks
-            .push("Their answers disagree: they have both refused and accepted the file, or a row in it.".to_owned());
+        remarks.push(
+            "The partner's answers conflict: they both refused and accepted the file, or a row in it.".to_owned(),
+        );
     }
     remarks.extend(standing.awaited_until.map(|until| {
         if is_decided(standing) {
             format!(
-                "Another answer of theirs {} due by {}.",
+                "Another answer from the partner {} due by {}.",
                 if standing.is_overdue { "was" } else { "is" },
                 at(until.0)
             )
         } else if standing.is_overdue {
-            format!("They had not decided on all of it by {}.", at(until.0))
+            format!("The partner had not given a complete answer by {}.", at(until.0))
         } else {
-            format!("They have until {} to decide on all of it.", at(until.0))
+            format!("The partner has until {} to complete their answer.", at(until.0))
         }
     }));
     remarks
@@ -279,12 +288,12 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
 
 pub(crate) fn advice_on_notices(standing: &Standing) -> Option<String> {
     let answer = standing.answer_with_notices?;
-    Some(format!("Read the notice in the answer {answer}, act on it, and dismiss that answer. Send nothing again."))
+    Some(format!("Read the notice in the answer {answer}, act on it, and dismiss that answer. Do not resend anything."))
 }
 
 pub(crate) fn advice_on_differences(standing: &Standing) -> Option<String> {
     let answer = standing.answer_with_differences?;
     Some(format!(
-        "Review what the changed reader has read differently in the answer {answer}, and then dismiss that answer."
+        "Review the differences that the changed reader found in the answer {answer}, then dismiss that answer."
     ))
 }

@@ -10,7 +10,7 @@ pub enum TenantError {
     NoneYet,
     #[error("there is no tenant named {name:?}; the tenants are {known}")]
     Unknown { name: String, known: String },
-    #[error("several tenants could be meant: {candidates}")]
+    #[error("there are several tenants: {candidates}")]
     Ambiguous { candidates: String },
 }
 

@@ -36,9 +36,9 @@ impl TypedRange {
     pub fn read(&self, zone: &Zone, now: OffsetDateTime) -> Result<TimeRange, String> {
         if let Some(text) = &self.on {
             if self.since.is_some() || self.before.is_some() {
-                return Err("`on` is one whole day, so it cannot go with `since` or `before`".to_owned());
+                return Err("`on` selects one whole day, so it cannot be combined with `since` or `before`".to_owned());
             }
-            let wrong = || format!("{text:?} is no day; write today, yesterday, tuesday or 2026-12-24");
+            let wrong = || format!("{text:?} is not a valid day; use today, yesterday, tuesday or 2026-12-24");
             let first = day(text, zone, now).ok_or_else(wrong)?;
             let since = start_of(first, zone).ok_or_else(wrong)?;
             return Ok(TimeRange {
@@ -53,7 +53,7 @@ impl TypedRange {
         }
         match since.zip(before) {
             Some((since, before)) if before < since => Err(format!(
-                "no time is both since {} and before {}; swap the two",
+                "the range starts on {} but ends earlier, on {}; swap the two",
                 spelled(since, zone),
                 spelled(before, zone)
             )),
@@ -123,8 +123,9 @@ fn zoned(local: DateTime, zone: &Zone) -> Option<jiff::ZonedDateTime> {
 }
 
 fn moment(text: &str, zone: &Zone, now: OffsetDateTime) -> Result<OffsetDateTime, String> {
-    let wrong =
-        || format!("{text:?} is no time; write today, yesterday, monday, 2h, 7d, 2026-12-01 or 2026-12-01T06:00");
+    let wrong = || {
+        format!("{text:?} is not a valid time; use today, yesterday, monday, 2h, 7d, 2026-12-01 or 2026-12-01T06:00")
+    };
     let found = if let Some(day) = day(text, zone, now) {
         start_of(day, zone)
     } else if let Ok(exact) = text.parse::<jiff::Timestamp>() {
@@ -171,8 +172,8 @@ mod tests {
             (["", "2026-12-01T06:00Z", ""], "since Tuesday 1 December 2026, 07:00"),
             (["", "today", "yesterday"], "swap the two"),
             (["", "2026-03-29T02:30", ""], "does not exist in Europe/Berlin"),
-            (["2026-12-01T06:00", "", ""], "is no day"),
-            (["today", "2h", ""], "cannot go with"),
+            (["2026-12-01T06:00", "", ""], "is not a valid day"),
+            (["today", "2h", ""], "cannot be combined"),
         ] {
             assert!(said_back(typed).contains(said), "{typed:?}: {}", said_back(typed));
         }

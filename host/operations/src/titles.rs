@@ -1,4 +1,4 @@
-//! What people call a delivery, such as `acme, orders of Tuesday`.
+//! What people call a delivery, such as `acme, Tuesday's orders`.
 //!
 //! A key that a person chose is a good name, and stays. A key that Waybill made is put into words.
 //! Such a title is for reading only: several deliveries can share it, and it changes as the days pass.
@@ -12,6 +12,15 @@ use crate::words::{bounded, is_generated_key};
 
 /// The most characters of a key or a destination's name.
 const LONGEST: usize = 200;
+/// The name that `partner add` gives every schedule. It tells a reader nothing.
+pub(crate) const DEFAULT_SCHEDULE: &str = "main";
+/// The same for a query.
+pub const DEFAULT_QUERY: &str = "rows";
+
+/// The words that follow "rows" to name their query. They are empty for the default query.
+pub(crate) fn of_query(query: &str) -> String {
+    if query == DEFAULT_QUERY { String::new() } else { format!(" of the query \"{query}\"") }
+}
 /// Names of schedules that say how often they run, and not what they send.
 const RHYTHMS: [&str; 7] = ["hourly", "daily", "nightly", "weekly", "monthly", "quarterly", "yearly"];
 
@@ -21,22 +30,27 @@ pub fn title(destination: &str, key: &str, created: OffsetDateTime, zone: &Zone,
     format!("{}, {}", bounded(destination, LONGEST), name(key, created, zone, now))
 }
 
-/// The title without the destination, such as `orders of Tuesday` or `PO-4711`.
+/// The title without the destination, such as `Tuesday's orders` or `PO-4711`.
 pub fn name(key: &str, created: OffsetDateTime, zone: &Zone, now: OffsetDateTime) -> String {
     let known = partner_key(key);
     let in_words = match scheduled(known) {
-        Some((schedule, at)) if RHYTHMS.contains(&schedule) => {
-            format!("{schedule} file of {}", day(at, zone, now))
-        }
-        Some((schedule, at)) => format!("{schedule} of {}", day(at, zone, now)),
+        Some((DEFAULT_SCHEDULE, at)) => dated("file", at, zone, now),
+        Some((schedule, at)) if RHYTHMS.contains(&schedule) => dated(&format!("{schedule} file"), at, zone, now),
+        Some((schedule, at)) => dated(schedule, at, zone, now),
         None if is_generated_key(known) => {
-            format!("file of {} at {}", day(created, zone, now), zone.at(created).strftime("%R"))
+            format!("file from {} at {}", day(created, zone, now), zone.at(created).strftime("%R %Z"))
         }
         None => return bounded(key, LONGEST),
     };
     // A resend or a file of a set has its own part after a slash.
     let own = key.split_once('/').map(|(_, own)| format!(" ({})", own.replacen("resend-", "resend ", 1)));
     bounded(&(in_words + &own.unwrap_or_default()), LONGEST)
+}
+
+/// Such as `Tuesday's orders` or `1 January orders`.
+pub(crate) fn dated(what: &str, at: OffsetDateTime, zone: &Zone, now: OffsetDateTime) -> String {
+    let day = day(at, zone, now);
+    if day.starts_with(char::is_alphabetic) { format!("{day}'s {what}") } else { format!("{day} {what}") }
 }
 
 /// A weekday is enough for today and the six days before it.
@@ -69,13 +83,14 @@ mod tests {
         let berlin = Zone::try_from("Europe/Berlin".to_owned()).unwrap();
         let (created, now) = (datetime!(2027-01-08 08:00 UTC), datetime!(2027-01-08 12:00 UTC));
         for (key, called) in [
-            ("orders-20270105T050000Z-634cbfee", "orders of Tuesday"),
-            ("late-orders-20270104T233000Z-634cbfee", "late-orders of Tuesday"),
-            ("daily-20270105T050000Z-634cbfee/resend-1", "daily file of Tuesday (resend 1)"),
-            ("orders-20270101T050000Z-634cbfee", "orders of 1 January"),
-            ("orders-20270109T050000Z-634cbfee", "orders of 9 January"),
-            ("orders-20261229T050000Z-634cbfee", "orders of 29 December 2026"),
-            ("6f1c185c50004a4b8e0d3c1f9a7b2e55", "file of Friday at 09:00"),
+            ("orders-20270105T050000Z-634cbfee", "Tuesday's orders"),
+            ("late-orders-20270104T233000Z-634cbfee", "Tuesday's late-orders"),
+            ("daily-20270105T050000Z-634cbfee/resend-1", "Tuesday's daily file (resend 1)"),
+            ("orders-20270101T050000Z-634cbfee", "1 January orders"),
+            ("orders-20270109T050000Z-634cbfee", "9 January orders"),
+            ("orders-20261229T050000Z-634cbfee", "29 December 2026 orders"),
+            ("6f1c185c50004a4b8e0d3c1f9a7b2e55", "file from Friday at 09:00 CET"),
+            ("main-20270105T050000Z-634cbfee", "Tuesday's file"),
             ("PO-4711", "PO-4711"),
             ("PO-4711/resend-1", "PO-4711/resend-1"),
             ("orders-20270105T050000Z-eu", "orders-20270105T050000Z-eu"),

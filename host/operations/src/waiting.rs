@@ -105,13 +105,13 @@ fn in_short(reason: &WaitReason, conditions: &Conditions, destination: &str) -> 
         WaitReason::StartTime { left } => format!("It starts at {}.", at(conditions.now + *left)),
         WaitReason::Disabled => "Its destination is disabled.".to_owned(),
         WaitReason::NotServed => {
-            format!("The changed settings of {destination} have an error. It waits until that is fixed in the bundle.")
+            format!("The new settings for {destination} contain an error. The job waits until you fix the bundle.")
         }
         WaitReason::NeedsAttention { why } => {
             format!("Its destination needs attention: {}", stopped(&bounded(why, QUOTED)))
         }
-        WaitReason::SmallExport { .. } => "Its export is unusually small, and needs an approval.".to_owned(),
-        WaitReason::Rows(_) => "A person has to confirm the record of its destination's rows.".to_owned(),
+        WaitReason::SmallExport { .. } => "The export is unusually small and needs approval.".to_owned(),
+        WaitReason::Rows(_) => "The job waits until someone confirms the destination's ledger of sent rows.".to_owned(),
         WaitReason::InSet { why, .. } => {
             conditions.set.as_ref().and_then(missing_file).into_iter().chain(why.clone()).collect::<Vec<_>>().join(" ")
         }
@@ -119,9 +119,11 @@ fn in_short(reason: &WaitReason, conditions: &Conditions, destination: &str) -> 
         WaitReason::InOrder { ahead, .. } => {
             format!("It waits for the delivery before it, {}, which is {}.", ahead.delivery_key, ahead.status)
         }
-        WaitReason::SerialHeld => "After a restore, a person has to state the last serial number.".to_owned(),
+        WaitReason::SerialHeld => {
+            "The database was restored. The job waits until someone enters the last serial number used.".to_owned()
+        }
         WaitReason::Unreachable { .. } | WaitReason::Probing => {
-            "Its destination is unreachable, and is tried again.".to_owned()
+            "Its destination is unreachable. Waybill keeps trying.".to_owned()
         }
         WaitReason::Held
         | WaitReason::DestinationUnknown
@@ -143,8 +145,8 @@ fn missing_file(set: &FileSet) -> Option<String> {
     let what = match file.status {
         Status::Failed => "has failed",
         Status::OutcomeUnknown => "may have arrived",
-        Status::Queued if file.kept.awaits_approval => "needs an approval",
-        Status::Canceled | Status::Rejected | Status::Stopped => "will not leave",
+        Status::Queued if file.kept.awaits_approval => "needs approval",
+        Status::Canceled | Status::Rejected | Status::Stopped => "will not be sent",
         Status::Queued | Status::Running | Status::Delivering | Status::Completed => "is next",
     };
     Some(format!("{} {} {what}.", set.progress(), bounded(&file.kept.name, QUOTED)))

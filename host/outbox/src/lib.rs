@@ -1,7 +1,8 @@
-//! Drains the outbox, both for wake-ups and for webhooks.
+//! Publishes the job notifications and webhooks in the transactional outbox.
 //!
-//! A [`Drain`] takes a page of entries from the database, hands it to an [`Emitter`], and records what became of each entry.
-//! An entry is complete only after its receiver has confirmed it, so it is emitted at least once, always under the same id.
+//! A [`Drain`] takes a page of entries from the database, hands it to an [`Emitter`], and records the result for each
+//! entry. An entry is complete only after its receiver has confirmed it, so it is emitted at least once, always under
+//! the same id.
 
 mod drain;
 mod emitter;

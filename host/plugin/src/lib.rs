@@ -1,12 +1,12 @@
 //! Runs plugins: loads the bundles that `waybill-bundle` reads, and calls their components in a sandbox.
 //!
-//! [`Plugins`] loads a bundle or refuses it, [`Scanner`] notices changes in the partners directory, and the [`Registry`]
-//! holds what is served now. A [`Bundle`] is immutable and shared, so a running attempt keeps the components that it
-//! started with.
+//! [`Plugins`] loads a bundle or refuses it, [`Scanner`] notices changes in the partners directory, and the
+//! [`Registry`] contains the active bundles. A [`Bundle`] is immutable and shared, so a running attempt keeps the
+//! components that it started with.
 //!
-//! A plugin gets no credential, socket or running clock, and none of the host's files. Before cutoff 2 it gets nothing
-//! with which it could write to the partner. What it returns is a report: this crate limits its size and proves nothing
-//! with it. No other crate uses wasmtime.
+//! A plugin gets no credential, socket or running clock, and none of the host's files. It cannot write to the partner's
+//! server until the delivery is authorized. What a plugin returns is limited in size and never treated as proof. No
+//! other crate uses wasmtime.
 
 mod answers;
 mod built_delivery;

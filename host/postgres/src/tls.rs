@@ -10,7 +10,7 @@ use crate::parameters::{AddressError, LOGIN, Parameters};
 pub(crate) static SYSTEM_ROOTS: LazyLock<String> = LazyLock::new(|| {
     let found = rustls_native_certs::load_native_certs();
     for error in found.errors {
-        tracing::warn!(%error, "some of this machine's authorities cannot be read");
+        tracing::warn!(%error, "some of this machine's CA certificates cannot be read");
     }
     let pem = |der: &[u8]| {
         format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", data_encoding::BASE64.encode(der))
@@ -89,7 +89,7 @@ pub(crate) fn apply(
     };
     if let Some(certificate) = own("sslcert", "postgresql.crt")? {
         let key = own("sslkey", "postgresql.key")?
-            .ok_or_else(|| AddressError::parameter("sslkey", "is needed beside sslcert"))?;
+            .ok_or_else(|| AddressError::parameter("sslkey", "is required with sslcert"))?;
         options = options.ssl_client_cert(&certificate).ssl_client_key(&key);
         files.own = Some((certificate, key));
     }

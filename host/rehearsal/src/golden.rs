@@ -32,7 +32,7 @@ pub(super) fn compare(
     };
     let shown = golden.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let failed = |source| RehearsalError::File { path: golden.to_owned(), source };
-    if bless {
+    if bless && !std::fs::read(golden).is_ok_and(|stored| stored[..] == made[..]) {
         if let Some(folder) = golden.parent() {
             std::fs::create_dir_all(folder).map_err(failed)?;
         }

@@ -100,7 +100,7 @@ pub(super) fn excluded(fault: Fault, contract: &Contract, case: &Case) -> Option
             Some("the contract says that nothing is shown (drop_box)")
         }
         Fault::At(Request::SeeFinal, _) if contract.exclusive_create => {
-            Some("the file is created in place, and the look that reads its size back is the only one")
+            Some("the file is created in place, and the check that reads its size back is the only one")
         }
         Fault::Odd(_) | Fault::At(..) => fault.excluded_by(contract),
     }

@@ -2,11 +2,12 @@
 //! loopback. Only [`record_session`] connects to a real server.
 //!
 //! `waybill plugin test DIR` calls [`rehearse`], which reads the bundle's cases (`tests/NAME.toml`), checks the builder
-//! and the names, and delivers each case once under every fault. For this, [`waybill_attempt`] runs against a
-//! [simulated server](waybill_simulated), with its record in memory and under the manifest's limits. The report says
+//! and the names, and delivers each case once under every injected fault. For this, [`waybill_attempt`] runs against a
+//! [simulated server](waybill_simulated), with its state in memory and under the manifest's limits. The report says
 //! what the plugin did, what the host concluded, and whether the server's log agrees. An unknown outcome never counts
-//! as false; the result of a later look is reported beside it. The files of a set are built once and delivered as kept
-//! bytes, and so is one resend of each case. A reader of answers is run alone on the samples in `tests/answers/`.
+//! as false; the result of a later check is reported beside it. The files of a set are built once and delivered from
+//! stored copies, and so is one resend of each case. A reader of answers is run alone on the samples in
+//! `tests/answers/`.
 //!
 //! A bundle fails if a conclusion is false, if a call traps, hangs or exceeds a limit, or if the plugin makes a
 //! forbidden request or reports something other than the host observes. It also fails if its file or final name is not

@@ -60,9 +60,9 @@ pub(super) fn in_words(quoted: &BTreeSet<Option<&str>>, terms: &AnswerTerms, del
     let explain = |word: Option<&str>| {
         let Some(word) = word else {
             return if ways.contains(&TieBy::Rows) {
-                "findings that name no delivery are tied by their rows, if the destination has a `row_key`"
+                "findings that name no delivery are matched by their rows, if the destination has a `row_key`"
             } else {
-                "findings that name no delivery would wait for a person, because `tie_by` lacks \"rows\""
+                "findings that name no delivery would have to be matched by hand, because `tie_by` lacks \"rows\""
             }
             .to_owned();
         };
@@ -71,10 +71,12 @@ pub(super) fn in_words(quoted: &BTreeSet<Option<&str>>, terms: &AnswerTerms, del
             Some(format!("the {} of {} in the case {}", way.code(), one.name, one.case))
         });
         match &named.collect::<Vec<_>>()[..] {
-            [] => format!("{word:?} names no delivery of a case, so such an answer would wait for a person"),
+            [] => format!(
+                "{word:?} matches no delivery in the test cases, so such an answer would have to be matched by hand"
+            ),
             named => format!("{word:?} is {}", named.join(", and ")),
         }
     };
     let said: Vec<String> = quoted.iter().take(EXPLAINED).copied().map(explain).collect();
-    if said.is_empty() { "the sample has no findings to tie".to_owned() } else { said.join("; ") }
+    if said.is_empty() { "the sample has no findings to match".to_owned() } else { said.join("; ") }
 }

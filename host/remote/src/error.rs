@@ -24,7 +24,7 @@ pub enum RemoteError {
     #[error("the partner's server refused{}: {text}", status_suffix(*.code))]
     Refused { code: Option<u32>, text: String },
     /// The request may have taken effect, now or later.
-    #[error("it is not known whether it took effect: {why}")]
+    #[error("it is not known whether the request took effect: {why}")]
     Unknown { why: String },
 }
 
@@ -103,7 +103,7 @@ impl RemoteError {
     }
 
     pub(crate) fn job_lost() -> Self {
-        Self::NotSent { why: "the attempt lost the job".to_owned() }
+        Self::NotSent { why: "the job was taken over from this attempt".to_owned() }
     }
 
     pub(crate) fn forbidden(why: impl Into<String>) -> Self {
@@ -117,7 +117,7 @@ fn status_suffix(code: Option<u32>) -> String {
 
 fn not_reached(why: &str) -> String {
     if why.contains(crate::transport::asked_wait::ASKED_TO_WAIT) {
-        format!("is left alone for now: {why}")
+        format!("is not being contacted for now: {why}")
     } else {
         format!("cannot be reached: {why}; check the address in destinations.toml and the network")
     }

@@ -255,7 +255,7 @@ impl Gate {
             return Err(RemoteError::forbidden("another call of this attempt is still running"));
         }
         if self.step == GateStep::Lost {
-            return Err(RemoteError::forbidden("the attempt lost the job"));
+            return Err(RemoteError::forbidden("the job was taken over from this attempt"));
         }
         Ok(())
     }
@@ -294,7 +294,7 @@ impl Gate {
                 Err(RemoteError::forbidden("the job has no agreement to replace a file"))
             }
             (true, _) if !self.permit.baseline_showed_file => {
-                Err(RemoteError::forbidden("the baseline showed no file to replace"))
+                Err(RemoteError::forbidden("the check before the upload found no file to replace"))
             }
             (true, false) => Err(RemoteError::forbidden("this attempt's way of publishing cannot replace a file")),
             (false, false) | (true, true) => Ok(()),

@@ -1,18 +1,22 @@
 //! The host's access to a partner's server. No other crate sends requests there.
 //!
-//! An attempt uses this crate in the following order: 1. An [`Account`] says where the destination is and which secrets
-//! log in to it. 2. The [`SessionCache`] hands out a kept [`Session`], or opens one through the [`LoginLimiter`]. A
-//! session uses one of the transports that `transports` lists, through the interface in `transport`. A [`recorded`]
-//! session replays a real one for tests. 3. [`check_server`] finds out what the server really does, and [`findings`] compares
-//! that with the contract. 4. [`Names`] lists every name that the attempt may touch. 5. A plugin observes those names
-//! through a [`Reader`]. The host uses [`Session::observe`]. 6. After cutoff 2, the plugin sends and publishes through
-//! a [`Writer`]. The [`gate`] decides each of its calls, and [`Fence`] and [`Journal`] write to the job's record.
+//! An attempt uses this crate in the following order:
 //!
-//! The rule: nothing that the partner could act on is created before the publish fence is committed, and no request
-//! whose effect matters is sent twice. The variant of a [`RemoteError`] says what is known about the effect of a failed
-//! request.
+//! 1. An [`Account`] says where the destination is and which credentials it uses.
+//! 2. The [`SessionCache`] returns a cached [`Session`], or opens one through the [`LoginLimiter`]. A session uses one
+//!    of the transports that `transports` lists, through the interface in `transport`. A [`recorded`] session replays a
+//!    real one for tests.
+//! 3. [`check_server`] finds out what the server really does, and [`findings`] compares that with the contract.
+//! 4. [`Names`] lists every name that the attempt may touch.
+//! 5. A plugin observes those names through a [`Reader`]. The host uses [`Session::observe`].
+//! 6. Once the delivery is authorized, the plugin sends and publishes through a [`Writer`]. The [`gate`] allows or
+//!    refuses each of its calls, and [`Fence`] and [`Journal`] record the progress.
 //!
-//! Not promised: that a server has done what it confirms. A caller that needs to know observes the name afterwards.
+//! Nothing that the partner could act on is created before the intent to publish (the fence) is committed to the
+//! database, and no request whose effect matters is sent twice. The variant of a [`RemoteError`] says what is known
+//! about the effect of a failed request.
+//!
+//! A server may confirm a request that it has not carried out. A caller that needs to know checks the name afterwards.
 
 mod account;
 mod azure;

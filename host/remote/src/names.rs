@@ -148,7 +148,7 @@ impl Names {
             }
             if self.is_acknowledgment(name) {
                 return unusable(
-                    "it matches the acknowledgment pattern, so our own file could be taken for the partner's answer",
+                    "it matches the acknowledgment pattern, so our own file could be mistaken for the partner's answer",
                 );
             }
         }

@@ -182,7 +182,7 @@ impl<'a> ResultPages<'a> {
 fn compose(route: &PartnerRoute, values: &ReplyFields) -> Result<Call, NoResult> {
     let known: Vec<_> = values.iter().map(|(name, value)| (name.as_str(), value.clone())).collect();
     if let Some(name) = route.placeholders().find(|name| !values.contains_key(*name)) {
-        return Err(NoResult::Unusable(format!("the API's {{{name}}} for this job is not on record")));
+        return Err(NoResult::Unusable(format!("the API's {{{name}}} for this job was not recorded")));
     }
     let call = Call::compose(route, &known, ApiRequest::default(), None)
         .map_err(|error| NoResult::Unusable(error.to_string()))?;
@@ -224,7 +224,7 @@ async fn ask(
         } else if reply.is_cut && reply.body.len() >= most {
             return Err(unusable(route, &format!("is longer than {} MiB, so it needs smaller pages", most >> 20)));
         } else if reply.is_cut {
-            return Err(interrupted("the reply was cut".to_owned()));
+            return Err(interrupted("the reply was truncated".to_owned()));
         } else {
             return Ok(reply);
         }

@@ -293,7 +293,7 @@ impl Inner {
         let read_back =
             shown.is_some_and(|shown| shown.bytes == Some(bytes)) || self.confirm_size(&temporary, bytes).await?;
         if !read_back && !self.parts.session.capabilities().reliable_create {
-            let text = "it does not show the size of our upload, and might have confirmed half of it".to_owned();
+            let text = "the server does not report the size of the upload, which may be incomplete".to_owned();
             return Err(RemoteError::Refused { code: None, text });
         }
         Ok(SentFile { temporary: Some(temporary), bytes, read_back })
@@ -356,7 +356,7 @@ impl Inner {
             Ok(Found::NotVisible { why } | Found::Unknown { why }) => why,
             Err(error) => error.to_string(),
         };
-        Err(RemoteError::NotSent { why: format!("the final name was not seen to be free: {why}") })
+        Err(RemoteError::NotSent { why: format!("the final name could not be confirmed to be free: {why}") })
     }
 
     /// Publishes by uploading under the final name.

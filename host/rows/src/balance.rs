@@ -91,7 +91,7 @@ impl Balance<'_> {
         let [start, _] = PERIOD;
         if used.iter().any(|name| name == start) {
             return Ok(vec![unchecked(
-                "It uses :period_start, so it cannot reach back. Use :delivered_until in its place.",
+                "The query uses :period_start, so the balance cannot check earlier rows. Use :delivered_until instead.",
             )]);
         }
         let (mut seen, mut balanced) = (BTreeSet::new(), Vec::new());
@@ -102,13 +102,15 @@ impl Balance<'_> {
             let own = used.iter().filter(|name| *name != DELIVERED_UNTIL).map(value).collect::<Option<_>>();
             let Some(own) = own.filter(|_| seen.insert(asked(used, scope).scope)) else { continue };
             if balanced.len() == MOST_SCOPES {
-                balanced.push(unchecked(&format!("Only its latest {MOST_SCOPES} sets of parameters were balanced.")));
+                balanced.push(unchecked(&format!(
+                    "Only the query's latest {MOST_SCOPES} sets of parameters were checked."
+                )));
                 break;
             }
             balanced.push(self.with_scope(used, own).await?);
         }
         if balanced.is_empty() {
-            let nothing_yet = unchecked("No delivered job has a value for each of its parameters.");
+            let nothing_yet = unchecked("No delivered job has a value for each of the query's parameters.");
             balanced.push(BalancedQuery { why_incomplete: None, ..nothing_yet });
         }
         Ok(balanced)
@@ -135,12 +137,13 @@ impl Balance<'_> {
         }
         if horizon.is_none() {
             balanced.not_checked.push(
-                "It does not use :delivered_until, so nothing is known of rows that it no longer returns.".to_owned(),
+                "The query does not use :delivered_until, so rows that it no longer returns cannot be checked."
+                    .to_owned(),
             );
         } else if begun.stops_at_purge {
             balanced
                 .not_checked
-                .push("It did not look further back, because a purge may have forgotten older rows.".to_owned());
+                .push("Older rows were not checked, because they may have been purged from the ledger.".to_owned());
         }
         Ok(balanced)
     }
@@ -176,7 +179,7 @@ impl Balance<'_> {
         balanced.not_checked = counter.origin.get().and_then(|(origin, _)| lag_in_words(origin)).into_iter().collect();
         if matches!(counter.origin.get(), Some((_, Opening::Behind))) {
             balanced.batch = None;
-            balanced.why_incomplete = Some("It reads a replica that is too far behind.".to_owned());
+            balanced.why_incomplete = Some("The query reads a replica that is too far behind.".to_owned());
             return Ok(());
         }
         let mut rows = opened?;
@@ -184,7 +187,7 @@ impl Balance<'_> {
         balanced.tallies = balance::add_up(self.pool, &counter.tallies.lock().await).await?;
         balanced.changed_amounts = std::mem::take(&mut *counter.changed.lock().await);
         if filter.progress(name).is_cut_short() {
-            let why = "Its LIMIT cut the result short. Use max_rows in its place.";
+            let why = "The query's LIMIT truncated the result. Use max_rows instead.";
             balanced.not_checked.push(why.to_owned());
             balanced.why_incomplete = Some(why.to_owned());
         }

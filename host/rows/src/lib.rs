@@ -1,7 +1,7 @@
-//! Joins the filter that withholds rows from a builder with the record of rows in the database.
+//! Connects the ledger in the database to the filter that keeps already sent rows out of a file.
 //!
-//! The filter is in `waybill-plugin`, which knows no database, and the record's rules are in the schema. A job's build
-//! and a person's skip take rows in the same way.
+//! The filter is in `waybill-plugin`, which has no access to the ledger, and the ledger's rules are in the schema.
+//! Building a file and skipping rows reserve rows in the same way.
 
 mod asked;
 mod balance;

@@ -37,7 +37,7 @@ pub fn lag_in_words(origin: &Origin) -> Option<String> {
         if until == OffsetDateTime::UNIX_EPOCH {
             "It reads a replica that is stopped, not connected or still receiving, and lacks newer rows.".to_owned()
         } else {
-            format!("It reads a replica that has the changes only up to {}.", Timestamp(until))
+            format!("It reads a replica that is only current as of {}.", Timestamp(until))
         }
     });
     origin.stalled.clone().or(lag)

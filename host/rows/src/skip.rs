@@ -31,7 +31,7 @@ pub enum SkipError {
     Query(#[from] SourceError),
     #[error("the rows were not read in time")]
     Late,
-    #[error("neither the query nor the record has any of the named keys")]
+    #[error("neither the query nor the ledger has any of the named keys")]
     NoMatch,
 }
 
@@ -94,7 +94,7 @@ impl Skip<'_> {
         if let (Err(_), Some(batch)) = (&done, batch)
             && let Err(error) = rows::abandon_skip(pool, batch).await
         {
-            tracing::warn!(%error, "a skip that has failed is undone only when its time is up");
+            tracing::warn!(%error, "a failed skip could not be rolled back now; it will be when it expires");
         }
         done
     }

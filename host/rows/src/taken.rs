@@ -22,21 +22,23 @@ const CHUNK_LABELS: usize = 16_384;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RowsError {
-    #[error("the record of rows could not be read or written")]
+    #[error("the ledger could not be read or written")]
     Store(#[from] StoreError),
     #[error("the destination's row_key or send has changed, and this host has another version of them")]
     OtherRules,
-    #[error("the record of rows waits for a person")]
+    #[error("the ledger needs attention before more rows can be sent")]
     Waits,
     #[error("a query reads a replica that has not caught up, so the job waits for it and is tried again")]
     Behind,
     #[error("the job was taken over")]
     NotOwner,
     #[error(
-        "a replacement must have exactly the rows of the file that may have arrived, and that file was built before the destination had this row_key. Nothing was sent. Settle the outcome of that file; if it did not arrive and its rows were skipped, release them"
+        "a retry must contain the same rows as the earlier file, but that file was built before the destination had \
+         this row_key. Nothing was sent. The earlier file may have arrived, so settle its outcome; if it did not \
+         arrive and its rows were skipped, mark them to be sent again"
     )]
     Unrepeatable,
-    #[error("the record took back or lost rows while they were being read")]
+    #[error("rows reserved in the ledger were freed or lost while they were being read")]
     Lost,
     #[error("the builder did not read all rows of the query {query:?}")]
     Unread { query: String },
@@ -45,7 +47,10 @@ pub enum RowsError {
     #[error("the labels of the rows could not be read back: {0}")]
     LabelsLost(String),
     #[error(
-        "a replacement must have exactly the rows of the file that may have arrived, and the query {query:?} now gives only {taken} of those {needed}. The others have changed, were released, or are no longer in its result. Nothing was sent. Settle the outcome of that file: if it did not arrive, its rows go into the next file"
+        "a retry must contain the same rows as the earlier file, but the query {query:?} now provides only {taken} of \
+         those {needed}. The others have changed, were marked to be sent again, or are no longer in the result. \
+         Nothing was sent. The earlier file may have arrived, so settle its outcome: if it did not arrive, its rows \
+         go into the next file"
     )]
     OtherRows { query: String, taken: u32, needed: u32 },
 }

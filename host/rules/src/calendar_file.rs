@@ -35,7 +35,7 @@ pub fn days_off(bytes: Vec<u8>) -> Result<BTreeSet<String>, NotText> {
     if is_icalendar && !text.trim_end().ends_with("END:VCALENDAR") {
         return at_end("the file ends before END:VCALENDAR; copy it again");
     }
-    if days.is_empty() { at_end("the file has no date; write one a line, as 2026-12-25") } else { Ok(days) }
+    if days.is_empty() { at_end("the file has no date; write one per line, such as 2026-12-25") } else { Ok(days) }
 }
 
 /// The date in any column of a line. A header stands before the first date, and has no number but years.
@@ -145,7 +145,9 @@ impl Events {
             "STATUS" if in_event => self.is_canceled = value == "CANCELLED",
             "DURATION" if in_event && value != "P1D" => return Err("write the end of this event as DTEND"),
             "RRULE" | "RDATE" if in_event => {
-                return Err("events that repeat are not read; export each date as an event, or write one date a line");
+                return Err(
+                    "recurring events are not supported; export each date as its own event, or write one date per line",
+                );
             }
             _ => {}
         }
@@ -213,7 +215,7 @@ mod tests {
             (b"", "line 1: the file has no date"),
             (b"PK\x03\x04\0\0", "line 1: it has a NUL"),
             (b"BEGIN:VCALENDAR\nBEGIN:VEVENT", "line 2: the file ends before"),
-            (&icalendar("DTSTART:20271231\nRRULE:FREQ=YEARLY"), "line 10: events that repeat"),
+            (&icalendar("DTSTART:20271231\nRRULE:FREQ=YEARLY"), "line 10: recurring events"),
             (&icalendar("DTSTART:20271230T230000Z"), "line 9: a day off must be"),
             (&icalendar("DTSTART:20271231\nDTEND:99991231"), "line 11: a calendar can have at most"),
         ] {

@@ -33,22 +33,22 @@ impl Size {
 /// Returns `None` if the export may be sent. `last` is the size of the destination's latest delivery, and `overwrites`
 /// says that this one may replace a file.
 pub fn judge(contract: &Contract, size: Size, last: Option<Size>, overwrites: bool) -> Option<SmallExport> {
-    let (amount, unit) = (size.amount(), if size.rows.is_some() { "rows" } else { "bytes" });
+    let (amount, unit) = (size.amount(), if size.rows.is_some() { "row" } else { "byte" });
+    let has = counted(amount, unit);
     let before =
         last.and_then(|last| if size.rows.is_some() { last.rows } else { last.rows.is_none().then_some(last.bytes) });
     let small = contract.small.unwrap_or(SmallExportRule::Wait);
     let (rule, why) = match (contract.empty, contract.min_rows, contract.min_percent.zip(before)) {
         (Some(rule), ..) if amount == 0 => (rule, "The export is empty.".to_owned()),
         (_, Some(least), _) if size.rows.is_some_and(|rows| rows < least) => {
-            (small, format!("The export has {amount} rows, and the contract expects at least {least}."))
+            (small, format!("The export has {has}, and the contract expects at least {least}."))
         }
-        (.., Some((percent, before))) if u128::from(amount) * 100 < u128::from(before) * u128::from(percent) => (
-            small,
-            format!("The export has {amount} {unit}, less than {percent} % of the {before} that were delivered last."),
-        ),
+        (.., Some((percent, before))) if u128::from(amount) * 100 < u128::from(before) * u128::from(percent) => {
+            (small, format!("The export has {has}, less than {percent} % of the {before} in the previous delivery."))
+        }
         _ if amount == 0 && (size.bytes == 0 || (overwrites && before != Some(0))) => {
             let effect = if overwrites { "may replace a full file" } else { "would be a file of 0 bytes" };
-            (SmallExportRule::Wait, format!("The export is empty and {effect}, and the contract has no term `empty`."))
+            (SmallExportRule::Wait, format!("The export is empty and {effect}, and the contract does not set `empty`."))
         }
         _ => return None,
     };
@@ -58,6 +58,10 @@ pub fn judge(contract: &Contract, size: Size, last: Option<Size>, overwrites: bo
         why,
         approved_by: None,
     })
+}
+
+fn counted(count: u64, unit: &str) -> String {
+    format!("{count} {unit}{}", if count == 1 { "" } else { "s" })
 }
 
 /// The rows of each member of a set, by the name that `partner.toml` gives it.
@@ -82,10 +86,11 @@ pub fn judge_members(
         match (rows, contract.empty) {
             (0, Some(SmallExportRule::Deliver)) => None,
             (0, rule) if overwrites || rule == Some(SmallExportRule::Wait) => {
-                Some(format!("The member {name} is empty, and had {before} rows when it was {then}."))
+                Some(format!("The member {name} is empty, and had {} when it was {then}.", counted(before, "row")))
             }
             _ => percent.filter(is_small).map(|percent| {
-                format!("The member {name} has {rows} rows, less than {percent} % of the {before} that were {then}.")
+                let rows = counted(rows, "row");
+                format!("The member {name} has {rows}, less than {percent} % of the {before} that were {then}.")
             }),
         }
     });
@@ -99,5 +104,5 @@ pub fn contradiction(contract: &Contract) -> Option<(&'static str, &'static str)
         return Some(("min_percent", "min_percent must be from 0 to 100"));
     }
     let is_alone = contract.small.is_some() && contract.min_rows.is_none() && contract.min_percent.is_none();
-    is_alone.then_some(("small", "`small` needs `min_rows` or `min_percent`, which say what is small"))
+    is_alone.then_some(("small", "`small` needs `min_rows` or `min_percent`, which define when an export is too small"))
 }

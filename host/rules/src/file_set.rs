@@ -18,7 +18,10 @@ pub struct FileSet {
     pub has_begun: bool,
     /// The person who has canceled or dismissed the set.
     pub given_up_by: Option<String>,
-    /// The files in the order in which they leave.
+    /// The destination is retired, so a queued file would wait forever.
+    #[serde(default)]
+    pub is_retired: bool,
+    /// The files in the order in which they are sent.
     pub files: Vec<SetFile>,
 }
 
@@ -71,6 +74,12 @@ impl FileSet {
         self.files.iter().any(|file| matches!(file.status, Status::Canceled | Status::Rejected | Status::Stopped))
     }
 
+    /// True if the remaining files are sent even after a cancellation, so that the partner gets a whole set.
+    pub fn continues(&self) -> bool {
+        let is_next_ready = |file: &SetFile| file.status == Status::Queued && !file.kept.awaits_approval;
+        self.has_begun && !self.is_retired && !self.has_ended() && self.missing().is_some_and(is_next_ready)
+    }
+
     pub fn turn(&self) -> Turn<'_> {
         let before = self.files.iter().take(self.place.saturating_sub(1)).find(|file| file.status != Status::Completed);
         if self.files.last().is_some_and(|last| last.is_forgotten) {
@@ -83,8 +92,11 @@ impl FileSet {
             (_, Some(person)) if self.missing().is_some_and(|file| file.kept.awaits_approval) => {
                 Turn::Never(format!("{person} gave up the rest of the set, which was not approved."))
             }
+            (None, Some(person)) if self.is_retired => {
+                Turn::Never(format!("The partner is retired, and {person} gave up the rest of the set."))
+            }
             _ if self.has_ended() => {
-                Turn::Never("Its set has ended, because another of its files will not leave.".to_owned())
+                Turn::Never("The file's set was stopped, because another file in the set will not be sent.".to_owned())
             }
             (Some(file), _) => Turn::After(file),
             (None, _) => Turn::Now,

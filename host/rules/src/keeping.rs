@@ -118,7 +118,7 @@ impl KeptFile {
     pub fn approval_sentence(&self) -> String {
         let who = if self.needs_second_person { "a second person" } else { "a person" };
         let because = self.waits_because.as_ref().map(|why| format!("{why} ")).unwrap_or_default();
-        format!("{because}It waits for {who} to approve it.")
+        format!("{because}The file is waiting for {who} to approve it.")
     }
 }
 

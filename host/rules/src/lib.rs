@@ -1,4 +1,6 @@
-//! The rules: pure decisions, without input or output, clock or runtime.
+//! Waybill's decision rules: when a job may run, what counts as proof of delivery, and what an answer means.
+//!
+//! Everything here is a pure function of its arguments, with no I/O, clock or async runtime.
 
 pub mod access;
 pub mod answers;

@@ -69,7 +69,7 @@ impl Pieces {
     /// For example "Pieces: 4,998 of 5,000 delivered, 2 failed."
     pub fn progress(&self) -> String {
         let others = [
-            (self.under_way, "under way"),
+            (self.under_way, "in progress"),
             (self.failed, "failed"),
             (self.unknown, "with an unknown outcome"),
             (self.unsent, "given up or not sent"),

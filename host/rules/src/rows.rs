@@ -25,9 +25,9 @@ pub enum SendRule {
 impl SendRule {
     pub const fn sentence(self) -> &'static str {
         match self {
-            Self::Once => "Each row leaves once.",
-            Self::Changes => "A row leaves again when it has changed.",
-            Self::All => "All rows leave, and are recorded.",
+            Self::Once => "Each row is sent once.",
+            Self::Changes => "A row is sent again when it changes.",
+            Self::All => "All rows are sent every time, and recorded in the ledger.",
         }
     }
 }
@@ -146,25 +146,41 @@ impl RowsWait {
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::Restored => {
-                "The database was restored, so the ledger may lack rows that were sent. Unless `waybill database recover` and the partner's answers settle that, jobs wait until a person has added them with `waybill row skip --keys`, and has run `waybill partner resume NAME --rows-complete`."
+                "The database was restored, so the ledger may be missing rows that were sent. Jobs are paused. If \
+                 `waybill database recover` and the partner's answers do not fill the gap, add those rows with \
+                 `waybill row skip --keys`, then run `waybill partner resume NAME --rows-complete`."
             }
             Self::EarlierFiles => {
-                "The ledger may lack rows that were sent or written off, because its row_key is new or a skip had misspelt keys. Those rows would be sent. Jobs wait until a person has recorded them with `waybill row skip --keys`, and has run `waybill partner resume NAME --rows-complete`."
+                "The ledger may be missing rows that were sent or written off, because the row_key is new or a skip \
+                 had misspelled keys. Jobs are paused, because those rows would be sent. Add them with `waybill row \
+                 skip --keys`, then run `waybill partner resume NAME --rows-complete`."
             }
             Self::OtherReceiver => {
-                "The destination has a new address. Is this the same receiver? Answer yes to send only new rows there, also for a new bank or provider that takes over. If no, every row that the query returns is sent to it, also those that were already sent, written off or put on hold. Jobs wait for `waybill partner resume NAME --answer yes|no`."
+                "The destination has a new address. Is this the same receiver? Answer yes to send only new rows \
+                 there, even if a new bank or provider is taking over. If no, every row that the query returns is \
+                 sent there, including rows that were already sent, written off or put on hold. Jobs wait for \
+                 `waybill partner resume NAME --answer yes|no`."
             }
             Self::OtherSource => {
-                "A query reads another database, or has a new name and new SQL. Does it have the same rows under the same keys? If yes, no row is sent again. If no, every row that the query returns is sent. Jobs wait for `waybill partner resume NAME --answer yes|no`."
+                "A query now reads a different database, or has a new name and new SQL. Does it have the same rows \
+                 under the same keys? If yes, no row is sent again. If no, every row that the query returns is sent. \
+                 Jobs wait for `waybill partner resume NAME --answer yes|no`."
             }
             Self::OtherKeyType => {
-                "A column of the row_key has another type. Is every key spelt exactly as before, with the same blanks and zeros? If yes, the record goes on. If no, a new record begins, to which you add the rows that have left. Jobs wait for `waybill partner resume NAME --answer yes|no`."
+                "A column of the row_key has changed its type. Is every key written exactly as before, with the same \
+                 spaces and zeros? If yes, the existing ledger is kept. If no, a new ledger starts, and you must add \
+                 the rows that were already sent. Jobs wait for `waybill partner resume NAME --answer yes|no`."
             }
             Self::Takeover => {
-                "Another destination has sent rows under this name or to this folder. Does this one send the same rows to the same receiver, in its place? If yes, it takes over the ledger. If no, every row that the query returns is sent. Jobs wait for `waybill partner resume NAME --answer yes|no`."
+                "Another destination has sent rows under this name or to this folder. Does this destination replace \
+                 it, sending the same rows to the same receiver? If yes, it takes over the ledger. If no, every row \
+                 that the query returns is sent. Jobs wait for `waybill partner resume NAME --answer yes|no`."
             }
             Self::Purged => {
-                "A job has new parameters, and a purge has forgotten old rows. Has the partner got the old rows that these parameters select? If yes, the query goes on from the last file. If no, it begins in 1970, and forgotten rows are sent again. Jobs wait for `waybill partner resume NAME --answer yes|no`."
+                "A job has new parameters, and old rows have been purged from the ledger. Does the partner already \
+                 have the old rows that these parameters select? If yes, the query continues from the last file. If \
+                 no, the query starts from 1970, and purged rows are sent again. Jobs wait for `waybill partner \
+                 resume NAME --answer yes|no`."
             }
         }
     }
@@ -185,17 +201,18 @@ impl RowsObstacle {
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::Unrecorded => {
-                "Its file was built before the destination withheld rows by this row_key, so it may have rows that have left. The next file has those that are due."
+                "The file was built before the destination used this row_key, so it may contain rows that were \
+                 already sent. Rows that are still due go into the next file."
             }
-            Self::Returned => "The rows of its file have gone to a later file, because this one had failed.",
-            Self::Outdated => {
-                "A newer version of a row in its file has left since, and an older one must not follow it."
-            }
+            Self::Returned => "This file failed, so its rows were moved to a later file.",
+            Self::Outdated => "The file contains an outdated version of a row. A newer version has already been sent.",
             Self::Decided => {
-                "A person has skipped or released rows of its file since it was built. The next file has those that are due."
+                "After the file was built, someone skipped some of its rows or marked them to be sent again. Rows \
+                 that are still due go into the next file."
             }
             Self::Arrived => {
-                "Rows of its file have turned out to be in an earlier file that may have arrived. The next file has the other rows."
+                "Some rows in this file are also in an earlier file that may have arrived. The other rows go into the \
+                 next file."
             }
         }
     }

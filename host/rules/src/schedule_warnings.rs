@@ -55,7 +55,8 @@ fn overlap(one: &Schedule, other: &Schedule, parameters: &[String]) -> Option<Wa
         sends_rows_twice: same_scope && same_rows,
         is_overlap: true,
         text: format!(
-            "the schedules {} and {} export the same periods, {consequence}; for several times, keep one schedule and give its `cron` a list",
+            "the schedules {} and {} export the same periods, {consequence}; to run at several times, keep one \
+             schedule and give its `cron` a list",
             one.name, other.name
         ),
     })

@@ -34,7 +34,7 @@ pub fn shortened(text: &str) -> Cow<'_, str> {
     }
     let start: String = text.chars().take(KEPT_AT_EACH_END).collect();
     let end: String = text.chars().skip(count - KEPT_AT_EACH_END).collect();
-    Cow::Owned(format!("{start} [{} characters are left out] {end}", count - 2 * KEPT_AT_EACH_END))
+    Cow::Owned(format!("{start} [{} characters omitted] {end}", count - 2 * KEPT_AT_EACH_END))
 }
 
 fn replaced<'a>(text: &'a str, before: &str, after: &str) -> Cow<'a, str> {
@@ -83,8 +83,6 @@ mod tests {
         let fits = "ä".repeat(MOST_CHARACTERS);
         assert_eq!(shown(&fits), fits);
         let cut = shown(&format!("Before {fits} after."));
-        assert!(
-            cut.starts_with("Before ä") && cut.ends_with("ä after.") && cut.contains("[2014 characters are left out]")
-        );
+        assert!(cut.starts_with("Before ä") && cut.ends_with("ä after.") && cut.contains("[2014 characters omitted]"));
     }
 }

@@ -52,7 +52,7 @@ pub fn bounded(file: impl io::Read) -> io::Result<Vec<u8>> {
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
-    const BROKEN: &str = "it begins as UTF-16 and does not go on so; save the file as UTF-8";
+    const BROKEN: &str = "it starts as UTF-16 but is not valid UTF-16; save the file as UTF-8";
     let ((pairs, rest), mut text) = (bytes.as_chunks(), String::new());
     for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
         text.push(character.map_err(|_| fault(&text, BROKEN))?);

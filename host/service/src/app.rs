@@ -147,7 +147,7 @@ impl Host {
             tokio::time::timeout(Duration::from_secs(1), hosts::stopped(&self.pool, &self.name)).await,
             Ok(Ok(()))
         ) {
-            tracing::warn!("the stop was not recorded; this host will be listed as silent");
+            tracing::warn!("the shutdown could not be recorded, so `waybill host list` will show this host as silent");
         }
         let closing = futures::future::join_all(self.pools.iter().map(Pool::close));
         let closed = tokio::time::timeout(CLOSE_WITHIN, closing).await.is_ok();

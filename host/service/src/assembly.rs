@@ -232,7 +232,8 @@ impl Assembly<'_> {
         };
         if !policy.claim_leases {
             tracing::warn!(
-                "claim leases are off: if another host has the role upkeep, both will emit the same wake-ups and webhooks"
+                "[dispatcher] claim_leases is off: if another host has the role upkeep, broker messages and \
+                 webhooks will be sent twice"
             );
         }
         let settings = DispatcherSettings {

@@ -100,7 +100,7 @@ impl Channels {
         }
         for (topic, what) in [(Topic::Problems, "problems"), (Topic::Approvals, "requests for approval")] {
             if config.notify.iter().any(|one| one.enabled) && !config.notify.iter().any(|one| one.gets(topic)) {
-                tracing::warn!("no channel of this host is told of {what}; check `only` under [[notify]]");
+                tracing::warn!("no notification channel on this host receives {what}; check `only` under [[notify]]");
             }
         }
         Ok(PreparedChannels { drains, direct, subscriptions, retire })
@@ -132,10 +132,12 @@ impl Channels {
         }
         let in_use = events::channels_in_use(&self.parts.pool, &removed)
             .await
-            .context("a channel was removed, and the database did not say whether it has events to send")?;
+            .context("a channel was removed, but the database could not be checked for its unsent events")?;
         if !in_use.is_empty() {
             bail!(
-                "without {}, events would never be sent; put it back with `events = []` (a webhook) or `enabled = false` (mail or chat), reload all hosts that have it, and remove it once it has sent what waits",
+                "without {}, events would never be sent; put it back with `events = []` (a webhook) or \
+                 `enabled = false` (mail or chat), reload all hosts that have it, and remove it once its pending \
+                 events are sent",
                 in_use.join(" and ")
             );
         }
@@ -159,7 +161,7 @@ impl Channels {
             }
             Err(error) => tracing::warn!(
                 error = error_chain(&error),
-                "the channels get the same events as before, but that was not recorded again"
+                "the channels' subscriptions are unchanged, but could not be saved to the database again"
             ),
         }
         Ok(())

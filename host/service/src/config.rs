@@ -157,7 +157,7 @@ impl Config {
         let mut names = std::collections::BTreeSet::new();
         let mut channels = self.webhook.iter().map(|one| &one.name).chain(self.notify.iter().map(|one| &one.name));
         if !channels.all(|name| (1..=100).contains(&name.len()) && names.insert(name)) {
-            wrong("each [[webhook]] and each [[notify]] needs a name of its own, of at most 100 bytes");
+            wrong("each [[webhook]] and each [[notify]] needs a unique name of at most 100 bytes");
         }
         let seconds = [
             ("[dispatcher] max_claims", self.dispatcher.max_claims.into()),
@@ -191,7 +191,7 @@ impl Config {
         // The library takes any other word for the name of a module, and then logs nothing else, not even errors.
         let mut words = self.log.filter.split(',').map(str::trim).filter(|word| !word.contains('='));
         if let Some(word) = words.find(|word| word.parse::<tracing::level_filters::LevelFilter>().is_err()) {
-            return Err(wrong(format!("{word:?} is no level")));
+            return Err(wrong(format!("{word:?} is not a log level")));
         }
         LogFilter::parse(&self.log.filter).map_err(|error| wrong(error.to_string()))
     }

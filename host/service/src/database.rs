@@ -13,7 +13,8 @@ use crate::config::{self, Config};
 const EMBEDDED_DATABASE: &str = "postgres";
 
 /// What becomes of `channel_binding=require`.
-const BINDING: &str = "logins to Waybill's own database are not bound to their channel, so `channel_binding` makes it verify the server's certificate and name instead";
+const BINDING: &str = "channel binding is not supported for Waybill's own database, so `channel_binding` verifies \
+     the server's certificate and host name instead";
 
 pub struct Embedded {
     server: Postgres,
@@ -115,7 +116,10 @@ pub(crate) async fn report_database(config: &Config, pool: &Pool) -> anyhow::Res
         );
     }
     if store::installation_is_held(pool).await? {
-        tracing::error!("the database was restored or failed over; all jobs are held back (waybill database recover)");
+        tracing::error!(
+            "the database was restored or failed over, so all jobs are paused in recovery mode; run \
+             `waybill database recover`"
+        );
     }
     Ok(())
 }
@@ -140,7 +144,9 @@ async fn log_in(url: &str, url_file: Option<PathBuf>, role: Role, connections: u
             return anyhow!("at {}, {cause}", options.place());
         }
         anyhow!(
-            "logging in as {} at {} failed ({cause}); check that the database is running there, that `waybill migrate` was run, and that this login has a password, set in {}, or other access",
+            "logging in as {} at {} failed ({cause}); check that the database is running there, that `waybill \
+             migrate` was run, and that this database role has a password (set in {}) or another way to \
+             authenticate",
             role.login(),
             options.place(),
             config::password_variable(role)

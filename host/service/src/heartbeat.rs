@@ -75,7 +75,7 @@ impl Heartbeat {
         }
         match waybill_store::installation(&self.pool).await {
             Err(error @ SchemaError::Newer { .. }) => {
-                tracing::error!(%error, "this host stops");
+                tracing::error!(%error, "this host is shutting down");
                 self.stop.cancel();
                 return Ok(());
             }

@@ -1,4 +1,4 @@
-//! A host as a whole: its configuration, and its parts put together.
+//! Loads a host's configuration, and starts and connects the components that `waybill serve` runs.
 
 pub mod app;
 mod assembly;

@@ -51,7 +51,8 @@ impl LoginTurns for StoredTurns {
                 }
                 // A running delivery must still be able to observe its file while the database is down.
                 Err(error) => {
-                    tracing::warn!(%destination, %error, "this host logs in without taking turns with the others");
+                    tracing::warn!(%destination, %error, "could not coordinate with the other hosts, so this host \
+                         may log in to the partner at the same time as another");
                     None
                 }
             };

@@ -55,7 +55,7 @@ impl Reloader {
                 }
                 Err(faults) => {
                     self.last.send_modify(|last| last.is_refused = true);
-                    tracing::error!(?faults, "configuration not reloaded; the earlier settings stay in force");
+                    tracing::error!(?faults, "configuration not reloaded; the earlier settings remain active");
                 }
             }
         }

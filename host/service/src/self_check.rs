@@ -99,7 +99,7 @@ impl SelfCheck {
         }
         // A check that failed in a short outage is not repeated at once, and must not make that outage look long.
         let keeps_failing = self.failed_runs.iter().any(|runs| runs.0.load(Ordering::Relaxed) > 1);
-        keeps_failing.then(|| "The statements that look for failures keep failing.".to_owned())
+        keeps_failing.then(|| "The database queries that detect failed deliveries keep failing.".to_owned())
     }
 
     /// The refused statement may be that of another host, which has no channels.
@@ -113,9 +113,9 @@ impl SelfCheck {
     /// `warned` has the channels that have heard of an outage, and not yet of its end.
     async fn tell(&self, outage: Option<&str>, warned: &mut BTreeSet<String>) {
         const TITLE: &str = "A host cannot use its database";
-        const MEANING: &str = "Until that ends, files may not leave, and this host can report no other failure.";
+        const MEANING: &str = "Until this is fixed, files may not be sent, and this host cannot report other failures.";
         let (channels, host) =
-            (self.channels.borrow().clone(), format!("The host is {}. Its log says more.", self.host));
+            (self.channels.borrow().clone(), format!("The host is {}. See its log for details.", self.host));
         for channel in channels {
             let name = channel.name();
             let told = match (outage, warned.contains(name)) {
@@ -148,8 +148,8 @@ impl SelfCheck {
             host.runs(HostRole::Worker) && host.report.refused_logins.is_empty() && !host.report.broker_unreachable
         });
         let obstacles = [
-            (health.held, "all jobs are held after a restore"),
-            (!has_worker, "no host with the role worker can work"),
+            (health.held, "all jobs are paused in recovery mode"),
+            (!has_worker, "no host with the role worker is able to run jobs"),
             (is_mute, "every channel has messages that it could not send; see `waybill doctor`"),
         ];
         Ok(obstacles.into_iter().find_map(|(applies, why)| applies.then(|| why.to_owned())))

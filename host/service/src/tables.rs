@@ -12,8 +12,8 @@ use waybill_store::hosts::HostRole;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Database {
-    /// The URL of Waybill's PostgreSQL database. The host replaces the user in it with each of its own logins.
-    /// `WAYBILL_DATABASE_URL` overrides this key.
+    /// The URL of Waybill's PostgreSQL database. The host replaces the user in it with each of Waybill's database
+    /// roles. `WAYBILL_DATABASE_URL` overrides this key.
     pub url: Option<String>,
 }
 
@@ -21,13 +21,14 @@ pub struct Database {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Directories {
-    /// The directory that holds the bundles, one subdirectory for each partner. `WAYBILL_PARTNERS` overrides this key.
+    /// The directory that contains the bundles, one subdirectory for each partner. `WAYBILL_PARTNERS` overrides this
+    /// key.
     pub partners: PathBuf,
-    /// The host's own directory. It holds the spool, compiled plugins, the journal for the recovery after a restore, and the
-    /// database of `--embedded`. `WAYBILL_DATA` overrides this key.
+    /// The host's own directory. It contains files that are being built or sent, compiled plugins, the journal used to
+    /// recover from a restore, and the database of `--embedded`. `WAYBILL_DATA` overrides this key.
     pub data: PathBuf,
-    /// The directory for compiled plugins. By default it lies below `data`; with `--embedded` it is the cache of `waybill plugin
-    /// test`, so that nothing is compiled twice. `WAYBILL_PLUGIN_CACHE` overrides this key.
+    /// The directory for compiled plugins. By default it is inside `data`; with `--embedded` it is the cache of
+    /// `waybill plugin test`, so that nothing is compiled twice. `WAYBILL_PLUGIN_CACHE` overrides this key.
     pub compiled: Option<PathBuf>,
 }
 
@@ -38,7 +39,7 @@ pub struct Plugins {
     /// How often the host scans the partners directory. A bundle takes effect once two scans have found the same content, also
     /// when the host starts.
     pub every_seconds: u64,
-    /// `[plugins.limits]`: the most that a manifest may ask for in its `[limits]`.
+    /// `[plugins.limits]`: the highest values that a bundle may set in its `[limits]`.
     #[serde(with = "MostLimits")]
     pub limits: Limits,
 }
@@ -71,25 +72,26 @@ struct MostLimits {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Worker {
-    /// How many attempts this host runs at once. If it serves several tenants, partners or destinations, each gets at most three
-    /// quarters of them.
+    /// How many jobs this host runs at once. If it serves several tenants, partners or destinations, each gets at most
+    /// three quarters of them.
     pub concurrency: usize,
     /// How long a worker's lease on a job lasts after each renewal. Once it has expired, another host may take the job over.
     pub lease_seconds: u64,
     /// How often a worker renews its lease on a job. It must be at most half of `lease_seconds`.
     pub renew_seconds: u64,
-    /// How often a worker polls for requests to stop its jobs. A request that is recorded before the delivery is authorized
-    /// always wins.
+    /// How often a worker polls for requests to stop its jobs. Whatever the interval, a request recorded before the
+    /// delivery is authorized prevents the delivery.
     pub stop_poll_milliseconds: u64,
     /// How many attempts a job gets before it fails.
     pub max_attempts: i32,
-    /// How long a job waits after its first attempt has returned it to the queue. The wait doubles with each further attempt.
+    /// How long a job waits before its second attempt. The wait doubles with each further attempt.
     pub first_backoff_seconds: u64,
     /// The longest wait between two attempts of a job.
     pub longest_backoff_seconds: u64,
     /// How long a host that shuts down waits for the attempts in progress.
     pub shutdown_seconds: u64,
-    /// How long an idle connection to a partner stays open. A connection that is ten times as old gets no further job.
+    /// How long an idle connection to a partner stays open. A connection is no longer reused once its age is ten times
+    /// this value.
     pub session_idle_seconds: u64,
 }
 
@@ -97,7 +99,8 @@ pub struct Worker {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Dispatcher {
-    /// How many outbox entries the dispatcher claims at once. The outbox holds the wake-ups that have not yet reached the broker.
+    /// How many outbox entries the dispatcher claims at once. The outbox is a database table of messages waiting to be
+    /// published to the broker, which notifies workers of jobs.
     pub page: u32,
     /// How often the dispatcher polls the outbox when nothing has notified it.
     pub poll_milliseconds: u64,
@@ -111,13 +114,13 @@ pub struct Dispatcher {
     pub owner: Option<String>,
     /// How many claims on one outbox entry may expire without a result, as they do when a dispatcher dies.
     pub max_claims: u16,
-    /// Whether an outbox entry that has reached `max_claims` becomes a dead letter, with the reason `max_claims_exceeded`. If
-    /// not, it is claimed again without end.
+    /// Whether an outbox entry that has reached `max_claims` becomes a dead letter, with the reason
+    /// `max_claims_exceeded`. If not, it is claimed again indefinitely.
     pub dead_letter_on_max_claims: bool,
-    /// How often sending one outbox entry to the broker may fail. A broker that cannot be reached does not count.
+    /// How many times sending one outbox entry to the broker may fail. A broker that cannot be reached does not count.
     pub max_failures: u16,
-    /// Whether an outbox entry that has reached `max_failures` becomes a dead letter, with the reason `max_failures_exceeded`. If
-    /// not, it is tried again without end.
+    /// Whether an outbox entry that has reached `max_failures` becomes a dead letter, with the reason
+    /// `max_failures_exceeded`. If not, it is retried indefinitely.
     pub dead_letter_on_max_failures: bool,
 }
 
@@ -140,14 +143,15 @@ impl Default for Recovery {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Reconciler {
-    /// How often the host polls for jobs that are due for a look at the partner's server.
+    /// How often the host polls for jobs that are due for a check of the partner's server.
     pub every_seconds: u64,
-    /// The wait before the first look at a job with an unknown outcome, and before the second. It doubles with each further look.
+    /// The delay before the first and the second check of the partner's server for a job with an unknown outcome. It
+    /// doubles with each further check.
     pub first_wait_seconds: u64,
-    /// The longest wait between two looks at a job with an unknown outcome.
+    /// The longest wait between two checks of a job with an unknown outcome.
     pub longest_wait_seconds: u64,
-    /// How long one host has a look to itself (the reconciliation lease). It must be longer than it takes to read a whole file
-    /// back.
+    /// How long one host may spend checking a job on the partner's server before another host can take over. It must be
+    /// longer than it takes to download a whole file.
     pub lease_seconds: u64,
 }
 
@@ -161,17 +165,19 @@ impl Default for Reconciler {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Watcher {
-    /// How often the watcher checks for expected files that have no job, and announces problems and their ends.
+    /// How often the watcher checks for expected files that have no job, and reports new and resolved problems.
     pub every_seconds: u32,
-    /// How often the watcher runs the doctor's checks, for messages and for the console's first page.
+    /// How often the host runs the checks of `waybill doctor`, for notifications and the console's home page.
     pub checks_every_seconds: u32,
-    /// A message is sent once no further file has failed from the same cause for this long, and at the latest after four times
-    /// as long. A finding of the doctor must last for four times as long.
+    /// Failures with the same cause are grouped into one notification. It is sent after this long without a new
+    /// failure, or at the latest after four times this long. A `waybill doctor` finding is reported once it has lasted
+    /// four times this long.
     pub quiet_seconds: u32,
-    /// An unknown outcome is announced once it has lasted for this long, or has missed its deadline.
+    /// An unknown outcome is reported once it has lasted for this long, or has missed its deadline.
     pub unknown_seconds: u32,
-    /// An address that a host with the role `upkeep` calls with GET, as often as it runs the checks, while the installation can
-    /// work and send its messages. The service there raises the alarm when the calls stop.
+    /// The URL of an external heartbeat monitor, which should alert you when requests stop. A host with the role
+    /// `upkeep` sends it a GET request every `checks_every_seconds`, as long as Waybill can run jobs and send
+    /// notifications.
     pub heartbeat_url: Option<String>,
 }
 
@@ -199,10 +205,10 @@ impl Default for Watcher {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Sweeper {
-    /// A queued job gets a new wake-up if no worker has considered it for this long. With NATS, keep it longer than the longest
-    /// backlog takes.
+    /// Workers are notified again about a queued job that none of them has examined for this long. With NATS, set it
+    /// higher than the time needed to clear your longest backlog.
     pub threshold_seconds: u64,
-    /// How often the sweeper runs. It wakes overlooked jobs and carries out standing orders.
+    /// How often the host checks for overlooked queued jobs and starts automatic retries.
     pub every_seconds: u64,
 }
 
@@ -280,18 +286,19 @@ impl Default for Host {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Broker {
-    /// The addresses of NATS JetStream servers, separated by commas. Without them, the database carries the wake-ups.
-    /// `WAYBILL_NATS_URL` overrides this key.
+    /// The addresses of NATS JetStream servers, separated by commas. Without them, workers are notified of jobs through
+    /// the database. `WAYBILL_NATS_URL` overrides this key.
     pub nats_url: Option<String>,
     /// How many copies of the stream a NATS cluster keeps. It applies only when the stream is created.
     pub replicas: u8,
-    /// The most bytes that the stream may hold. Some NATS accounts demand this limit. It applies only when the stream is created.
+    /// The maximum size of the stream in bytes. Some NATS accounts require this limit. It applies only when the stream
+    /// is created.
     pub max_bytes: Option<u32>,
     /// The file with a NATS user's JWT and seed, which usually ends in `.creds`, or with the seed alone.
     pub credentials_file: Option<PathBuf>,
-    /// The PEM file with the authorities that sign the certificates of NATS, in place of the machine's. It turns TLS on.
+    /// The PEM file with the CA certificates used to verify NATS, instead of the system's. Setting it turns TLS on.
     pub ca_file: Option<PathBuf>,
-    /// The PEM file with the certificate that this host shows to NATS. It turns TLS on.
+    /// The PEM file with this host's client certificate for NATS. Setting it turns TLS on.
     pub certificate_file: Option<PathBuf>,
     /// The PEM file with the private key of that certificate.
     pub key_file: Option<PathBuf>,
@@ -332,8 +339,8 @@ impl Default for Broker {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Log {
-    /// What a host logs, in the syntax of `RUST_LOG`, such as `info,waybill::delivery=debug`. `--log` and `WAYBILL_LOG`
-    /// override this key.
+    /// What a host logs, in the syntax of `RUST_LOG`, such as `info,waybill::delivery=debug`. By default, libraries log
+    /// only errors; `info,sqlx=warn` adds slow SQL statements. `--log` and `WAYBILL_LOG` override this key.
     pub filter: String,
 }
 

@@ -33,7 +33,10 @@ fn apply_these<T: Serialize + DeserializeOwned + schemars::JsonSchema>(
     for (name, text) in variables {
         let Some((pointer, field)) = keys.iter().find(|(pointer, _)| variable(pointer) == *name) else {
             if is_misspelt(name, &document) {
-                tracing::warn!(variable = name, "this variable sets no key; `waybill config-reference` lists the keys");
+                tracing::warn!(
+                    variable = name,
+                    "this variable matches no configuration key; `waybill config-reference` lists the keys"
+                );
             }
             continue;
         };

@@ -2,7 +2,7 @@
 //!
 //! The host binds the tenant, so no plugin can ask for another tenant's rows. Rows stream in batches, so a whole result
 //! is never in memory. A build's queries share a snapshot, which ends before the file is delivered. This is the only
-//! crate that runs the operator's SQL. It runs read-only, under the login that the operator gave.
+//! crate that runs the operator's SQL. It runs read-only, as the database role that the operator configured.
 //!
 //! The scheme of a query's address chooses a driver. Each driver has a folder, and `dialect.rs` lists them.
 
@@ -153,14 +153,18 @@ pub enum SourceError {
     #[error("the database address for the query {query:?} could not be determined: {why}")]
     Address { query: String, why: String },
     #[error(
-        "the database of the query {query:?} at {at} cannot be reached ({why}); check that it is running there and accepts the login in the query's url"
+        "the database of the query {query:?} at {at} cannot be reached ({why}); check that it is running there and \
+         accepts the credentials in the query's url"
     )]
     Unreachable { query: String, at: String, why: String },
     #[error(
-        "the database of the query {query:?} at {at} refuses the login in the query's url ({why}); correct the url, or grant that login access"
+        "the database of the query {query:?} at {at} refuses the credentials in the query's url ({why}); correct the \
+         url, or grant that database role access"
     )]
     Login { query: String, at: String, why: String },
-    #[error("the login of the query {query:?} lacks a right ({why}); grant it access to what the query reads")]
+    #[error(
+        "the database role of the query {query:?} lacks a privilege ({why}); grant it access to what the query reads"
+    )]
     Forbidden { query: String, why: String },
     #[error(
         "the database of the query {query:?} did not check it within {} s; make sure that it responds and that no other session has locked the tables",
@@ -179,7 +183,7 @@ pub enum SourceError {
     Lost { query: String, row: u64, why: String },
     #[error("the query {query:?} was canceled after row {row}: {why}")]
     BrokenOff { query: String, row: u64, why: String },
-    #[error("record {record} of the job's file, counting the line of names: {why}")]
+    #[error("record {record} of the job's file, counting the header line: {why}")]
     Upload { record: u64, why: String },
 }
 
@@ -300,7 +304,8 @@ impl Queries {
         let is_found = |known: &Vec<String>| dialect.parameters(&query.sql).eq(known.iter().map(String::as_str));
         if !self.known_parameters.get(name).is_none_or(is_found) {
             return Err(wrong(format!(
-                "it leads to a kind of database that finds other parameters in the query than the bundle expects; set `dialect = \"{}\"` beside the query's `sql`",
+                "it points to a database with a different SQL dialect than the bundle expects; set `dialect = \"{}\"` \
+                 beside the query's `sql`",
                 dialect.name()
             )));
         }

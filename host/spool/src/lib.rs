@@ -1,6 +1,6 @@
-//! Stores a built file, without a name, until it is sent.
+//! Stores a built file as an anonymous temporary file until it is sent.
 //!
-//! The file holds a tenant's data, so a crash must leave nothing behind. It is created unlinked (`O_TMPFILE`, mode
+//! The file contains a tenant's data, so a crash must leave nothing behind. It is created unlinked (`O_TMPFILE`, mode
 //! 0600), or unlinked at once where the file system lacks that flag. A small file stays in memory. The size and digest
 //! are computed here, never taken from a plugin.
 

@@ -20,21 +20,21 @@ use super::row::read_keys;
 const POLL_EVERY: Duration = Duration::from_millis(300);
 const READ_WITHIN: Duration = Duration::from_mins(2);
 
-pub(super) const HELP: &str = "\
-Examples:
+pub(super) const HELP: &str = "Examples:
   waybill answer add acme --file report.xml --reason 'it came by mail' --wait
   waybill answer add --job PAY-0612 --result accepted --reason 'their portal shows it'
-  waybill answer add --job PAY-0612 --refused R-1002 --their-reason 'account closed' --for 01a2b3c4 --reason 'read by hand'
+  waybill answer add --job PAY-0612 --refused R-1002 --their-reason 'account closed' --for 01a2b3c4 --reason \
+'read by hand'
 
-Exit code 0: added, now or before; 3: no such destination, job or answer; 4: refused, or with --wait, it does not count or \
-needs a person; 5: no host has read it within two minutes.";
+Exit code 0: added, now or before; 3: no such destination, job or answer; 4: refused, or with --wait, the answer \
+was not applied or needs attention; 5: no host has read it within two minutes.";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct AddAnswer {
     /// With --file: the destination's name or id.
     #[arg(required_unless_present = "job", conflicts_with = "job")]
     destination: Option<String>,
-    /// The partner's file, or a mended copy, for the bundle's reader.
+    /// The partner's answer file, or a corrected copy of it.
     #[arg(long, value_name = "FILE", required_unless_present = "job", conflicts_with_all = ["job", "result", "refused", "key_file", "their_reason"])]
     file: Option<PathBuf>,
     /// Wait until a host has read the file.
@@ -43,22 +43,23 @@ pub(super) struct AddAnswer {
     /// The delivery key or id of the job whose answer you record.
     #[arg(long, value_parser = job_name)]
     job: Option<String>,
-    /// The result of its file: received, accepted, partly-accepted or refused. Without it, unnamed rows stay as they are.
+    /// The partner's result for the file: received, accepted, partly-accepted or refused. If omitted, only the rows
+    /// that you list change.
     #[arg(long, value_parser = result)]
     result: Option<AnswerResult>,
     /// The keys of the rows that the partner refused, with one value for each column.
     #[arg(long, value_name = "KEY", num_args = 1.., allow_negative_numbers = true)]
     refused: Vec<String>,
-    /// A file with such keys, one a line.
+    /// A file with the keys of the refused rows, one per line.
     #[arg(long = "keys", value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// Why the partner refused the file or those rows.
     #[arg(long, value_name = "WORDS", value_parser = words)]
     their_reason: Option<String>,
-    /// The id of an unreadable answer that this one stands for, and that then needs no person any more.
+    /// The id of an unreadable answer that this one replaces. That answer then no longer needs attention.
     #[arg(long = "for", value_name = "ANSWER")]
     answer: Option<String>,
-    /// How you know.
+    /// How you verified this, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words)]
     reason: String,
     #[command(flatten)]

@@ -32,40 +32,42 @@ pub(super) enum AnswerCommand {
     List {
         /// The destination's name or id [default: all].
         destination: Option<String>,
-        /// Only those that have notices or cannot be read or tied, and that nobody has dismissed.
+        /// Only answers that need attention: unreadable, unmatched or with notices, and not dismissed.
         #[arg(long)]
         needs_person: bool,
-        /// The most answers to list, up to 500.
+        /// The maximum number of answers to list, up to 500.
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=500))]
         limit: u16,
-        /// Go on after an earlier page, which has named this value.
+        /// Show the next page, using the cursor printed with the previous one.
         #[arg(long)]
         cursor: Option<String>,
         #[command(flatten)]
         tenant: Tenant,
     },
-    /// Show an answer: its checksum, its reader and signer, its notices, and how each of its parts was tied.
+    /// Show an answer: its checksum, its reader and signer, its notices, and the job that each part matches.
     #[command(after_help = "Example:\n  waybill answer show 01a2b3c4\n\nExit code 0: shown; 3: no such answer.")]
     Show {
         #[command(flatten)]
         target: OneAnswer,
-        /// Go on after an earlier page of notices, which has named this value.
+        /// Show the next page, using the cursor printed with the previous one.
         #[arg(long)]
         cursor: Option<String>,
         #[command(flatten)]
         by: By,
     },
-    /// Hand in an answer that came by another way, or record what one says. This is final.
+    /// Add an answer that you received another way, such as by email. This cannot be undone.
     ///
-    /// It counts like one that a host has fetched, and is shown as your word. It needs the role reconciler.
+    /// Upload the partner's file, or enter its result. It has the same effect as a fetched answer, and is recorded
+    /// under your name. Requires the reconciler role.
     #[command(after_help = add_answer::HELP)]
     Add(Box<AddAnswer>),
-    /// State that an answer, or a part of it, is about this job. This is final.
+    /// Match an answer, or one part of it, to a job. This cannot be undone.
     ///
-    /// It then counts like one that the host has tied, so it can settle an unknown outcome. It needs the role reconciler.
+    /// This has the same effect as an automatic match, so it can settle an unknown outcome. Requires the reconciler
+    /// role.
     #[command(
-        after_help = "Example:\n  waybill answer tie 01a2b3c4 --job PAY-0612 --reason 'the bank has confirmed it' --as ada@example.com\n\n\
-Exit code 0: tied; 3: no such answer, part or job; 4: refused, with the reason."
+        after_help = "Example:\n  waybill answer tie 01a2b3c4 --job PAY-0612 --reason 'the bank has confirmed it' \
+--as ada@example.com\n\nExit code 0: matched; 3: no such answer, part or job; 4: refused, with the reason."
     )]
     Tie {
         #[command(flatten)]
@@ -73,38 +75,36 @@ Exit code 0: tied; 3: no such answer, part or job; 4: refused, with the reason."
         /// The job's delivery key or id.
         #[arg(long, value_parser = job_name)]
         job: String,
-        /// The part's number, as `waybill answer show` lists it. Not needed if only one is not tied.
+        /// The part's number, as `waybill answer show` lists it. Not needed if only one part is unmatched.
         #[arg(long, value_name = "N")]
         part: Option<u32>,
-        /// How you know.
+        /// How you verified this, for the audit log.
         #[arg(long, value_name = "WORDS", value_parser = words)]
         reason: String,
         #[command(flatten)]
         by: By,
     },
-    /// Say that nothing more is to be done about an answer that has notices, or cannot be read or tied.
-    #[command(
-        after_help = "Example:\n  waybill answer dismiss 01a2b3c4 --reason 'it answers a file of our old tool' --as ada@example.com\n\n\
-Exit code 0: it needs no person any more; 3: no such answer."
-    )]
+    /// Mark an answer as handled, so that it no longer needs attention.
+    #[command(after_help = "Example:\n  waybill answer dismiss 01a2b3c4 --reason 'it answers a file of our old tool' \
+--as ada@example.com\n\nExit code 0: dismissed; 3: no such answer.")]
     Dismiss {
         #[command(flatten)]
         target: OneAnswer,
         /// Also dismiss all earlier answers of its destination.
         #[arg(long)]
         and_earlier: bool,
-        /// The reason, for the record.
+        /// The reason, for the audit log.
         #[arg(long, value_name = "WORDS", value_parser = words)]
         reason: String,
         #[command(flatten)]
         by: By,
     },
-    /// Have a host list a destination's answers now, and read again those that it could not read.
+    /// Fetch a destination's answers now, and retry those that could not be read.
     #[command(after_help = "Example:\n  waybill answer fetch acme --as ada@example.com --wait\n\n\
 Exit code 0: requested (or fetched, with --wait); 3: no such destination; 4: its bundle has no [answers]; 5: no host has \
 fetched them within two minutes.")]
     Fetch {
-        /// Wait until a host has done so, and list the newest answers.
+        /// Wait until a host has fetched them, and list the newest answers.
         #[arg(long)]
         wait: bool,
         /// The destination's name or id.
@@ -116,16 +116,17 @@ fetched them within two minutes.")]
     },
     /// Save an answer byte for byte as it was fetched, so an encrypted one stays encrypted.
     ///
-    /// It needs the role downloader, and is recorded in the audit. Only you can read what is saved. It overwrites nothing.
+    /// Requires the downloader role, and is recorded in the audit log. Only you can read what is saved. It overwrites
+    /// nothing.
     #[command(after_help = "Example:\n  waybill answer download 01a2b3c4 --output report.xml --as ada@example.com\n\n\
 Exit code 0: saved; 2: the output exists; 3: no such answer; 4: it is no longer kept; 5: interrupted.")]
     Download {
         #[command(flatten)]
         target: OneAnswer,
-        /// A new file, or a directory in which the answer gets its own name.
+        /// The file to create, or a directory in which to save the answer under its original name.
         #[arg(long = "output", short = 'o', value_name = "PATH")]
         path: PathBuf,
-        /// Save the text into which its reader has converted it instead.
+        /// Save the text that the reader plugin extracted, instead of the original file.
         #[arg(long)]
         text: bool,
         #[command(flatten)]
@@ -135,7 +136,7 @@ Exit code 0: saved; 2: the output exists; 3: no such answer; 4: it is no longer 
 
 #[derive(Debug, clap::Args)]
 pub(super) struct OneAnswer {
-    /// The answer's id, or enough of its beginning.
+    /// The answer's id, or a unique prefix of it.
     answer: String,
     #[command(flatten)]
     tenant: Tenant,
@@ -285,10 +286,10 @@ async fn fetch_and_list(session: &Session, destination: &str, output: Output) ->
 
 fn listed(answers: &[FetchedAnswer], next: Option<&str>, needs_person: bool) -> String {
     if answers.is_empty() {
-        return if needs_person { "No answer needs a person." } else { "No answer was fetched." }.to_owned();
+        return if needs_person { "No answer needs attention." } else { "No answer was fetched." }.to_owned();
     }
     let entry = |one: &FetchedAnswer| {
-        let needs = if one.needs_person { "Needs a person. " } else { "" };
+        let needs = if one.needs_person { "Needs attention. " } else { "" };
         let (name, state) = (bounded(&one.name, 200), state_in_words(one));
         format!("{}  {}  {}  {name}\n    {needs}{state}", one.answer, one.fetched_at, one.destination_name)
     };
@@ -303,7 +304,7 @@ fn in_words(shown: &ShownAnswer, tenant: Option<&str>) -> String {
         ("name", Some(bounded(&answer.name, 400))),
         ("destination", Some(answer.destination_name.clone())),
         ("fetched", Some(answer.fetched_at.to_string())),
-        ("stands for", answer.stands_for.as_ref().map(ToString::to_string)),
+        ("replaces", answer.stands_for.as_ref().map(ToString::to_string)),
         ("size", answer.bytes.map(|bytes| counted(bytes, "byte"))),
         ("SHA-256", answer.sha256.clone()),
         ("encrypted", answer.was_encrypted.then(|| "yes".to_owned())),
@@ -317,16 +318,19 @@ fn in_words(shown: &ShownAnswer, tenant: Option<&str>) -> String {
         facts.into_iter().filter_map(|(label, value)| Some(format!("{label:12} {}", value?))).collect();
     for part in parts {
         let quoted = part.quoted.as_ref().map(|word| format!(" quotes “{}”", bounded(word, 200))).unwrap_or_default();
-        let job =
-            part.delivery_key.as_ref().zip(part.job).map(|(key, job)| format!(" It counts for {key} (job {job})."));
+        let job = part
+            .delivery_key
+            .as_ref()
+            .zip(part.job)
+            .map(|(key, job)| format!(" It applies to the delivery “{key}” (job {job})."));
         lines.push(format!("\nPart {}{quoted}: {}.", part.part, result_of_part(part)));
         lines.push(format!("  {}{}", part_in_words(part), job.unwrap_or_default()));
     }
     lines.extend(shown.text.as_ref().map(|text| match text {
         ShownText::FirstLines(first) => {
-            format!("\nAs its reader has converted it (`answer download --text` saves all):\n  {}", first.join("\n  "))
+            format!("\nExtracted text (`answer download --text` saves all of it):\n  {}", first.join("\n  "))
         }
-        ShownText::NotShown(why) => format!("\nIts converted text is not shown, because {why}."),
+        ShownText::NotShown(why) => format!("\nThe extracted text is not shown, because {why}."),
     }));
     lines.extend(shown.notice_list.as_ref().map(|notices| format!("\n{}", notices.in_words())));
     if answer.needs_person {
@@ -335,18 +339,17 @@ fn in_words(shown: &ShownAnswer, tenant: Option<&str>) -> String {
         lines.push(if answer.state == AnswerState::Unreadable {
             let destination = answer.destination;
             format!(
-                "\nNext: Read it yourself.\n  waybill answer download {id} --output .{tenant} --as YOU\n\
-                 Then record what it says, or hand in a mended copy.\n  \
-                 waybill answer add --job JOB --result RESULT --for {id}{rest}\n  \
-                 waybill answer add --job JOB --refused KEY --for {id}{rest}\n  \
-                 waybill answer add {destination} --file FILE --for {id}{rest}\n\
-                 If a setting or a key kept it from being read, fix that, and have it read again.\n  \
-                 waybill answer fetch {destination}{tenant} --as YOU"
+                "\nNext: Download the answer and read it.\n  waybill answer download {id} --output .{tenant} \
+                 --as YOU\nThen record what it says, or upload a corrected copy.\n  waybill answer add --job JOB \
+                 --result RESULT --for {id}{rest}\n  waybill answer add --job JOB --refused KEY --for \
+                 {id}{rest}\n  waybill answer add {destination} --file FILE --for {id}{rest}\n\
+                 If a setting or a key kept it from being read, fix that, and fetch it again.\n  waybill answer \
+                 fetch {destination}{tenant} --as YOU"
             )
         } else {
             format!("\nNext: {}", steps_after_reading(answer, parts, &rest).join("\n"))
         });
-        lines.push(format!("If nothing more is to be done about it:\n  waybill answer dismiss {id}{rest}"));
+        lines.push(format!("If no further action is needed:\n  waybill answer dismiss {id}{rest}"));
     }
     lines.join("\n")
 }
@@ -363,7 +366,8 @@ fn steps_after_reading(answer: &FetchedAnswer, parts: &[AnswerPart], rest: &str)
             "Compare the differences with the partner's file. If the reader is wrong, fix it again. Refused rows can be retried once you dismiss this answer.".to_owned()
         }),
         can_be_tied.then(|| format!(
-            "Ask the partner which of our jobs it is about, if any. Only then tie it, which is final and makes its refusals count.\n  waybill answer tie {} --job JOB{part}{rest}",
+            "Ask the partner which job this answer is about, if any, before you match it. Matching applies \
+             its refusals to that job and cannot be undone.\n  waybill answer tie {} --job JOB{part}{rest}",
             answer.answer
         )),
         (answer.odd_records > 0).then(|| format!(
@@ -371,7 +375,8 @@ fn steps_after_reading(answer: &FetchedAnswer, parts: &[AnswerPart], rest: &str)
              and record the rows that they refuse, or that they accept the rest.\n  \
              waybill answer add --job JOB --refused KEY{rest}\n  waybill answer add --job JOB --result accepted{rest}"
         )),
-        answer.notices.as_ref().map(|_| "Act on its notices, for example by correcting your data. A notice is no reason to send a row again.".to_owned()),
+        answer.notices.as_ref().map(|_| "Review the partner's notices, and correct your data if needed. A notice \
+             is not a refusal, so do not send the row again because of one.".to_owned()),
     ];
     steps.into_iter().flatten().collect()
 }

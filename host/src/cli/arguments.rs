@@ -11,7 +11,7 @@ pub(super) struct UsageError(pub String);
 
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Tenant {
-    /// The tenant's name or id. Not needed while there is only one, or with a job's whole id.
+    /// The tenant's name or id. Not needed while there is only one, or with a job's full id.
     #[arg(id = "tenant", long, env = "WAYBILL_TENANT", value_name = "TENANT")]
     pub typed: Option<String>,
 }
@@ -23,7 +23,7 @@ impl Tenant {
 
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct TimeZone {
-    /// The zone in which days and times are read and listed, such as Europe/Berlin.
+    /// The time zone for dates and times in arguments and output, such as Europe/Berlin.
     #[arg(id = "time_zone", long = "time-zone", env = "WAYBILL_TIME_ZONE", value_name = "ZONE", default_value = "UTC", value_parser = zone)]
     pub zone: Zone,
 }
@@ -42,8 +42,8 @@ fn zone(name: &str) -> Result<Zone, &'static str> {
 /// The job that a command is about.
 #[derive(Debug, clap::Args)]
 pub(super) struct OneJob {
-    /// The job's delivery key, its id, or enough of the id's beginning. A key that has several jobs shows the latest, and changes
-    /// none.
+    /// The job's delivery key, id, or a unique prefix of the id. If several jobs share the key, commands that read use
+    /// the latest, and commands that make changes need the id.
     #[arg(value_parser = job_name)]
     pub job: String,
     #[command(flatten)]
@@ -52,7 +52,7 @@ pub(super) struct OneJob {
 
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct By {
-    /// Your name, for the record. Over the API, your token's name is recorded instead.
+    /// Your name, for the audit log. Over the API, your token's name is recorded instead.
     #[arg(id = "as", long, env = "WAYBILL_AS", value_name = "WHO", value_parser = words)]
     pub name: Option<String>,
 }
@@ -71,7 +71,7 @@ const TO_FILL_IN: [&str; 5] = ["YOU", "WHY", "WHERE", "WORDS", "REF"];
 /// Refuses a placeholder that was copied unchanged from a suggested command.
 pub(super) fn own(text: &str) -> Result<String, String> {
     if TO_FILL_IN.contains(&text.trim()) {
-        return Err("this is a placeholder; replace it with your own words, which are recorded".to_owned());
+        return Err("this is a placeholder; replace it with the real name or text, which is recorded".to_owned());
     }
     Ok(text.to_owned())
 }
@@ -81,7 +81,7 @@ pub(super) fn job_name(text: &str) -> Result<String, String> {
     match check_delivery_key(text).or_else(|why| text.split('/').try_for_each(check_delivery_key).map_err(|_| why)) {
         Ok(()) => Ok(text.to_owned()),
         Err(_) if waybill_operations::ids::range(text).is_ok() => Ok(text.trim().to_owned()),
-        Err(why) => Err(format!("it is no job's id, and no delivery key either, because it {why}")),
+        Err(why) => Err(format!("this is not a job id, and it is not a valid delivery key because it {why}")),
     }
 }
 
@@ -97,8 +97,7 @@ pub(super) fn timestamp(text: &str) -> Result<Timestamp, String> {
     const EXAMPLE: &str = "write it like 2026-12-01T06:00Z or '2026-12-01 07:00 +01:00'";
     let text = text.trim().to_uppercase().replace(',', ".").replace(['−', '–'], "-");
     let found = regex::Regex::new(FORM).map_err(|error| error.to_string())?.captures(&text);
-    let found =
-        found.ok_or_else(|| format!("other orders of day and month, and names of zones, are ambiguous; {EXAMPLE}"))?;
+    let found = found.ok_or_else(|| format!("unsupported date or time format; {EXAMPLE}"))?;
     if found.get(5).or(found.get(6)).is_none() {
         return Err(format!("it has no time zone, so it is ambiguous; {EXAMPLE}"));
     }

@@ -12,14 +12,14 @@ use crate::cli::output::{self, Ended, Output};
 /// The actions whose reason is a list of what changed in a bundle.
 const LISTS_CHANGES: [&str; 3] = ["destination.register", "destination.change", "destination.serve_other_version"];
 
-/// Show who asked for what, when, why and from where, newest first.
+/// Show the audit log: who did what, when, why and from where, newest first.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  waybill audit --target acme --limit 10\n  waybill audit --by ada@example.com --on tuesday\n  \
 waybill audit --action job.reconcile --since 2026-01-01 --csv --as ada@example.com > settlements.csv"
 )]
 pub(super) struct Audit {
-    /// Only entries about this: a delivery key, a job's whole id, or a partner or destination with all its jobs.
+    /// Only entries about this: a delivery key, a job's full id, or a partner or destination with all its jobs.
     #[arg(long)]
     target: Option<String>,
     /// Only entries of the person or token with exactly this name.
@@ -39,15 +39,15 @@ pub(super) struct Audit {
     before: Option<String>,
     #[command(flatten)]
     time_zone: TimeZone,
-    /// Export all entries that match, up to 20,000, as CSV. The export is recorded in the audit.
+    /// Export all entries that match, up to 20,000, as CSV. The export is recorded in the audit log.
     #[arg(long, conflicts_with_all = ["limit", "cursor", "json"])]
     csv: bool,
     #[command(flatten)]
     by: By,
-    /// How many, up to 500.
+    /// The maximum number of entries to list, up to 500.
     #[arg(long, default_value_t = 50)]
     limit: u16,
-    /// Go on where an earlier page ended.
+    /// Show the next page, using the cursor printed with the previous one.
     #[arg(long)]
     cursor: Option<i64>,
 }
@@ -70,7 +70,7 @@ impl Audit {
             output.say(understood)?;
         }
         let entries = page.items.iter().map(|entry| {
-            let outcome = entry.outcome.as_deref().unwrap_or("under way, or interrupted");
+            let outcome = entry.outcome.as_deref().unwrap_or("in progress or interrupted");
             let reason = match &entry.reason {
                 Some(changes) if LISTS_CHANGES.contains(&entry.action.as_str()) => {
                     changes.split("; ").flat_map(|change| ["\n    ".to_owned(), bounded(change, 500)]).collect()

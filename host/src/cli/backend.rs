@@ -81,7 +81,7 @@ impl Backend {
         }
         let name = by.map_or(Some(login.login().to_owned()), |by| by.name.clone());
         let name = name.ok_or_else(|| {
-            UsageError("your name is needed for the record: add --as <WHO>, or set WAYBILL_AS".to_owned())
+            UsageError("your name is needed for the audit log: add --as <WHO>, or set WAYBILL_AS".to_owned())
         })?;
         let embedded = self.uses_private_database()?;
         anyhow::ensure!(
@@ -111,7 +111,8 @@ impl Backend {
     /// Connects to the database, for a command that cannot work over the API.
     pub async fn own_pool(&self, login: Role) -> anyhow::Result<Pool> {
         if self.remote()?.is_some() {
-            let text = "this command does not work over the API; name the database with --config, WAYBILL_DATABASE_URL or --embedded, and leave out --profile and WAYBILL_SERVER";
+            let text = "this command does not work over the API; specify the database with --config, \
+                 WAYBILL_DATABASE_URL or --embedded, and leave out --profile and WAYBILL_SERVER";
             return Err(UsageError(text.to_owned()).into());
         }
         let pool = Box::pin(app::connect(&self.config, self.uses_private_database()?, login)).await?;
@@ -140,12 +141,13 @@ impl Backend {
     fn remote(&self) -> anyhow::Result<Option<Profile>> {
         match (&self.profile, config::variable("WAYBILL_SERVER")) {
             (Some(_), _) | (_, Some(_)) if self.embedded => {
-                Err(UsageError("--embedded cannot go with --profile or WAYBILL_SERVER; choose one".to_owned()).into())
+                Err(UsageError("--embedded cannot be combined with --profile or WAYBILL_SERVER; choose one".to_owned())
+                    .into())
             }
             (Some(name), _) => {
                 let missing = || {
                     UsageError(format!(
-                        "there is no profile {name:?}; make it with: waybill login URL --profile {name}"
+                        "there is no profile {name:?}; create it with: waybill login URL --profile {name}"
                     ))
                 };
                 Ok(Some(profiles::read()?.remove(name).ok_or_else(missing)?))
@@ -198,8 +200,10 @@ impl Session {
         if self.for_people && !RECORDS.contains(&O::ROUTE.name) {
             self.put_in_names(&mut result).await;
         }
-        serde_json::from_value(result?)
-            .context("the request was done, but its answer cannot be read; use the host's version of this program")
+        serde_json::from_value(result?).context(
+            "the request succeeded, but the response cannot be read; use the same version of waybill as \
+                 the host",
+        )
     }
 
     pub async fn download<O: Operation>(&self, request: O) -> anyhow::Result<Download> {

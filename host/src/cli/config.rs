@@ -18,24 +18,26 @@ use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum ConfigCommand {
-    /// Check the configuration and all bundles, and list their faults. Needs no database, and connects to nothing.
+    /// Check the configuration and all bundles, and list their errors. Needs no database, and connects to nothing.
     ///
     /// No secret is needed unless you pass --secrets, so the command can run in CI.
     #[command(after_help = "Example:\n  waybill config check --config waybill.toml --partners partners\n\n\
-Exit code 0: no fault was found; 4: there are faults; 1: the check itself failed.")]
+Exit code 0: no errors; 4: errors were found; 1: the check itself failed.")]
     Check(Check),
-    /// Compare a directory of bundles with what is in force, and say what would follow. Changes nothing.
+    /// Preview the effect of changed bundles before you deploy them. Changes nothing.
     ///
-    /// It shows what differs, what becomes of next runs, waiting jobs, rows and the next file, and what a host would refuse. It
-    /// needs the database, with the login of workers, and reads the databases of the changed destinations' queries.
+    /// Compares a directory of bundles with the active ones. Shows the effect on upcoming runs, waiting jobs, rows and
+    /// the next file, and anything that a host would refuse. Connects to Waybill's database with the worker role, and
+    /// to the source databases of changed destinations.
     #[command(after_help = "Example:\n  waybill config plan proposed --content\n\n\
-Exit code 0: no fault was found; 4: there are faults, or what --fail-on names; 5: something could not be checked; 1: the plan itself failed.")]
+Exit code 0: no errors; 4: errors were found, or the --fail-on level was reached; 5: something could not be \
+checked; 1: the plan itself failed.")]
     Plan(plan::Plan),
 }
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Check {
-    /// The directory of the bundles, in place of the one that the configuration names.
+    /// The directory of the bundles, instead of the one that the configuration names.
     #[arg(long, value_name = "DIR")]
     partners: Option<PathBuf>,
     /// Check only the configuration.
@@ -127,14 +129,14 @@ fn retention_faults(config: &Config) -> Vec<String> {
 
 impl Report {
     fn text(&self) -> String {
-        let mut lines: Vec<_> = self.faults.iter().map(|fault| format!("fault: {fault}")).collect();
+        let mut lines: Vec<_> = self.faults.iter().map(|fault| format!("error: {fault}")).collect();
         let mut count = self.faults.len();
         for CheckedBundle { bundle, faults, warnings } in self.bundles.iter().flatten() {
-            lines.extend(faults.iter().map(|fault| format!("fault: bundle {bundle}: {fault}")));
+            lines.extend(faults.iter().map(|fault| format!("error: bundle {bundle}: {fault}")));
             lines.extend(warnings.iter().map(|warning| format!("warning: bundle {bundle}: {warning}")));
             count += faults.len();
         }
-        let found = if count == 0 { "no fault".to_owned() } else { counted(count as u64, "fault") };
+        let found = if count == 0 { "no errors".to_owned() } else { counted(count as u64, "error") };
         let file = self.file.as_deref().unwrap_or("the default configuration (name a file with --config)");
         let bundles = self.bundles.as_ref().map_or_else(
             || ". The bundles were not checked".to_owned(),

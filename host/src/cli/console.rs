@@ -9,7 +9,7 @@ use crate::cli::arguments::{By, Tenant};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
-/// Print a link that signs in to the console, once and within an hour.
+/// Print a sign-in link for the console. It works once and expires in an hour.
 ///
 /// Over the API, only an admin of all tenants gets such a link. Others get the console's address, and sign in there.
 #[derive(Debug, clap::Args)]
@@ -37,8 +37,8 @@ impl Console {
         // Only the address goes to standard output, so that it can be passed to a browser.
         if !output.is_json() {
             output.notice(match expires_at {
-                Some(_) => "This link signs in once, within an hour:",
-                None => "This host gives your token no link that signs in. Open the console, and sign in there:",
+                Some(_) => "Open this link to sign in. It works once and expires in an hour:",
+                None => "A sign-in link is not available for your token. Open the console and sign in there:",
             });
         }
         output.answer(&json!({ "url": url, "signs_in": expires_at.is_some(), "expires_at": expires_at }), || {

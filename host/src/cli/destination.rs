@@ -38,7 +38,7 @@ could not be reached, or it took more than 30 s.")]
     Preview(preview::Preview),
     /// Send a destination's file now.
     ///
-    /// With a schedule, the file has the period since the last run, and the next scheduled run starts where it ends.
+    /// With a schedule, the file covers the period since the last run, and the next scheduled run starts where it ends.
     /// Without one, this creates an ordinary job.
     #[command(
         after_help = "Examples:\n  waybill destination run acme --dry-run\n  waybill destination run acme --as ada@example.com\n\n\
@@ -57,7 +57,7 @@ try again."
         after_help = "Example:\n  waybill destination enable acme --reason 'they have moved' --as ada@example.com"
     )]
     Enable(Switch),
-    /// Make a destination ready that needs attention or is unreachable, after you fixed the cause.
+    /// Resume a destination that needs attention or is unreachable, after you fixed the cause.
     ///
     /// Its jobs are tried at once. A disabled destination stays disabled until `waybill destination enable`.
     #[command(after_help = "Example:\n  waybill destination resume acme --as ada@example.com\n\n\
@@ -66,14 +66,14 @@ Exit code 0: its jobs are tried again; 3: no such destination; 4: it is disabled
     /// Run a destination's query, and show its first rows. Nothing is sent.
     #[command(after_help = "Example:\n  waybill destination sample acme --scope region=emea --as ada@example.com")]
     Sample(Sample),
-    /// Show the next serial number, or state the last one after a restore.
+    /// Show the next serial number, or set the last used one after a restore.
     #[command(
         after_help = "Examples:\n  waybill destination serial acme\n  waybill destination serial acme --last 4711 --reason 'their import log' --as ada@example.com\n\n\
 Exit code 0: shown or recorded; 3: no such destination or job; 4: a file has had a higher number, the number does not fit, \
 or an open job needs --keep or --renumber."
     )]
     Serial(super::holds::Serial),
-    /// Show, give or withdraw the order to replace failed jobs of which nothing can have reached the partner.
+    /// Show or configure automatic retries of failed jobs that cannot have reached the partner.
     #[command(
         after_help = "Examples:\n  waybill destination standing-order acme --times 3 --reason 'their line drops at night' --as ada@example.com\n  \
 waybill destination standing-order acme\n\n\
@@ -96,7 +96,7 @@ pub(super) struct List {
 pub(super) struct Resume {
     /// The destination's name or id.
     destination: String,
-    /// What you fixed, for the audit.
+    /// What you fixed, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words)]
     reason: Option<String>,
     #[command(flatten)]

@@ -16,7 +16,7 @@ use super::output::{Ended, Output};
 pub(super) struct WaitingJob {
     #[command(flatten)]
     target: OneJob,
-    /// Why, for the record.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words)]
     reason: String,
     #[command(flatten)]
@@ -51,22 +51,23 @@ impl WaitingJob {
 pub(super) struct Serial {
     /// The destination's name or id.
     destination: String,
-    /// The last number that may have reached the partner. State it again to mend a slip.
+    /// The last number that may have reached the partner. Repeat the command to correct a mistake.
     #[arg(long, value_name = "NUMBER", requires = "reason")]
     last: Option<u32>,
-    /// For a counter that starts again each day, month or year: a day of the period that you mean. The default is today.
+    /// For a counter that resets each day, month or year: any date in the period to set. The default is today.
     #[arg(long, value_name = "YYYY-MM-DD")]
     date: Option<String>,
-    /// For a counter that starts again after its last number: it has done so since the latest number on record.
+    /// Confirm that the counter has wrapped around since the last recorded number.
     #[arg(long, requires = "last")]
     started_again: bool,
     /// An open job that keeps its number, because the partner has no file with it. Can be repeated.
     #[arg(long, value_name = "JOB", requires = "last")]
     keep: Vec<String>,
-    /// An open job that gets a new number, because the partner has another file with its own. Can be repeated.
+    /// An open job that gets a new number, because the partner already has a different file with the job's current
+    /// number. Can be repeated.
     #[arg(long, value_name = "JOB", requires = "last")]
     renumber: Vec<String>,
-    /// How you know.
+    /// How you verified this, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words, requires = "last")]
     reason: Option<String>,
     #[command(flatten)]

@@ -20,7 +20,7 @@ use crate::cli::output::{Ended, Output, table};
 pub(super) struct Login {
     /// The host's address, or the link that `serve --embedded` prints.
     url: String,
-    /// The tenant that commands mean unless they name another.
+    /// The default tenant for this profile.
     #[arg(long)]
     tenant: Option<String>,
 }
@@ -68,7 +68,7 @@ pub(super) fn logout(profile: Option<&str>, output: Output) -> anyhow::Result<En
     profiles::write(&all)?;
     output.outcome(
         "SignedOut",
-        "the profile is forgotten. Its token counts until it expires or is revoked.",
+        "the profile was removed. Its token stays valid until it expires or is revoked.",
         json!({ "profile": name }),
     )?;
     Ok(Ended::Done)

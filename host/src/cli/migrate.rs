@@ -14,24 +14,25 @@ use crate::cli::output::Ended;
 /// Creates missing roles and applies missing migrations. Safe to run again.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  waybill migrate --admin-url postgres://postgres@localhost/waybill\n\n\
-The administrator must be a superuser, or own the database and have CREATEROLE. Each role is a login of its own: use --passwords, or peer or certificate authentication.")]
+The administrator must be a superuser, or own the database and have CREATEROLE. Each of Waybill's database roles \
+logs in separately: use --passwords, or peer or certificate authentication.")]
 pub(super) struct Migrate {
-    /// The database's URL, with an administrator's login.
+    /// The database URL, with an administrator's credentials.
     #[arg(long, env = "WAYBILL_ADMIN_URL", value_name = "URL", hide_env_values = true)]
     admin_url: Option<String>,
-    /// Give each login the password that this file has for it. Missing ones are generated and added, as
+    /// Set the database roles' passwords from this file. Missing ones are generated and added, as
     /// `WAYBILL_PASSWORD_WORKER=…` and so on.
     #[arg(long, value_name = "FILE", group = "given")]
     passwords: Option<std::path::PathBuf>,
-    /// Give each login the password that a host would use here: that of `WAYBILL_PASSWORD_WORKER_FILE` or
-    /// `WAYBILL_PASSWORD_WORKER`, and so on. Logins that have neither keep theirs.
+    /// Set the database roles' passwords from `WAYBILL_PASSWORD_WORKER_FILE` or `WAYBILL_PASSWORD_WORKER`, and so on. A
+    /// role with neither variable keeps its password.
     #[arg(long, group = "given")]
     passwords_from_env: bool,
-    /// Send the passwords themselves, for a service that refuses SCRAM verifiers. The server's log may then have them.
+    /// Send plain-text passwords, for a service that refuses SCRAM verifiers. They may then appear in the server's log.
     #[arg(long, requires = "given")]
     plain_passwords: bool,
-    /// Say what the database is for: development, test, staging or production. It then takes no destination of another
-    /// environment, and only production takes those that name none.
+    /// Set the database's environment: development, test, staging or production. Hosts then serve only the destinations
+    /// of that environment. Destinations without an environment count as production.
     #[arg(long, value_name = "NAME")]
     environment: Option<Environment>,
 }
@@ -54,7 +55,10 @@ impl Migrate {
             (Some(private), _) => private.url(),
             (None, Some(url)) => url,
             (None, None) => {
-                anyhow::bail!("no administrator's login; pass --admin-url, set WAYBILL_ADMIN_URL, or use --embedded")
+                anyhow::bail!(
+                    "database administrator credentials are required; pass --admin-url, set \
+                     WAYBILL_ADMIN_URL, or use --embedded"
+                )
             }
         };
         let form = if self.plain_passwords { PasswordForm::Plain } else { PasswordForm::Verifier };
@@ -64,7 +68,7 @@ impl Migrate {
                 let (passwords, lines) = super::passwords::complete(file)
                     .with_context(|| format!("{} cannot be used for the passwords", file.display()))?;
                 generated = lines.map(|lines| (file, lines));
-                Some((passwords, format!("each login has the password that is in {}", file.display())))
+                Some((passwords, format!("the database roles' passwords are in {}", file.display())))
             }
             None if self.passwords_from_env => {
                 let passwords = super::passwords::from_environment(form)?;
@@ -92,9 +96,9 @@ impl Migrate {
             }
             let hint =
                 if self.plain_passwords { "" } else { " (if the server refuses verifiers, add --plain-passwords)" };
-            store::set_passwords(&url, &passwords, form)
-                .await
-                .with_context(|| format!("the database is migrated, but the logins' passwords were not set{hint}"))?;
+            store::set_passwords(&url, &passwords, form).await.with_context(|| {
+                format!("the database is migrated, but the database roles' passwords were not set{hint}")
+            })?;
             output.say(&done)?;
         }
         let did = Did {
@@ -126,17 +130,19 @@ impl Migrate {
 }
 
 async fn name_environment(url: &str, wanted: Environment, output: Output) -> anyhow::Result<()> {
-    let change = store::environment::set(url, wanted).await.context("the database's environment was not named")?;
+    let change = store::environment::set(url, wanted).await.context("the database's environment could not be set")?;
     if change.environment != wanted.name() {
         let text = format!(
-            "this database is in use for {}, and stays so; check its address. If it is a copy that is meant for {wanted}, run `waybill database restored` on it first",
+            "this database is already in use for {}, which cannot be changed; check its address. If it is a \
+             copy that is meant for {wanted}, run `waybill database restored` on it first",
             change.environment
         );
         return Err(OperationError::conflict("OtherEnvironment", Message::new(text)).into());
     }
     if change.disabled > 0 {
         output.notice(&format!(
-            "This is a copy of another environment's database, so its destinations ({}) are disabled and have given up their names. It is still held as restored: waybill database show",
+            "This is a copy of another environment's database, so its destinations ({}) are disabled and \
+             their names can be reused. The database is still in recovery mode: waybill database show",
             change.disabled
         ));
     }

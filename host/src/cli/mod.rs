@@ -60,7 +60,7 @@ use waybill_telemetry::log::LogFormat;
 static VERSION: LazyLock<String> =
     LazyLock::new(|| format!("{} (schema {:04})", env!("CARGO_PKG_VERSION"), waybill_store::needed_schema()));
 
-/// Deliver export files to business partners and keep a truthful record of each delivery.
+/// Deliver export files to business partners and record the outcome of each delivery.
 #[derive(Debug, Parser)]
 #[command(name = "waybill", version = VERSION.as_str(), propagate_version = true, max_term_width = 120)]
 struct Cli {
@@ -99,16 +99,16 @@ struct Common {
 #[derive(Debug, Subcommand)]
 enum Command {
     Status(status::Status),
-    /// Add a partner, preview and send its file, and check its books.
+    /// Add and manage partners, preview and send their files, and check for missing rows.
     #[command(subcommand)]
     Partner(partner::PartnerCommand),
     /// Explain a delivery; approve, retry, resend, settle or give it up.
     #[command(subcommand)]
     Job(job::JobCommand),
-    /// Find the file that carried a row; skip rows, or let them leave again.
+    /// Find which file contained a row, skip rows, or send them again.
     #[command(subcommand)]
     Row(row::RowCommand),
-    /// List the partners' answers; tie or dismiss one that fits no job.
+    /// View the partners' answers to your files, and match or dismiss them.
     #[command(subcommand)]
     Answer(answer::AnswerCommand),
     Console(console::Console),
@@ -139,7 +139,7 @@ Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreS
     #[command(subcommand)]
     Config(config::ConfigCommand),
     Login(login::Login),
-    /// Forget a profile and its token.
+    /// Remove a saved profile and its token.
     #[command(after_help = "Example:\n  waybill logout --profile staging")]
     Logout,
     /// List the profiles of `waybill login`.
@@ -154,15 +154,15 @@ Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreS
     /// List the hosts.
     #[command(subcommand)]
     Host(host::HostCommand),
-    /// List and test the channels of mail and chat.
+    /// List and test email and chat notification channels.
     #[command(subcommand)]
     Notify(notify::NotifyCommand),
-    /// List and replay wake-ups, webhooks and messages that failed.
+    /// List and replay failed webhooks, notifications and broker messages.
     #[command(subcommand)]
     Outbox(outbox::OutboxCommand),
     /// Create or upgrade the database schema and roles. Safe to run again.
     Migrate(migrate::Migrate),
-    /// After a restore or failover: see which jobs are held back, and release them.
+    /// Recover after a database restore or failover.
     #[command(subcommand)]
     Database(database::DatabaseCommand),
     Purge(purge::Purge),
@@ -181,8 +181,8 @@ const LEAVE_WITHIN: Duration = Duration::from_secs(5);
 /// Runs the command of this process.
 pub fn main() -> ExitCode {
     let Cli { common, command } = Cli::parse();
-    // The demo and a rehearsal draw on the terminal; log lines in between would break that, even one about a slow statement. What
-    // a plugin says as it fails is in the report.
+    // The demo and a rehearsal draw on the terminal; log lines in between would break that. A failing plugin's
+    // output is in the report.
     let draws = matches!(
         command,
         Command::Demo(_)
@@ -190,9 +190,10 @@ pub fn main() -> ExitCode {
             | Command::Config(_)
             | Command::Partner(partner::PartnerCommand::Add(_) | partner::PartnerCommand::Preview(_))
     );
-    let quiet = "error,sqlx=error,guest=off,waybill_upkeep=off,waybill::service::variables=warn";
+    let quiet = "error,guest=off,waybill_upkeep=off,waybill::service::variables=warn";
     let filter = common.log.as_deref().unwrap_or(if draws { quiet } else { "info" });
-    logging::start(if common.log_json { LogFormat::Json } else { LogFormat::Text }, filter);
+    let filter = waybill_telemetry::log::without_library_warnings(filter);
+    logging::start(if common.log_json { LogFormat::Json } else { LogFormat::Text }, &filter);
     let output = Output::new(common.json);
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

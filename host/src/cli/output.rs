@@ -1,6 +1,7 @@
 //! What commands print: text for people, JSON for scripts, one shape for errors.
 
 use std::io::{IsTerminal as _, Write as _};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
@@ -13,6 +14,11 @@ use waybill_operations::command_line::document;
 use waybill_rules::shown::{shown, visible_json};
 
 use super::arguments::UsageError;
+
+const NAME_FLAG: &str = " --as YOU";
+
+/// True if the environment provides the user's name, so that suggested commands need no `--as`.
+static HAS_NAME: LazyLock<bool> = LazyLock::new(|| waybill_service::config::variable("WAYBILL_AS").is_some());
 
 /// Where a command's answer goes.
 #[derive(Debug, Clone, Copy)]
@@ -95,7 +101,8 @@ impl Output {
     /// Refuses a command that would have to ask, if nobody can answer.
     pub fn require_terminal(self) -> Result<(), UsageError> {
         if self.json || !std::io::stdin().is_terminal() {
-            let advice = "there is no terminal to confirm at; list the jobs with --dry-run and name them, or add --yes";
+            let advice = "cannot ask for confirmation without a terminal; list the jobs with --dry-run and \
+             name them, or add --yes";
             return Err(UsageError(advice.to_owned()));
         }
         Ok(())
@@ -151,8 +158,19 @@ pub(super) fn file(content: &str) -> anyhow::Result<()> {
 
 /// Makes text safe for a terminal. Parts of it come from outside, and a terminal obeys control characters.
 fn for_people(text: &str) -> String {
+    let text = if *HAS_NAME { without_name_flag(text) } else { text.to_owned() };
     let text = text.replace(|character: char| character.is_ascii_control() && !"\n\t".contains(character), " ");
     text.split('\n').map(shown).collect::<Vec<_>>().join("\n")
+}
+
+/// Removes `--as YOU` from suggested commands.
+fn without_name_flag(text: &str) -> String {
+    let mut parts = text.split(NAME_FLAG);
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |kept, rest| {
+        let is_placeholder = kept.contains("waybill ") && !rest.starts_with(char::is_alphanumeric);
+        kept + if is_placeholder { "" } else { NAME_FLAG } + rest
+    })
 }
 
 fn for_scripts(document: &Value) -> String {
@@ -209,4 +227,17 @@ pub(super) fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<I
         column.set_padding((0, if index + 1 < N { 2 } else { 0 }));
     }
     table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_name_flag;
+
+    #[test]
+    fn only_the_placeholder_of_a_suggested_command_is_removed() {
+        assert_eq!(without_name_flag("waybill partner run acme --as YOU --wait"), "waybill partner run acme --wait");
+        for kept in ["waybill partner run acme --as YOUSSEF", "add --as YOU"] {
+            assert_eq!(without_name_flag(kept), kept);
+        }
+    }
 }

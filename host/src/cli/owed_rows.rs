@@ -14,16 +14,16 @@ use super::output::{Ended, Output, table};
 pub(super) struct Balance {
     /// The destination's name or id.
     destination: String,
-    /// How far to look back, such as 400d [default: the rule `balance`, or 90d].
+    /// How far back to check, such as 400d [default: the destination's `balance` rule, or 90d].
     #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "decision")]
     back: Option<Duration>,
-    /// Let the rows that the last balance found, and that no run would take, go into the next file.
+    /// Add the missed rows that the last balance found to the next file. No regular run would select these rows.
     #[arg(long, group = "decision", requires = "reason")]
     send: bool,
-    /// Write those rows off, so that they go into no file.
+    /// Write off the missed rows that the last balance found, so that they are not sent.
     #[arg(long, group = "decision", requires = "reason")]
     write_off: bool,
-    /// Why, for the record.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words, requires = "decision")]
     reason: Option<String>,
     #[command(flatten)]

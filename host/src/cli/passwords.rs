@@ -56,12 +56,13 @@ pub(super) async fn spare_neighbors(
     let databases = neighbors.databases.join(", ");
     anyhow::ensure!(
         !neighbors.came_first || !(neighbors.is_new_here || are_generated),
-        "the database is migrated, but no password was changed, because that would lock out the installation in the database \
-         {databases}. All databases of a cluster share Waybill's logins. Use the same passwords here, or a cluster of its own. \
-         To change them for all, run this command for the oldest database"
+        "the database is migrated, but no password was changed, because that would lock out the installation \
+         in the database {databases}. All databases of a cluster share Waybill's database roles. Use the same \
+         passwords here, or a separate cluster. To change them for all, run this command for the oldest database"
     );
     Ok(Some(format!(
-        "The installation in the database {databases} shares these logins. Give it the new passwords too."
+        "The installation in the database {databases} shares these database roles. Give it the new passwords \
+         too."
     )))
 }
 

@@ -21,16 +21,17 @@ const KEYS: u16 = 100;
 /// Other rows in one transaction.
 const ROWS: u16 = 5000;
 
-/// Remove old history, events and idempotency keys, as `[retention]` says, and the record of rows that are older than
+/// Remove old history, events and idempotency keys, as `[retention]` says, and the ledger entries that are older than
 /// their destination's `keep_rows`. Hosts can keep running.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  waybill purge --admin-url postgres://postgres@localhost/waybill --dry-run\n\n\
-    It can be interrupted and repeated.\nExit code 0: done, or nothing is configured; 4: jobs are held back after a restore.")]
+It can be interrupted and repeated.\nExit code 0: done, or nothing is configured; 4: jobs are paused after a \
+restore.")]
 pub(super) struct Purge {
-    /// The database's URL, with the login that ran `migrate`.
+    /// The database's URL, with the credentials that ran `migrate`.
     #[arg(long, env = "WAYBILL_ADMIN_URL", value_name = "URL", hide_env_values = true)]
     admin_url: Option<String>,
-    /// Only count the jobs whose history would be removed, and the rows that would be forgotten.
+    /// Only count the jobs whose history would be removed, and the rows that would be removed from the ledger.
     #[arg(long)]
     dry_run: bool,
 }
@@ -54,11 +55,12 @@ impl Purge {
             given
         };
         if !has_policy && url.is_none() {
-            return nothing_to_do(output, "`keep_rows` needs an administrator's login");
+            return nothing_to_do(output, "`keep_rows` needs database administrator credentials");
         }
-        let mut session = OwnerSession::open(
-            &url.context("no administrator's login; pass --admin-url, set WAYBILL_ADMIN_URL, or use --embedded")?,
-        )
+        let mut session = OwnerSession::open(&url.context(
+            "database administrator credentials are required; pass --admin-url, set \
+                 WAYBILL_ADMIN_URL, or use --embedded",
+        )?)
         .await?;
         let records = expiring_records(&mut session).await?;
         if !has_policy && records.is_empty() {
@@ -67,7 +69,7 @@ impl Purge {
         if session.is_held().await? {
             return Err(OperationError::conflict(
                 "HistoryUnknown",
-                Message::new("nothing is purged until the restore is accepted.").see(Action::AcceptLoss),
+                Message::new("nothing can be purged while the database is in recovery mode.").see(Action::AcceptLoss),
             )
             .into());
         }
@@ -146,7 +148,8 @@ fn forgotten(rows: u64, verb: &str) -> String {
         return String::new();
     }
     format!(
-        " The record of {} {verb} removed, as `keep_rows` says. If a query still returns such a row, it leaves again.",
+        " The ledger history of {} {verb} removed, as `keep_rows` says. If a query still returns such a row, \
+         it is sent again.",
         counted(rows, "row")
     )
 }

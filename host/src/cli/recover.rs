@@ -17,16 +17,17 @@ pub(super) struct Recover {
     /// Apply the plan that has this code, without asking.
     #[arg(long, value_name = "CODE")]
     confirm: Option<String>,
-    /// State that another host has delivered since the backup, and that its journal is lost. The hold then stays.
+    /// Declare that another host has delivered since the backup, and that its journal is lost. Recovery mode then stays
+    /// on.
     #[arg(long)]
     host_missing: bool,
-    /// State that the new files in the partners' folders which no journal has are not ours.
+    /// Confirm that Waybill did not send the new files in the partners' folders that appear in no journal.
     #[arg(long)]
     anyway: bool,
     /// Only show the plan.
     #[arg(long, conflicts_with = "confirm")]
     dry_run: bool,
-    /// A remark for the record.
+    /// A note for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words)]
     reason: Option<String>,
     #[command(flatten)]
@@ -49,7 +50,7 @@ impl Recover {
             if let Some(statement) = done.about.statement() {
                 output.remark(&format!("{statement} Otherwise start the other host, or add --host-missing."))?;
             } else if !done.about.evidence.unknown_files.is_empty() && !self.anyway {
-                output.remark("If those new files are not ours, add --anyway.")?;
+                output.remark("If Waybill did not send those new files, add --anyway.")?;
             }
             if self.dry_run || output.require_terminal().is_err() || !output.confirms("Apply this plan?")? {
                 output
@@ -72,7 +73,12 @@ impl Recover {
 fn described(plan: &RecoveryPlan) -> String {
     let (deliveries, mut parts) = (&plan.evidence.deliveries, Vec::new());
     let hidden = deliveries.len().saturating_sub(MOST_SHOWN);
-    parts.extend((hidden > 0).then(|| format!("These are the latest {MOST_SHOWN} forgotten files; --json has all.")));
+    parts.extend((hidden > 0).then(|| {
+        format!(
+            "These are the latest {MOST_SHOWN} files missing from the restored \
+         database. Use --json to list all of them."
+        )
+    }));
     parts.extend(
         (!deliveries.is_empty())
             .then(|| table(DELIVERY_COLUMNS, deliveries.iter().skip(hidden).map(delivery_cells)).trim_fmt()),

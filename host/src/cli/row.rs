@@ -23,8 +23,8 @@ use super::owed_rows::{Balance, Owed};
 pub(super) enum RowCommand {
     /// Show which file carried a row, when, and what the partner has answered.
     ///
-    /// Name the row by its key, or by a label such as its trace number.
-    /// A partner's reason is shown only to the role downloader, and that is recorded in the audit.
+    /// Name the row by its key, or by a label such as its trace number. A partner's reason is shown only to the role
+    /// downloader, and that is recorded in the audit log.
     #[command(
         after_help = "Examples:\n  waybill row find 4711\n  waybill row find invoice=2026-17 line=3 --destination acme"
     )]
@@ -32,7 +32,7 @@ pub(super) enum RowCommand {
         /// One value for each column of the row's key, as the query returns it. Each can also be written as COLUMN=VALUE.
         #[arg(required_unless_present = "key_file", allow_negative_numbers = true)]
         key: Vec<String>,
-        /// Say in one line each how the rows in this file stand. It has one key a line, and at most 10,000.
+        /// Show the status of each row listed in this file: one key per line, up to 10,000.
         #[arg(long = "keys", value_name = "FILE", requires = "destination")]
         key_file: Option<PathBuf>,
         /// The destination's name or id [default: all].
@@ -46,12 +46,12 @@ pub(super) enum RowCommand {
         #[command(flatten)]
         by: By,
     },
-    /// Check the record against the source.
+    /// Compare the ledger with the source database.
     #[command(hide = true, after_help = "`waybill partner balance` has superseded this command, which keeps working.")]
     Balance(Balance),
-    /// List the rows that a destination owes, and why.
+    /// List the rows that are still owed to a destination, and why.
     ///
-    /// It needs the role downloader, and is recorded in the audit.
+    /// Requires the downloader role, and is recorded in the audit log.
     #[command(after_help = "Example:\n  waybill row owed acme --as ada@example.com")]
     Owed(Owed),
     /// Record the rows that a query returns now as sent, without sending them.
@@ -65,16 +65,18 @@ waybill row skip acme --keys received.csv --reason 'the partner has listed them'
         /// A parameter of the query. It overrides that of the next scheduled run. Repeat for several.
         #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
         scope: Vec<(String, String)>,
-        /// State that every row which the query returns has left. While jobs wait for the record, this or --keys is needed.
+        /// Confirm that every row the query returns was already sent. While jobs wait for the ledger to be confirmed,
+        /// this or --keys is required.
         #[arg(long, conflicts_with = "key_file")]
         all: bool,
-        /// State that the named keys are right, although all are unknown or some resemble the keys of unsent rows.
+        /// Confirm that the listed keys are correct, even if Waybill recognizes none of them or some resemble the keys
+        /// of unsent rows.
         #[arg(long, requires = "key_file")]
         anyway: bool,
     },
-    /// Let rows that count as sent leave again, with the next file for which the query returns them.
+    /// Send rows again, in the next file whose query returns them.
     ///
-    /// For exactly the rows that a partner has refused, use `waybill job retry`.
+    /// To send only the rows that a partner has refused, use `waybill job retry`.
     #[command(
         name = "resend",
         alias = "release",
@@ -87,31 +89,32 @@ waybill row resend --job payments-0612 --reason 'the bank has discarded the file
         destination: Option<String>,
         #[command(flatten)]
         decision: RowDecision,
-        /// One key after another, each with one value for each of its columns.
+        /// The row keys. For a key with several columns, give one value per column.
         #[arg(allow_negative_numbers = true, required_unless_present_any = ["key_file", "job"])]
         key: Vec<String>,
-        /// Release all rows of this job's file.
+        /// Send all rows of this job's file again.
         #[arg(long, value_parser = job_name, conflicts_with_all = ["key", "key_file"])]
         job: Option<String>,
-        /// Of the job's rows, release only those that the partner has refused.
+        /// Send only the job's refused rows again.
         #[arg(long, hide = true, requires = "job", conflicts_with_all = ["key", "key_file", "query"])]
         refused: bool,
-        /// Release all rows of a file that is refused in part, or of which they have another copy, because the partner confirms that they have taken none.
+        /// Send all rows again even though the partner refused only part of the file, or has another copy. Use this
+        /// only if the partner confirms that they processed none of the rows.
         #[arg(long, requires = "job", conflicts_with = "refused")]
         anyway: bool,
     },
-    /// State that the record lacks no row that has left, or answer the question for which jobs wait.
+    /// Confirm that the ledger includes every row that was sent, or answer the question that blocks jobs.
     #[command(hide = true, after_help = "`waybill partner resume` has superseded this command, which keeps working.")]
     Confirm {
         /// The destination's name or id.
         destination: String,
-        /// The answer to the question. Yes always means that rows which have left still count as sent.
+        /// The answer to the question. Yes always means that previously sent rows still count as sent.
         #[arg(long, value_parser = ["yes", "no"])]
         answer: Option<String>,
-        /// Confirm although the record lacks the rows of a delivery that is known to have arrived.
+        /// Confirm even though the ledger is missing the rows of a delivery that is known to have arrived.
         #[arg(long)]
         anyway: bool,
-        /// How you know.
+        /// How you verified this, for the audit log.
         #[arg(long, value_name = "WORDS", value_parser = words)]
         reason: String,
         #[command(flatten)]
@@ -126,11 +129,11 @@ pub(super) struct RowDecision {
     /// The query's name. Not needed if only one has a key for its rows.
     #[arg(long, value_name = "NAME")]
     query: Option<String>,
-    /// Only the rows in this file, which has one key a line. It can also be a CSV file whose first line names the key's
-    /// columns. It can have 200,000 keys and 8 MiB.
+    /// Only the rows in this file, which has one key per line. It can also be a CSV file whose first line names the
+    /// key's columns. It can have 200,000 keys and 8 MiB.
     #[arg(long = "keys", value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Why, for the record.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words, required_unless_present = "dry_run")]
     reason: Option<String>,
     /// Only count the rows.

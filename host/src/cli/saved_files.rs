@@ -64,7 +64,7 @@ pub(super) async fn finish(
 pub(super) fn require_no_pipe(path: &Path) -> Result<(), UsageError> {
     if path == Path::new("-") {
         return Err(UsageError(
-            "--output needs a file or a directory, because a pipe cannot take back a damaged file".to_owned(),
+            "--output needs a file or a directory, because the download must be verified before it is used".to_owned(),
         ));
     }
     Ok(())
@@ -111,8 +111,8 @@ pub(super) async fn write_hidden(
     let bar = bar
         .with_style(ProgressStyle::with_template("downloading {bar:30} {bytes} of {total_bytes}")?)
         .with_finish(ProgressFinish::AndClear);
-    let broke_off =
-        "the download broke off, so nothing was saved; if that happens again, the stored file may be damaged";
+    let broke_off = "the download was interrupted, so nothing was saved; if that happens again, the stored file may be \
+         damaged";
     while let Some(piece) = download.content.stream.try_next().await.context(broke_off)? {
         file.write_all(&piece).await.with_context(|| cannot_write(path))?;
         hash.update(&piece);
@@ -123,7 +123,7 @@ pub(super) async fn write_hidden(
     let sha256 = Sha256(hash.finalize().into());
     anyhow::ensure!(
         sha256 == download.sha256,
-        "{} arrived with another checksum than it has on record, so nothing was saved",
+        "the download of {} does not match its recorded checksum, so nothing was saved",
         download.name
     );
     Ok(HiddenFile { hidden, saved: SavedFile { path: path.display().to_string(), bytes, sha256 }, path: place })

@@ -18,13 +18,13 @@ pub(super) enum ScheduleCommand {
     /// List the schedules, with their next runs and open periods.
     #[command(after_help = "Example:\n  waybill schedule list --runs 10")]
     List {
-        /// How many runs of each.
+        /// How many upcoming runs of each schedule to list.
         #[arg(long, default_value_t = 3)]
         runs: u8,
         #[command(flatten)]
         tenant: Tenant,
     },
-    /// After a restore, state a schedule's last run. Later ones are made up for.
+    /// After a restore, state a schedule's last run. Waybill then catches up on later runs.
     #[command(
         after_help = "Example:\n  waybill schedule resume acme daily --last 2026-12-01T06:00:00+01:00 --reason 'their import log' --as ada@example.com\n\n\
         Exit code 0: resumed; 3: no such schedule; 4: it does not wait, a later run is on record, or the time is unclear."
@@ -37,10 +37,11 @@ pub(super) enum ScheduleCommand {
         /// The last run whose file may have reached the partner.
         #[arg(long, value_name = "TIME", value_parser = timestamp)]
         last: Timestamp,
-        /// The partner's last period ends at this very time, although the schedule has no run then. Otherwise the run before it counts.
+        /// Use the given time as the exact end of the partner's last period, even if no run is scheduled then. By
+        /// default, the previous scheduled run is used.
         #[arg(long)]
         exactly: bool,
-        /// How you know.
+        /// How you verified this, for the audit log.
         #[arg(long, value_name = "WORDS", value_parser = words)]
         reason: String,
         #[command(flatten)]
@@ -48,7 +49,7 @@ pub(super) enum ScheduleCommand {
         #[command(flatten)]
         by: By,
     },
-    /// Create the job of a run that got none, for example because its delivery key was taken.
+    /// Create the missing job for a scheduled run, for example because its delivery key was taken.
     #[command(
         after_help = "Example:\n  waybill schedule send-period acme daily --key PAY-20261201-2 --reason 'the time was moved' --as ada@example.com\n\n\
         Exit code 0: created; 3: no such schedule; 4: no such period is open, or the key cannot be used."
@@ -65,7 +66,7 @@ pub(super) enum ScheduleCommand {
         #[command(flatten)]
         waiting: super::job::Waiting,
     },
-    /// Close an open period without a job, also that of a removed schedule.
+    /// Give up a period that has no job. Also works for a removed schedule.
     #[command(
         after_help = "Example:\n  waybill schedule skip-period acme daily --reason 'sent by hand' --as ada@example.com\n\n\
         Exit code 0: closed; 3: no such schedule; 4: no such period is open."
@@ -92,7 +93,7 @@ pub(super) struct PeriodDecision {
     destination: String,
     /// The schedule's name.
     schedule: String,
-    /// The reason, for the audit.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words)]
     reason: String,
     #[command(flatten)]
@@ -165,7 +166,7 @@ pub(super) fn remarks(all: &[ScheduleSummary]) -> Vec<String> {
         lines.extend(one.problem.iter().map(|problem| format!("{destination} {name}: {problem}")));
         lines.extend(one.open_periods.iter().map(|open| {
             format!(
-                "{destination} {name}: the period from {} to {} is open, because {}",
+                "{destination} {name}: the period from {} to {} has no job, because {}",
                 open.start, open.end, open.why
             )
         }));

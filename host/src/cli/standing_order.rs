@@ -14,10 +14,10 @@ pub(super) struct StandingOrder {
     destination: String,
     #[command(flatten)]
     tenant: Tenant,
-    /// How often one delivery is replaced at most, up to 10; 0 withdraws the order.
+    /// The maximum number of automatic retries per delivery, up to 10. Use 0 to turn them off.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(0..=10), requires = "reason")]
     times: Option<u8>,
-    /// The reason, for the record.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words, requires = "times")]
     reason: Option<String>,
     #[command(flatten)]

@@ -13,7 +13,7 @@ use crate::cli::output::{Ended, Output, table};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum TokenCommand {
-    /// Create a token, and print it this once.
+    /// Create a token. It is shown only once.
     #[command(
         after_help = "Examples:\n  waybill token create shop --role creator --tenant acme --as ada@example.com\n  \
         waybill token create payroll --role creator --destination bank --as ada@example.com\n  \
@@ -29,13 +29,13 @@ pub(super) enum TokenCommand {
         /// A tenant's name or id. Repeat for several. The default is `WAYBILL_TENANT`, or the only one.
         #[arg(long)]
         tenant: Vec<String>,
-        /// For all tenants, and for the installation itself.
+        /// Grant access to all tenants and to installation-wide operations.
         #[arg(long, conflicts_with = "tenant")]
         all_tenants: bool,
         /// Limit it to this destination, by its name or id. Repeat for several of one tenant.
         #[arg(long, conflicts_with = "all_tenants")]
         destination: Vec<String>,
-        /// How long it counts.
+        /// How long the token is valid.
         #[arg(long, default_value = "90d", value_name = "TIME", value_parser = duration)]
         expires_in: Duration,
         #[command(flatten)]
@@ -49,7 +49,7 @@ pub(super) enum TokenCommand {
     Revoke {
         /// Its id, as `token list` shows it.
         id: String,
-        /// The reason, for the audit.
+        /// The reason, for the audit log.
         #[arg(long, value_parser = words)]
         reason: Option<String>,
         #[command(flatten)]
@@ -79,8 +79,10 @@ impl TokenCommand {
                 };
                 let issued = backend.ask(&Tenant::NONE, Some(&by), request).await?;
                 if !output.is_json() {
-                    output
-                        .notice(&format!("Token {} ends at {}. It is not shown again.", issued.id, issued.expires_at));
+                    output.notice(&format!(
+                        "Token {} expires at {}. It is not shown again.",
+                        issued.id, issued.expires_at
+                    ));
                 }
                 output.answer(&issued, || issued.token.clone())?;
             }
@@ -97,7 +99,7 @@ impl TokenCommand {
                         time(token.last_used_at),
                     ]
                 });
-                output.answer(&tokens, || table(["id", "name", "roles", "ends", "last used"], rows).to_string())?;
+                output.answer(&tokens, || table(["id", "name", "roles", "expires", "last used"], rows).to_string())?;
             }
             Self::Revoke { id, reason, by } => {
                 return output

@@ -7,7 +7,7 @@ use super::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Confirm {
-    /// Refuse if the plan is no longer the one for which a dry run has printed this code.
+    /// The code printed by --dry-run. The command is refused if the plan has changed since then.
     #[arg(long = "confirm", id = "confirm", value_name = "CODE", conflicts_with = "dry_run")]
     pub code: Option<String>,
 }

@@ -1,16 +1,16 @@
-//! All SQL of the host. A file holds one transition: its public function, its statement, and what a refusal means.
+//! The host's database access. Each file contains one state transition: its function, its SQL and its refusals.
 //!
 //! Other crates call these functions and never see a connection or sqlx. `waybill_rules::job` defines the states and
 //! edges, which the database repeats as constraints (`schema.sql`) and triggers (`sql/`).
 //!
-//! - Every write repeats in its own WHERE what its caller checked, and returns what became of it ([`Write`]). The
+//! - Every write repeats its caller's checks in its WHERE clause, and returns its outcome ([`Write`]). The
 //!   snapshot in a refusal comes from a second statement, so it explains the refusal but proves nothing.
 //! - A transition and the event that proves it are one statement.
 //! - If the reply to a write is lost, the job's state and owner are read on a fresh connection, within
 //!   [`REREAD_WITHIN`]. If that fails too, the result is [`StoreError::MaybeCommitted`].
 //! - Only the database's clock is written or compared.
 //!
-//! A function whose future is dropped may still write, because writes run to their end in tasks of their own.
+//! A function whose future is dropped may still write, because writes run to completion in separate tasks.
 
 mod access;
 pub mod adopted_files;

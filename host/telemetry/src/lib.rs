@@ -1,4 +1,4 @@
-//! A host's logs, metrics and traces, and its wall clock. No decision depends on any of them.
+//! Logs, metrics and traces for a host, and the wall clock used for display. Delivery decisions never depend on them.
 
 pub mod log;
 pub mod masking;

@@ -15,10 +15,10 @@ pub enum LogFormat {
     Json,
 }
 
-/// What every filter begins with. Host keys, handshakes and statements of the libraries are noise at `info`, and whoever asks
-/// for a reload needs its result at any level.
-const USUAL: &str = "async_nats=warn,opentelemetry=warn,russh=warn,russh_sftp=off,sqlx=warn,wasmtime=warn,cranelift=warn,\
-    waybill_service::reload=info";
+/// What every filter starts with. These libraries log handshakes and SQL text, so they stay quiet at any level unless a
+/// filter names them. The result of a reload is always logged.
+const USUAL: &str = "async_nats=error,opentelemetry=error,russh=error,russh_sftp=off,sqlx=error,wasmtime=error,\
+    cranelift=error,waybill_service::reload=info";
 
 type ReplaceFilter = Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send + Sync>;
 
@@ -30,22 +30,36 @@ pub struct LogFilter(EnvFilter);
 impl LogFilter {
     /// `filter` has the syntax of `RUST_LOG`.
     pub fn parse(filter: &str) -> Result<Self, ParseError> {
+        Self::parse_as_written(&without_library_warnings(filter))
+    }
+
+    fn parse_as_written(filter: &str) -> Result<Self, ParseError> {
         EnvFilter::try_new(format!("{USUAL},{}", with_crate_names(filter))).map(Self)
     }
 
     /// Replaces the filter of the log that [`start`] has started.
     pub fn apply(self) {
         if let Some(Err(error)) = REPLACE_FILTER.get().map(|replace| replace(self.0)) {
-            tracing::error!(%error, "the log keeps its earlier filter");
+            tracing::error!(%error, "the log filter could not be changed");
         }
     }
 }
 
+/// Limits a plain `info` or `warn` in a filter to Waybill and its plugins. A library then logs only errors, unless the
+/// filter names it, as in `info,sqlx=warn`.
+pub fn without_library_warnings(filter: &str) -> String {
+    let (levels, others): (Vec<&str>, Vec<&str>) =
+        filter.split(',').partition(|part| matches!(part.trim().to_lowercase().as_str(), "info" | "warn"));
+    // The level goes first, because a later directive for the same target replaces an earlier one.
+    let own = levels.last().map(|level| format!("error,waybill={0},guest={0}", level.trim()));
+    own.as_deref().into_iter().chain(others).collect::<Vec<_>>().join(",")
+}
+
 /// Starts logging to standard error. `filter` has the syntax of `RUST_LOG`; an invalid one falls back to `info`.
 pub fn start(format: LogFormat, filter: &str) {
-    let (filter, wrong) = match LogFilter::parse(filter) {
+    let (filter, wrong) = match LogFilter::parse_as_written(filter) {
         Ok(LogFilter(filter)) => (filter, None),
-        Err(error) => (EnvFilter::new(format!("{USUAL},info")), Some(error)),
+        Err(error) => (EnvFilter::new(format!("{USUAL},{}", without_library_warnings("info"))), Some(error)),
     };
     let (filter, handle) = reload::Layer::new(filter);
     let colours = std::io::stderr().is_terminal();
@@ -73,7 +87,16 @@ pub fn start(format: LogFormat, filter: &str) {
 /// Returns an error and its causes on one line, separated by colons.
 pub fn error_chain(error: &dyn std::error::Error) -> String {
     let chain = std::iter::successors(Some(error), |&error| error.source());
-    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+    let mut causes = Vec::new();
+    for cause in chain.map(ToString::to_string) {
+        // sqlx adds a line number of PostgreSQL's own source to a message, and repeats the message as its cause.
+        if let Some(message) = cause.strip_prefix("error returned from database: ") {
+            causes.push(message.rsplit_once(" at line ").map_or(message, |(text, _)| text).to_owned());
+            break;
+        }
+        causes.push(cause);
+    }
+    causes.join(": ")
 }
 
 /// Sanitises each entry with `waybill_rules::shown` and writes it to standard error. Each write is one whole entry.
@@ -123,6 +146,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_database_error_loses_the_words_of_its_driver() {
+        let error = io::Error::other("error returned from database: disk full at line 3891");
+        assert_eq!(error_chain(&error), "disk full");
+    }
+
+    #[test]
     fn an_entry_is_neither_reversed_nor_huge_and_json_stays_json() {
         let entry = format!("{}\n", serde_json::json!({ "why": "\u{202e}".repeat(100_000), "job": 7 }));
         for format in [LogFormat::Text, LogFormat::Json] {
@@ -130,6 +159,27 @@ mod tests {
             assert!(entry.is_ascii() && entry.len() < 20_000 && entry.ends_with("}\n"), "{entry}");
         }
         assert_eq!(serde_json::from_str::<Value>(&sanitised(LogFormat::Json, &entry)).unwrap()["job"], 7);
+    }
+
+    /// Whether a filter logs a slow statement, another library's warning, and Waybill's own information.
+    fn logged(filter: &str) -> [bool; 3] {
+        let subscriber = tracing_subscriber::registry().with(LogFilter::parse(filter).unwrap().0);
+        tracing::subscriber::with_default(subscriber, || {
+            [
+                tracing::enabled!(target: "sqlx::query", tracing::Level::WARN),
+                tracing::enabled!(target: "any_library", tracing::Level::WARN),
+                tracing::enabled!(target: "waybill_store", tracing::Level::INFO),
+            ]
+        })
+    }
+
+    #[test]
+    fn library_warnings_are_logged_only_on_request() {
+        assert_eq!(logged("info"), [false, false, true]);
+        assert_eq!(logged("warn"), [false, false, false]);
+        assert_eq!(logged("waybill=info,warn"), [false, false, true]);
+        assert_eq!(logged("info,sqlx=warn"), [true, false, true]);
+        assert_eq!(logged("debug"), [false, true, true]);
     }
 
     #[test]

@@ -77,7 +77,7 @@ impl Variables {
                 unless(&["none"], "spans are sent without compression")
             }
             "EXPORTER_OTLP_CERTIFICATE" | "EXPORTER_OTLP_TRACES_CERTIFICATE" => {
-                Some("the machine's certificate authorities count, or those in SSL_CERT_FILE")
+                Some("Waybill uses the system's CA certificates, or those in SSL_CERT_FILE")
             }
             _ => Some("Waybill has no such setting"),
         }

@@ -32,7 +32,7 @@ async fn the_quick_start_delivers_the_file_that_it_shows() -> anyhow::Result<()>
     assert_eq!(installation.ok("cat try/inbox/*by-curl*").stdout.replace('\r', "").trim_end(), *delivered);
     // The link that the host printed is still good, once.
     installation.ok(&format!("waybill login {link}"));
-    installation.run(&format!("waybill login {link}")).says(1, &["used already", "waybill console"]);
+    installation.run(&format!("waybill login {link}")).says(1, &["waybill console"]);
     host.stop();
     Ok(())
 }

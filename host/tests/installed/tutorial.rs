@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use anyhow::Context as _;
 use waybill_tests::services::free_port;
 use waybill_tests::{Database, Installation, Sshd, repository};
 
@@ -56,7 +57,10 @@ async fn the_walkthrough_takes_seven_commands_and_delivers_a_late_order_encrypte
         server.client_key().display()
     ));
     let smtp = channel.lines().find(|line| line.starts_with("smtp_url")).unwrap();
-    let page = fs::read_to_string(repository().join("docs/guides/partners/sftp-walkthrough.md"))?
+    let page = fs::read_to_string(repository().join("docs/guides/partners/onboarding.md"))?
+        .split_once("\n## Late orders")
+        .context("the end of the walkthrough")?
+        .0
         .replace("smtp_url = \"smtp://waybill@mail.example.com:587\"", &format!("{smtp}\n  ca_file = 'authority.pem'"))
         .replace("alder@sftp.acme.example/inbox", &format!("{}@127.0.0.1:{}", server.user(), server.port()))
         .replace("postgres://reader:PASSWORD@db.example.com/shop", &shop.url())
@@ -80,7 +84,7 @@ async fn the_walkthrough_takes_seven_commands_and_delivers_a_late_order_encrypte
     user.run(&format!("{export}; script -qec '{}' /dev/null <answers", add.commands))
         .says(0, &questions)
         .says(0, &shown)
-        .says(0, &["the first file has all existing rows", "waybill serve --embedded"]);
+        .says(0, &["waybill row skip", "waybill serve --embedded"]);
     let host = user.start(&format!("{export}; exec {}", serve.commands.trim_end_matches('&')))?;
     host.logs("the bundle is served").await?;
 
@@ -101,7 +105,7 @@ async fn the_walkthrough_takes_seven_commands_and_delivers_a_late_order_encrypte
     // A schedule runs at most once in a second.
     user.ok(&format!("{export}; until waybill partner run acme --wait; do [ $? = 5 ]; done"));
     assert_eq!(collect(), "id 3 4 5");
-    user.run(&format!("{export}; waybill partner balance acme")).says(4, &["1 owed"]).omits(&["Not checked"]);
+    user.run(&format!("{export}; waybill partner balance acme")).says(4, &["1 owed"]).omits(&["not fully checked"]);
     user.run(&format!("{export}; waybill row owed acme")).says(0, &["1 row"]);
     host.stop();
     Ok(())

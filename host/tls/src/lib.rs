@@ -1,7 +1,7 @@
-//! What the TLS clients for partners and for databases share: the proof that a server has the key of its certificate, and
-//! words for the TLS that rustls does not speak.
+//! TLS code shared by the clients for partners and databases. It verifies handshake signatures, and explains errors
+//! caused by protocol versions, ciphers and certificates that rustls does not support.
 //!
-//! Whether a certificate is trusted is the caller's decision.
+//! The caller decides whether a certificate is trusted.
 
 use std::sync::Arc;
 
@@ -73,7 +73,9 @@ pub fn unsupported(error: &Error) -> Option<&'static str> {
         }
         Error::AlertReceived(AlertDescription::HandshakeFailure | AlertDescription::InsufficientSecurity)
         | Error::PeerIncompatible(_) => {
-            "it takes none of Waybill's ciphers, which are those of TLS 1.3, and in TLS 1.2 ECDHE with AES-GCM or ChaCha20. CBC, DHE, RSA key exchange and P-521 certificates are not supported; have a cipher such as ECDHE-RSA-AES128-GCM-SHA256 turned on, with a certificate for RSA, P-256 or P-384"
+            "it supports none of Waybill's ciphers, which are those of TLS 1.3, and in TLS 1.2 ECDHE with \
+             AES-GCM or ChaCha20. CBC, DHE, RSA key exchange and P-521 certificates are not supported; have a \
+             cipher such as ECDHE-RSA-AES128-GCM-SHA256 turned on, with a certificate for RSA, P-256 or P-384"
         }
         Error::InvalidCertificate(CertificateError::Other(cause)) if cause.0.is::<ShortKey>() => {
             "its certificate has an RSA key of fewer than 2,048 bits; have one issued for a longer key"
@@ -92,7 +94,8 @@ pub fn unsupported(error: &Error) -> Option<&'static str> {
         Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. })
             if presented.is_empty() =>
         {
-            "its certificate has only a common name, which does not count; have one issued with the server's name as its subjectAltName"
+            "its certificate has only a common name, which is not sufficient; have one issued with the \
+             server's name as its subjectAltName"
         }
         _ => return None,
     })

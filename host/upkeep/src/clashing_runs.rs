@@ -7,7 +7,8 @@ use waybill_rules::schedule::clash::{Clash, Naming};
 use waybill_store::schedules::{self, ScheduleState};
 use waybill_store::{Pool, StoreError};
 
-const REPEATED: &str = "its times give several runs the same file name, so runs are left out and their rows come later; put {time} or {key} into the name, or run it less often";
+const REPEATED: &str = "several runs would get the same file name, so some are skipped and their rows are sent later; \
+    put {time} or {key} into the name, or run the schedule less often";
 
 /// How the destination names its files. `None` if names are reused, or if only a partner's own plugin knows them.
 pub fn naming_of<'a>(manifest: &'a Manifest, destination: &'a Destination) -> Option<Naming<'a>> {
@@ -58,14 +59,14 @@ pub(crate) async fn leave_out(
     let repeats =
         state.left_out.is_some() || state.last.is_some_and(|last| schedule.latest_through(last) == Some(last));
     let why = format!(
-        "the run of {} at {} is left out, because {clash}; the next run covers its period",
+        "the run of {} at {} is skipped, because {clash}; the next run covers its period",
         schedule.name,
         schedule.zone().rfc_3339(run)
     );
     let version = &served.destination.version().digest;
     let is_left_out = schedules::leave_out_run(pool, state, version, run, &why, repeats.then_some(REPEATED)).await?;
     if is_left_out {
-        tracing::info!(destination = state.destination_name, why, "a run joins the next one");
+        tracing::info!(destination = state.destination_name, why, "a scheduled run was merged into the next one");
         (state.since, state.left_out) = (run, Some(why));
     }
     Ok(is_left_out)

@@ -71,7 +71,7 @@ pub async fn run_periodically<T, E: Error, Run: Future<Output = Result<T, E>>>(
             metrics::counter!(DUTY_FAILURES, "duty" => duty).increment(1);
             let causes: Vec<String> =
                 std::iter::successors(error.source(), |&cause| cause.source()).map(ToString::to_string).collect();
-            tracing::warn!(duty, %error, ?causes, "a run failed; trying again");
+            tracing::warn!(duty, %error, ?causes, "a background task failed; trying again");
         }
         metrics::histogram!(DUTY_SECONDS, "duty" => duty).record(began.elapsed());
         tokio::select! {
@@ -92,7 +92,7 @@ pub async fn with_grace_period<T>(stop: &CancellationToken, grace: Duration, dut
         biased;
         _ = duties => true,
         () = bound => {
-            tracing::warn!("a run was still in progress when the shutdown time ended, and was abandoned");
+            tracing::warn!("a background task was still running at the shutdown timeout, and was abandoned");
             false
         }
     }

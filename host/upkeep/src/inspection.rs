@@ -152,7 +152,7 @@ impl Inspector {
         let now = &served.bundle.manifest.contract;
         let recorded = Recorded::of(&attempt, now, &served.destination.digests.contract);
         let names = Arc::new(recorded_names(&attempt, &recorded, &expected));
-        let too_long = format!("looking at the partner took longer than {} s", within.as_secs());
+        let too_long = format!("checking the partner's server took longer than {} s", within.as_secs());
         let shares_session = matches!(attempt.status, Status::Completed | Status::Failed)
             && slot.as_ref().is_some_and(|slot| !slot.is_limited());
         let session = if slot.is_some() {
@@ -189,7 +189,7 @@ impl Inspector {
                 );
                 if observation.look.as_ref().is_some_and(Listing::vanished_on_read) {
                     let why = read_back::attention(&expected.name);
-                    tracing::error!(%destination, why, "the destination needs attention; its jobs and looks wait");
+                    tracing::error!(%destination, why, "the destination needs attention; its jobs and checks wait");
                     store::mark_attention(pool, destination, &why).await?;
                 }
                 (Some(session), observation)
@@ -256,21 +256,24 @@ impl Inspector {
                     && store::blame_other_session(pool, &login).await.map_err(|error| format!("{why}; {error}"))?;
                 // Further logins could get the account locked.
                 if error.needs_attention() && !crowded {
-                    tracing::error!(destination = %destination.id, why, "the destination needs attention; its jobs and looks wait");
+                    tracing::error!(destination = %destination.id, why,
+                        "the destination needs attention; its jobs and checks wait");
                     store::mark_attention(pool, destination.id, &why)
                         .await
                         .map_err(|error| format!("{why}; {error}"))?;
                 }
                 return Err(why);
             }
-            Err(_) => return Err(format!("no session to look with within {} s", CONNECT_TIMEOUT.as_secs())),
+            Err(_) => {
+                return Err(format!("could not connect within {} s to check the server", CONNECT_TIMEOUT.as_secs()));
+            }
         };
         let Some(Folder { endpoint, directory }) = &attempt.folder else { return Ok(session) };
         if destination.sees(endpoint) && session.server().folder(final_name) == *directory {
             return Ok(session);
         }
         session.close().await;
-        Err(format!("the file went to {directory} at {endpoint}, and the destination lies elsewhere now"))
+        Err(format!("the file was sent to {directory} at {endpoint}, but the destination's location has changed since"))
     }
 }
 

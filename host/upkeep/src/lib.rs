@@ -1,7 +1,7 @@
-//! The periodic duties that a host runs beside its worker.
+//! The periodic background tasks that a host runs alongside its worker, such as scheduling and crash recovery.
 //!
-//! Each duty is a type in a file of its own, with one `run_once` that takes no input. Any number of hosts may run the
-//! same duty. Duties and workers coordinate only through the database.
+//! Each task (a "duty" in the code) is a type with a `run_once` method that takes no input. Any number of hosts may run
+//! the same task. Tasks and workers coordinate only through the database.
 
 mod against_record;
 mod clashing_runs;

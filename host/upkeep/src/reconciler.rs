@@ -128,7 +128,8 @@ impl Reconciler {
                 Err(error @ (StoreError::NeverSent { .. } | StoreError::MaybeCommitted { .. })) => failed = Some(error),
                 // One unreadable record must not prevent the other looks.
                 Err(error @ (StoreError::Answered { .. } | StoreError::Unreadable { .. })) => {
-                    tracing::error!(job = %look.job, attempt = %look.attempt, %error, source = error.source().map(tracing::field::display), "a look failed; trying again");
+                    tracing::error!(job = %look.job, attempt = %look.attempt, %error, source = error.source().map(tracing::field::display),
+                        "a check of the partner's server failed; trying again");
                     results.push(LookResult::Failed);
                 }
             }
@@ -261,7 +262,9 @@ impl Reconciler {
                 Ok(Some(to))
             }
             Write::Refused(found) => {
-                tracing::info!(job = %look.job, attempt = %look.attempt, status = %found.status, held = !found.history_known, "not reconciled: it was settled elsewhere, it is held back after a restore, or the grounds no longer hold");
+                tracing::info!(job = %look.job, attempt = %look.attempt, status = %found.status, held = !found.history_known, "not \
+                    reconciled: the job was settled elsewhere or is paused by recovery mode, or the evidence no \
+                    longer applies");
                 Ok(None)
             }
             Write::Absent => Ok(None),
@@ -325,7 +328,9 @@ impl Reconciler {
             // The alert comes before the look is finished, so that a crash in between repeats it rather than losing it.
             store::events::announce_contradiction(&self.pool, look.job, found.why, found.is_refusal).await?;
             metrics::counter!(waybill_telemetry::metric::CONTRADICTIONS).increment(1);
-            tracing::error!(job = %look.job, attempt = %look.attempt, against = found.why, "evidence contradicts the record; someone must review it (waybill job explain) and correct the record if it is wrong (waybill job settle)");
+            tracing::error!(job = %look.job, attempt = %look.attempt, against = found.why, "evidence contradicts the \
+                recorded outcome; someone must review it (waybill job explain) and correct the outcome if it is wrong \
+                (waybill job settle)");
         }
         if against.is_none() && (inspection.attempt.status == Status::Failed || inspection.has_leftover_link()) {
             self.remove_leftover(look, inspection, &self.unique_run_name()).await;
@@ -359,7 +364,8 @@ impl Reconciler {
             tracing::warn!(job = %look.job, attempt = %look.attempt, answer = said.name, says = said.says, "the partner did not accept the file; `waybill job explain` says what to do");
         }
         for difference in &observation.differences {
-            tracing::warn!(job = %look.job, attempt = %look.attempt, difference, "a look found something other than what was reported or recorded");
+            tracing::warn!(job = %look.job, attempt = %look.attempt, difference,
+                "a check found something other than what was reported or recorded");
         }
         let evidence = Evidence::Observation(observation);
         Ok(store::append_evidence(&self.pool, look.job, look.attempt, run, &evidence).await?.is_written())

@@ -228,7 +228,7 @@ impl Recovery {
         let unresponsive = || unresponsive.lock().unwrap_or_else(PoisonError::into_inner);
         let why_no_look = if !needs_look(expired) {
             // The attempt cannot have published, so there is nothing to look for.
-            Some("no publish fence")
+            Some("the attempt never had permission to publish")
         } else if store::halted_destinations(&self.pool).await?.contains(&expired.destination) {
             Some("its destination is disabled or needs attention")
         } else if unresponsive().contains(&expired.destination) {
@@ -245,7 +245,7 @@ impl Recovery {
                             "this host does not serve its destination, and no running host reports that it does"
                         }
                         NoInspection::NoFreeSession => "all sessions that its server allows were in use",
-                        NoInspection::NeverAuthorized => "its authorization is not on record",
+                        NoInspection::NeverAuthorized => "its authorization was not recorded",
                     },
                 ),
             };

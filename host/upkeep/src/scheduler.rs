@@ -50,7 +50,8 @@ impl Scheduler {
                         period_start,
                         period_end,
                         why,
-                        "a run got no job, and its period is open until a person uses `waybill job retry --destination NAME --schedule NAME` or gives it up"
+                        "no job was created for a scheduled run; send its period with `waybill job retry \
+                         --destination NAME --schedule NAME`, or give it up"
                     );
                 }
                 Run::NotThisHosts => {

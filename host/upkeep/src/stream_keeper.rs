@@ -32,7 +32,7 @@ impl StreamKeeper {
         if self.jobs_need_waking.load(Ordering::Relaxed) {
             let jobs = store::wake_all(&self.pool).await?;
             self.jobs_need_waking.store(false, Ordering::Relaxed);
-            tracing::info!(jobs, "the broker had no stream; it is created, and all queued jobs are woken");
+            tracing::info!(jobs, "the broker had no stream; creating it, and announcing all queued jobs again");
         }
         Ok(())
     }

@@ -37,7 +37,8 @@ impl Sweeper {
         loop {
             let swept = store::sweep(&self.pool, self.older_than, BATCH, self.database_is_broker).await?;
             for job in swept.iter().flatten().filter(|job| job.sweep_count >= TOO_OFTEN) {
-                tracing::warn!(job = %job.job, sweeps = job.sweep_count, "a queued job had to be woken again; its wake-ups are not getting through");
+                tracing::warn!(job = %job.job, sweeps = job.sweep_count,
+                    "a queued job had to be announced again; its notifications are not reaching a worker");
             }
             woken += swept.iter().flatten().count();
             if swept.len() < usize::from(BATCH) {

@@ -1,7 +1,7 @@
-//! Stores the files that come with jobs and the files that jobs keep, in chunks, in the database or in a bucket.
+//! Stores uploaded files and copies of built files in chunks, in the database or in a bucket.
 //!
-//! A file is durable before its job is created or authorized. Only a few of its chunks are in memory. A worker
-//! checks the whole against its digest before anything is sent.
+//! A file is durable before its job is created or authorized. Only a few of its chunks are in memory. A worker checks
+//! the whole file against its digest before anything is sent.
 
 mod compression;
 mod settings;
@@ -37,9 +37,9 @@ pub struct Content {
 pub enum UploadError {
     #[error("the file has more than {} MiB, this destination's limit (output_mib under [limits] in partner.toml)", .0 >> 20)]
     TooLarge(u64),
-    #[error("the file did not arrive whole ({0})")]
+    #[error("the upload is incomplete ({0})")]
     Cut(String),
-    #[error("the job's uploaded file is missing or damaged where it was kept; create a new job with it")]
+    #[error("the job's uploaded file is missing or damaged; upload it again with a new job")]
     Lost,
     #[error("the job's file is in a bucket, and this host's configuration has none under [uploads]")]
     NoBucket,
@@ -249,7 +249,9 @@ async fn complete(pool: &Pool, bucket: Option<&Session>, upload: &Upload, last: 
 }
 
 fn interrupted() -> UploadError {
-    UploadError::Cut("the database lost a part of it in a restart, or less than 4 MiB came in an hour".to_owned())
+    UploadError::Cut(
+        "the database lost a part of it in a restart, or less than 4 MiB was received in an hour".to_owned(),
+    )
 }
 
 /// Hashes a file without storing it, for comparison with a file of `expected_bytes`. A longer file is not read to its
@@ -274,7 +276,7 @@ async fn next_chunk(content: &mut Content, rest: &mut Bytes) -> Result<Vec<u8>, 
             match tokio::time::timeout(SILENCE, content.stream.next()).await {
                 Ok(Some(piece)) => *rest = piece.map_err(|error| UploadError::Cut(error.to_string()))?,
                 Ok(None) => break,
-                Err(_) => return Err(UploadError::Cut("nothing came for a minute".to_owned())),
+                Err(_) => return Err(UploadError::Cut("no data was received for a minute".to_owned())),
             }
         }
         chunk.extend_from_slice(&rest.split_to(rest.len().min(CHUNK_BYTES as usize - chunk.len())));

@@ -45,7 +45,7 @@ pub(crate) async fn caller(
             });
         }
         Some(ended) => (ended.name, "this token has expired or was revoked"),
-        None => ("unknown".to_owned(), "the request has no token that this installation knows"),
+        None => ("unknown".to_owned(), "the request has no valid token"),
     };
     limit_stranger(site, visit)?;
     if let Some(action) = action {

@@ -56,10 +56,11 @@ impl Claims {
         names.sort();
         let mut summary = format!("The provider sent these claims: {}.", names.join(", "));
         if self.0.contains_key(EMAIL) && !self.is_verified() {
-            summary += " The claim email does not count, because neither email_verified nor xms_edov is true for it.";
+            summary += " The email claim was ignored, because neither email_verified nor xms_edov is true.";
         }
         if self.get("_claim_names.groups").or(self.get("hasgroups")).is_some() {
-            summary += " It left out the groups, because there are too many; have it send roles, or fewer groups.";
+            summary +=
+                " The provider omitted the groups, because there are too many; have it send roles, or fewer groups.";
         }
         summary
     }

@@ -30,7 +30,7 @@ impl Client {
     pub fn new(server: &str, token: &str) -> Result<Self, SettingError> {
         if !token.trim().bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(SettingError(
-                "the token has blanks or other characters that no token has; copy it again".to_owned(),
+                "the token contains spaces or other invalid characters; copy it again".to_owned(),
             ));
         }
         let base = protected_url("the server's address", server)?;
@@ -90,7 +90,7 @@ impl Client {
                     Ok(problem) => return Err(OperationError::Refused(problem.into())),
                     Err(_) => {
                         may_have_arrived |= status.is_server_error();
-                        format!("it answered {status}, and not as Waybill does")
+                        format!("the response ({status}) does not appear to come from Waybill")
                     }
                 },
                 Err(error) => {
@@ -99,8 +99,9 @@ impl Client {
                 }
             };
             if tries == TRIES && may_have_arrived && route.writes() {
-                let text =
-                    format!("the answer was lost ({why}), so this may have been done; check before you try again");
+                let text = format!(
+                    "the response was lost ({why}), so the request may have succeeded; check before you try again"
+                );
                 return Err(OperationError::try_again("NotKnown", Message::new(text)).with("idempotency_key", key));
             } else if tries == TRIES {
                 return Err(self.unavailable(&why));
@@ -122,7 +123,7 @@ impl Client {
             .map_err(|_| self.unavailable("it did not answer in time"))?
             .map_err(|error| self.unavailable(&error_chain(&error.without_url())))?;
         let status = response.status();
-        let foreign = || self.unavailable(&format!("it answered {status}, and not as Waybill does"));
+        let foreign = || self.unavailable(&format!("the response ({status}) does not appear to come from Waybill"));
         if status.is_success() {
             return download::received(response).ok_or_else(foreign);
         }
@@ -164,7 +165,8 @@ impl Client {
     }
 
     fn unavailable(&self, why: &str) -> OperationError {
-        let advice = if why.contains("certificate") { "; name a private authority in SSL_CERT_FILE" } else { "" };
+        let advice =
+            if why.contains("certificate") { "; for a private certificate authority, set SSL_CERT_FILE" } else { "" };
         OperationError::refused(
             RefusalKind::Unavailable,
             "Unavailable",

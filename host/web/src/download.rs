@@ -39,7 +39,7 @@ pub(crate) fn response(
     let stream = content.stream.take_until(stopped).inspect_err(move |error| {
         // The closure owns the place, which is so held until the body ends.
         let _held = &place;
-        tracing::warn!(error = error_chain(error), "a download broke off");
+        tracing::warn!(error = error_chain(error), "a download was interrupted");
     });
     (headers, Body::from_stream(stream)).into_response()
 }

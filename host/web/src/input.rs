@@ -40,7 +40,9 @@ impl Fields {
             if name == "tenant" && self.route.scope == Scope::Tenant && call.tenant.is_none() {
                 call.tenant = Some(value.into_owned());
             } else if self.route.has_json_body() {
-                return Err(invalid(format!("the query cannot have {name:?} here; fields go into the body")));
+                return Err(invalid(format!(
+                    "{name:?} is not allowed in the query string; put it in the request body"
+                )));
             } else {
                 self.add(&mut call.input, &name, &value)?;
             }
@@ -65,7 +67,7 @@ impl Fields {
             self.add(&mut call.input, IF_MATCH, text(&parts.headers, "if-match").ok_or_else(missing)?)?;
         }
         if has_nul(&call.input) {
-            return Err(invalid("a text has the character NUL, which cannot be recorded"));
+            return Err(invalid("text cannot contain a NUL character"));
         }
         Ok(file)
     }
@@ -90,7 +92,7 @@ pub(crate) async fn small_body(headers: &HeaderMap, body: Body) -> Result<axum::
 }
 
 pub(crate) async fn bounded_body(headers: &HeaderMap, body: Body, most: usize) -> Result<axum::body::Bytes, Problem> {
-    let too_large = || Problem::new(413, "TooLarge", format!("a body may have {most} bytes"));
+    let too_large = || Problem::new(413, "TooLarge", format!("the request body is limited to {most} bytes"));
     if text(headers, "content-length").and_then(|length| length.parse().ok()) > Some(most) {
         return Err(too_large());
     }

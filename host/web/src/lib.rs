@@ -1,7 +1,7 @@
-//! HTTP: the server around `waybill_api`, its client, sign-in, webhooks, mail and chat.
+//! The HTTP server and client for `waybill_api`, along with sign-in, webhooks, mail and chat.
 //!
-//! Nothing here decides about a job. The server finds out who asks, turns the request into a call of the gateway, and
-//! turns its answer or refusal into a response.
+//! This crate makes no decisions about jobs. The server authenticates the caller, passes the request to the gateway,
+//! and converts the result into an HTTP response.
 
 pub mod check;
 pub mod settings;

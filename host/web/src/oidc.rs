@@ -147,9 +147,10 @@ impl Provider {
         let applying = self.settings.access.iter().filter(|rule| claims.has(&rule.claim, &rule.value));
         let tenant = |typed: &String| match typed.parse().or_else(|_| tenants::choose(known, Some(typed))) {
             _ if typed == "*" => Some(None),
-            found => {
-                found.inspect_err(|error| tracing::warn!(%error, "a rule of [http.oidc] gives nothing")).ok().map(Some)
-            }
+            found => found
+                .inspect_err(|error| tracing::warn!(%error, "a rule of [http.oidc] grants no access"))
+                .ok()
+                .map(Some),
         };
         Grants(
             applying
@@ -193,7 +194,7 @@ impl Provider {
         if found.issuer == *issuer {
             Ok(found)
         } else {
-            Err(format!("it calls itself {:?}; set that as [http.oidc] issuer", found.issuer).into())
+            Err(format!("the provider identifies itself as {:?}; set that as [http.oidc] issuer", found.issuer).into())
         }
     }
 }

@@ -145,10 +145,13 @@ fn operation(endpoint: &Endpoint, schemas: &mut SchemaGenerator) -> Value {
 }
 
 fn common_parameters(route: &Route) -> Vec<Value> {
-    let without =
-        if route.spans_tenants { "By default all that you may see." } else { "Not needed if you can see only one." };
+    let without = if route.spans_tenants {
+        "Defaults to all tenants that you can access."
+    } else {
+        "Optional if you can access only one tenant."
+    };
     let tenant = json!({ "type": "string", "description": format!("A name or an id. {without}") });
-    let key = json!({ "type": "string", "minLength": 1, "maxLength": 255, "description": "Your id for this request. Repeating it does the work once." });
+    let key = json!({ "type": "string", "minLength": 1, "maxLength": 255, "description": "A unique id that you choose. A request that is repeated with the same id takes effect only once." });
     let tenant = (route.scope == Scope::Tenant).then(|| parameter("tenant", "query", false, tenant));
     tenant.into_iter().chain(route.writes().then(|| parameter("Idempotency-Key", "header", true, key))).collect()
 }

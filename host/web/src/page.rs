@@ -23,7 +23,7 @@ impl IntoResponse for ErrorPage {
         let Self(problem) = self;
         (
             problem.status(),
-            page(&problem.0.title, &html! { p { (problem.0.detail) } p { a href="/" { "Go to the first page" } } }),
+            page(&problem.0.title, &html! { p { (problem.0.detail) } p { a href="/" { "Go to the home page" } } }),
         )
             .into_response()
     }

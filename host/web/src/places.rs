@@ -39,7 +39,8 @@ impl Places {
         if own + all >= self.most {
             let Self { what, most, .. } = self;
             let text = format!(
-                "this host takes {most} {what} at once, and keeps some for others; {name} has {own}. Try again when one has ended"
+                "this host allows {most} {what} at once, and reserves some for other callers; {name} has {own}. \
+                 Try again when one has ended"
             );
             return Err(Problem::new(429, self.code, text));
         }

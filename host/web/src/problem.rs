@@ -41,7 +41,7 @@ pub(crate) const fn advice(status: u16) -> &'static str {
         401 => "Send a valid token as `Authorization: Bearer TOKEN`. `waybill token create` makes one.",
         403 => "Use a token or a host that is allowed to do this. GET /v1/me shows your roles.",
         404 => "Check the path, the id and the tenant.",
-        409 => "It is not possible in the current state. Do what the detail says.",
+        409 => "The request is not possible in the current state. See `detail` for the next step.",
         412 | 428 => "Read the job again, and send its ETag as If-Match.",
         413 => "Send a smaller body.",
         422 => "Use a new Idempotency-Key for a different request.",

@@ -32,7 +32,11 @@ pub(crate) fn router(site: &Arc<Site>, api: bool) -> Router {
             Problem::new(404, "NoSuchRoute", "there is no such route; hosts with the role api list theirs at /v1/docs")
         })
         .method_not_allowed_fallback(async || {
-            Problem::new(405, "MethodNotAllowed", "the header Allow has the methods of this path")
+            Problem::new(
+                405,
+                "MethodNotAllowed",
+                "this method is not allowed here; the Allow header lists the supported methods",
+            )
         })
         .layer(middleware::from_fn_with_state(Arc::clone(site), around))
         .with_state(Arc::clone(site))

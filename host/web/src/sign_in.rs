@@ -44,7 +44,7 @@ pub(crate) fn form(site: &Site, message: &str) -> Html<String> {
             form.fields method="post" action="/login/token" {
                 label {
                     "Token" input type="password" name="token" required;
-                    small { "An admin makes one under System, Tokens, or with " code { "waybill token create" } ". On the host's machine, " code { "waybill console" } " prints a link that signs in." }
+                    small { "An admin can create a token under System, Tokens, or with " code { "waybill token create" } ". On the host's machine, " code { "waybill console" } " prints a sign-in link." }
                 }
                 button.primary[site.provider.get().is_none()] { "Sign in with the token" }
             }
@@ -69,7 +69,7 @@ pub(crate) async fn by_token(
     let bearer = tokens::bearer(&site.gateway.pool, &secret::digest(token.trim())).await?;
     let Some(bearer) = bearer.filter(|bearer| bearer.valid) else {
         authenticate::record(&site, &visit, "unknown", ACTION, "Unauthenticated").await?;
-        return Ok(form(&site, "This token is not known here, or has ended.").into_response());
+        return Ok(form(&site, "This token is invalid, expired or revoked.").into_response());
     };
     authenticate::record(&site, &visit, &bearer.name, ACTION, "Done").await?;
     Ok((set_cookie(&site, SESSION_COOKIE, token.trim(), SESSION), Redirect::to("/")).into_response())
@@ -132,7 +132,7 @@ pub(crate) async fn callback(
             &site,
             &visit,
             "unknown",
-            "This sign-in did not begin in this browser, or took over ten minutes. Begin again.",
+            "This sign-in was not started in this browser, or took over ten minutes. Sign in again.",
         )
         .await;
     };
@@ -203,7 +203,7 @@ async fn admit(
     .await?;
     if for_terminal {
         let body = html! {
-            p { "Paste this token into " code { "waybill login" } ". It ends at " (session.expires_at) "." }
+            p { "Paste this token into " code { "waybill login" } ". It expires at " (session.expires_at) "." }
             pre { (session.token) }
         };
         return Ok(page("Signed in", &body).into_response());
@@ -227,7 +227,11 @@ fn provider_failed(error: &BoxError) -> Problem {
         error = waybill_telemetry::log::error_chain(error.as_ref()),
         "a sign-in failed at the provider of OpenID Connect"
     );
-    Problem::new(503, "Unavailable", "The provider did not confirm the sign-in; the host's log says why. Begin again.")
+    Problem::new(
+        503,
+        "Unavailable",
+        "The provider did not confirm the sign-in; the host's log says why. Sign in again.",
+    )
 }
 
 fn set_cookie(site: &Site, name: &str, value: &str, lasts: Duration) -> [(HeaderName, String); 1] {

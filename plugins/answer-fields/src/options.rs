@@ -2,21 +2,21 @@
 //!
 //! | setting | meaning | default |
 //! | --- | --- | --- |
-//! | `records` | the list of records that each have a word for their result | none |
+//! | `records` | the list of records that each have a result code | none |
 //! | `refused_records`, `accepted_records` | a list whose records all have that result, whatever their code is | none |
 //! | `notice_records` | a list whose records are accepted with a notice, such as warnings | none |
 //! | `row_fields` | a record's fields with the row's key, in the order of `row_key` and separated by commas | each of `records` is about a whole file |
-//! | `line_field` | its field with the number of our line, which counts where the record has no key | none |
+//! | `line_field` | its field with the number of our line, used when the record has no key | none |
 //! | `by_position` | `yes` or `no`: the list has a record for each of our rows, in their order | `no` |
-//! | `result_field` | its field with the partner's word for the result, which `records` needs | the list's name |
-//! | `reason_fields` | its fields that say why, separated by commas | none |
+//! | `result_field` | its field with the partner's result code, which `records` needs | the list's name |
+//! | `reason_fields` | its fields with the reason, separated by commas | none |
 //! | `delivery_field` | its field that names our file | `file_delivery_field` |
-//! | `only_if` | a condition on a record, without which it is passed over | every record counts |
-//! | `file_delivery_field` | the answer's field that names our file | the answer's name or the row's key does that |
+//! | `only_if` | a condition that a record must meet, or it is skipped | every record counts |
+//! | `file_delivery_field` | the answer's field that names our file | the file is identified by the answer's name or the row's key |
 //! | `file_result_field`, `file_reason_fields` | its fields with the result of our whole file, and with the reason | none |
 //! | `total_count`, `accepted_count`, `refused_count` | its fields with the partner's counts of our rows | none |
 //! | `empty_if` | a condition on the answer, under which its lists and counts may be missing | none |
-//! | `require` | a condition on the answer, without which it is unreadable | none |
+//! | `require` | a condition that the answer must meet, or it is unreadable | none |
 
 use waybill_guest::answers::{Meaning, Settings, Verdict};
 use waybill_guest::{Declaration, Failure};
@@ -160,7 +160,7 @@ fn fields(settings: &Settings, names: &[&'static str]) -> Result<Vec<Field>, Fai
         let one_of: Vec<String> = items(words).map(str::to_lowercase).collect();
         let is_other_operator = places.ends_with(['!', '<', '>']) || words.starts_with('=');
         if comparison.is_some() && (one_of.is_empty() || places.trim().is_empty() || is_other_operator) {
-            return Err(invalid(setting, "is no condition: write `FIELD`, or `FIELD = WORD, WORD`"));
+            return Err(invalid(setting, "is not a condition: write `FIELD`, or `FIELD = WORD, WORD`"));
         }
         if !setting.ends_with("_fields") && items(places).count() > 1 {
             return Err(invalid(setting, "can name only one field"));

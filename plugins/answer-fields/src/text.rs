@@ -67,7 +67,7 @@ impl Text {
     pub fn take_whole(&mut self) -> Result<Option<Piece>, Failure> {
         let mut pieces = self.take();
         if pieces.len() > 1 {
-            return Err("a comment or a CDATA section stands in the middle of an id or a status".into());
+            return Err("a comment or a CDATA section is in the middle of an id or a status".into());
         }
         Ok(pieces.pop())
     }

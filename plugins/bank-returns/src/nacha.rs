@@ -95,7 +95,11 @@ impl<'a> Nacha<'a> {
                     }
                 }
                 _ if has_header => findings.report_unclear(at, [&record])?,
-                _ => return Err("the file is no NACHA file: see what it says, and check `name` under [answers]".into()),
+                _ => {
+                    return Err(
+                        "the file is not a NACHA file: see what it says, and check `name` under [answers]".into()
+                    );
+                }
             }
         }
         if is_complete {

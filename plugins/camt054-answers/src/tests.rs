@@ -77,5 +77,5 @@ fn only_a_whole_notification_is_read() {
     for end in 0..SAMPLE.trim_end().len() {
         assert!(read(&SAMPLE[..end], &[]).contains("cut off"), "{end}");
     }
-    assert!(read("<Document><PmtRtr/></Document>", &[]).contains("is no camt.054"));
+    assert!(read("<Document><PmtRtr/></Document>", &[]).contains("not a camt.054"));
 }

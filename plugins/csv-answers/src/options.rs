@@ -3,18 +3,18 @@
 //! | setting | meaning | default |
 //! | --- | --- | --- |
 //! | `row_columns` | the columns with the row's key, in the order of `row_key` and separated by commas | each line is about a whole file |
-//! | `line_column` | the column with the number of our line, which counts where a line has no key | none |
+//! | `line_column` | the column with the number of our line, used when a line has no key | none |
 //! | `by_position` | `yes` or `no`: the table has a line for each of our rows, in their order | `no` |
-//! | `result_column` | the column with the partner's word for the result | the file lists only refused rows |
-//! | `reason_columns` | the columns that say why, separated by commas | none |
-//! | `delivery_column` | the column that names our file | the answer's name or the row's key does that |
+//! | `result_column` | the column with the partner's result code | the file lists only refused rows |
+//! | `reason_columns` | the columns with the reason, separated by commas | none |
+//! | `delivery_column` | the column that names our file | the file is identified by the answer's name or the row's key |
 //! | `header` | `yes` or `no`: the first line has the headers | `yes` |
 //! | `delimiter` | one ASCII character, or `tab` | the most frequent of comma, semicolon, tab and vertical bar in the first line |
-//! | `quotes` | `yes` or `no`: a quotation mark at the start of a field begins a quoted field | it does, unless the field would then have whole lines of the table in it |
+//! | `quotes` | `yes` or `no`: a quotation mark at the start of a field begins a quoted field | `yes`, unless the field would then contain whole lines of the table |
 //! | `skip_lines` | the number of lines before the table, without blank ones | `0` |
 //! | `trailer` | the first fields of the lines after the table, separated by commas. The last one must end the file | none |
 //! | `total_count`, `accepted_count`, `refused_count` | the text before the partner's count, in a skipped line or a trailer. `T:3` is the third field of the trailer `T` | none |
-//! | `ends_with_line_break` | `yes` or `no`: a file whose last line has no line break is cut off | `yes` for a list of refused rows without a trailer, otherwise `no` |
+//! | `ends_with_line_break` | `yes` or `no`: a file whose last line has no line break counts as truncated | `yes` for a list of refused rows without a trailer, otherwise `no` |
 
 use waybill_guest::answers::{Meaning, Settings, Verdict};
 use waybill_guest::{Declaration, Failure};
@@ -90,7 +90,7 @@ impl Options {
         let quotes_rows = !options.row_columns.is_empty() || options.line_column.is_some();
         if options.by_position && quotes_rows {
             return Err(Failure::Invalid(
-                "the setting \"by_position\" cannot stand together with `row_columns` or `line_column`".to_owned(),
+                "the setting \"by_position\" cannot be combined with `row_columns` or `line_column`".to_owned(),
             ));
         }
         if options.result_column.is_none() && (!quotes_rows || !header) {

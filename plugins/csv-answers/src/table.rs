@@ -101,7 +101,7 @@ impl Table {
         };
         let mut finding = if key.is_empty() { Finding::file(code) } else { Finding::row(key, code) };
         if let Some(index) = self.delivery {
-            finding = finding.of(field(index, "the word that names our file")?);
+            finding = finding.of(field(index, "the identifier of our file")?);
         }
         if self.result_words.len() < MOST_RESULT_WORDS {
             self.result_words.insert(code.text().to_lowercase());

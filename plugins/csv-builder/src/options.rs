@@ -4,17 +4,17 @@
 //! | --- | --- | --- |
 //! | `query` | name of the query | `rows` |
 //! | `parameters` | names of the scope's entries that are the query's parameters, separated by commas | all of the scope |
-//! | `columns` | `column=Header text` or `column`, one a line or separated by commas; quote what contains a comma: `"city=City, country"` | all columns, as they come |
+//! | `columns` | `column=Header text` or `column`, one per line or separated by commas; quote what contains a comma: `"city=City, country"` | all columns, in the query's order |
 //! | `header` | `yes` or `no`: a first line with the headers | `yes` |
 //! | `delimiter` | one ASCII character, or `tab` | `,` |
 //! | `quote` | `necessary`; `always`, which leaves missing values bare; `all`, which quotes those too; or `never`, where a value with the delimiter or a line break fails the build | `necessary` |
-//! | `line_breaks` | inside values: `keep`, `space` (each becomes a blank) or `refuse` | `keep` |
-//! | `formulas` | values that a spreadsheet would run, because they begin with `=`, `+`, `-` or `@` and are no number: `keep`, or `escape`, which puts an apostrophe before them | `keep` |
-//! | `decimal_comma` | the columns whose numbers get a comma for their point, separated by commas | none |
+//! | `line_breaks` | inside values: `keep`, `space` (each becomes a space) or `refuse` | `keep` |
+//! | `formulas` | values that a spreadsheet would run, because they begin with `=`, `+`, `-` or `@` and are not numbers: `keep`, or `escape`, which puts an apostrophe before them | `keep` |
+//! | `decimal_comma` | the columns whose numbers use a decimal comma, separated by commas | none |
 //! | `line_ending` | `crlf` or `lf` | `crlf` |
 //! | `encoding` | `utf-8`, `utf-16le`, `utf-16be`, `us-ascii`, `iso-8859-1`, `windows-1252`, or another (see Encodings in the guide to settings) | `utf-8` |
 //! | `compose` | when a letter and its separate accent become one character (NFC): `always`, or `necessary`, which is for a value that the encoding cannot hold otherwise, and with `replace` | `necessary` |
-//! | `replace` | characters of values to write otherwise: `ä=ae, ß=ss, €=EUR`. Write a blank, comma, quote or equals sign as its code: `U+00A0=U+0020` | none |
+//! | `replace` | characters to replace in values: `ä=ae, ß=ss, €=EUR`. Write a space, comma, quote or equals sign as its code: `U+00A0=U+0020` | none |
 //! | `bom` | `yes` or `no`: a byte order mark first (only for `utf-8` and `utf-16`) | `no` |
 //! | `null` | the text of a missing value | empty |
 //! | `true`, `false` | the texts of booleans | `true`, `false` |

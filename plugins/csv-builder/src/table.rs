@@ -115,7 +115,7 @@ impl Format for Csv<'_> {
             options.decimal_comma.iter().find(|name| columns.iter().all(|picked| picked.column != **name))
         {
             return Err(Failure::Invalid(format!(
-                "the setting \"decimal_comma\" names {name:?}, which is no column of the file"
+                "the setting \"decimal_comma\" names {name:?}, which is not a column of the file"
             )));
         }
         let mut line = String::from(if options.bom { "\u{feff}" } else { "" });

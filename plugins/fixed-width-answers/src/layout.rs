@@ -2,10 +2,10 @@
 //!
 //! | setting | meaning | default |
 //! | --- | --- | --- |
-//! | `trailer` | the type of the record that must end the file, or `none`: then a line break must | required |
-//! | `other_records` | the types that say nothing of a row, such as headers. A type that no setting lists makes the file unreadable | none |
+//! | `trailer` | the type of the record that must end the file, or `none` if the file only has to end with a line break | required |
+//! | `other_records` | the record types to ignore, such as headers. A type that no setting lists makes the file unreadable | none |
 //! | `record_length` | the length of a record. With it, the file needs no line breaks | each line is a record |
-//! | `positions` | what places and lengths count in a file in UTF-8: `bytes` or `characters` | a character of several bytes before a field's end makes the file unreadable, except for a reason |
+//! | `positions` | the unit of positions and lengths in a UTF-8 file: `bytes` or `characters` | a character of several bytes before a field's end makes the file unreadable, except for a reason |
 
 use std::ops::Range;
 

@@ -5,8 +5,7 @@ use waybill_guest::Failure;
 use waybill_guest::table::Decimal;
 
 /// What an error tells to write.
-pub const FORM: &str =
-    "column=WIDTH, with the words right, zero, truncate, unsigned and implied:2 where they are meant";
+pub const FORM: &str = "column=WIDTH, optionally followed by right, zero, truncate, unsigned or implied:2";
 
 /// One field of a record: `10`, `10 right`, `10 right zero`, `40 truncate`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +62,7 @@ impl Field {
                 "unsigned" => field.number.get_or_insert_default().unsigned = true,
                 _ => match word.strip_prefix("implied:").and_then(|digits| digits.parse().ok()) {
                     Some(scale) => field.number.get_or_insert_default().implied = Some(scale),
-                    None => return Err(wrong(&format!("{word:?} is no word of a field"))),
+                    None => return Err(wrong(&format!("{word:?} is not a field option"))),
                 },
             }
         }
@@ -71,7 +70,7 @@ impl Field {
             return Err(wrong("zeros at the end of a number would change it, so zero needs right"));
         }
         if (field.zeros || field.number.is_some()) && field.truncate {
-            return Err(wrong("a number that is cut is another number"));
+            return Err(wrong("truncating a number would change its value"));
         }
         Ok(field)
     }
@@ -115,7 +114,7 @@ mod tests {
             ("-1", "does not begin with a width"),
             ("10 centre", "\"centre\" is no word"),
             ("10 zero", "zero needs right"),
-            ("10 right zero truncate", "is another number"),
+            ("10 right zero truncate", "change its value"),
         ] {
             let failure = field(words).unwrap_err();
             assert!(failure.reason().contains(why) && failure.reason().contains("\"number\""), "{failure:?}");

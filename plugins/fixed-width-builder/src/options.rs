@@ -4,14 +4,14 @@
 //! | --- | --- | --- |
 //! | `query` | name of the query | `rows` |
 //! | `parameters` | names of the scope's entries that are the query's parameters, separated by commas | all of the scope |
-//! | `columns` | the fields of a record, one a line or separated by commas: `column=WIDTH`, and of the words `left` or `right` (the side of the text), `zero` (filled with zeros, a sign first; needs `right`), `truncate` (what is too long is cut instead of refused), `unsigned` (a negative number fails the build), `implied:2` (so many decimals without a point: 12.5 is `1250`; more fail the build): `number=10 right zero` | must be set |
-//! | `header`, `trailer` | fields of a first and a last record, written in the same way with a text in the column's place: `T=1, {rows}=9 right zero, {date}=8`. The text may have `{key}`, and `{date}`, `{time}` and `{serial}` as in the file's name, and in the trailer `{rows}` and `{records}` (the rows, and all records with header and trailer) and `{sum:column}`, the exact sum of one of `columns`. Between quotes a comma is text. A record that is shorter than those of the rows is filled with spaces | no such record |
-//! | `count` | what a width counts: `characters` (of Unicode, whatever is seen of them) or `bytes` of the encoding | `characters` |
+//! | `columns` | the fields of a record, one per line or separated by commas: `column=WIDTH`, followed by any of `left` or `right` (alignment), `zero` (pad with zeros after the sign; needs `right`), `truncate` (shorten long values instead of failing), `unsigned` (a negative number fails the build), `implied:2` (implied decimals, so 12.5 is `1250`; more decimals fail the build), as in `number=10 right zero` | must be set |
+//! | `header`, `trailer` | the fields of the first and last record, written like `columns` but with text instead of column names: `T=1, {rows}=9 right zero, {date}=8`. The text may have `{key}`, and `{date}`, `{time}` and `{serial}` as in the file's name, and in the trailer `{rows}` and `{records}` (the rows, and all records with header and trailer) and `{sum:column}`, the exact sum of one of `columns`. Quote text that contains a comma. A record that is shorter than those of the rows is filled with spaces | no such record |
+//! | `count` | what a width counts: `characters` (Unicode code points) or `bytes` of the encoding | `characters` |
 //! | `line_ending` | `crlf`, `lf` or `none`, after each record | `crlf` |
 //! | `encoding` | `utf-8`, `utf-16le`, `utf-16be`, `us-ascii`, `iso-8859-1`, `windows-1252`, or another (see Encodings in the guide to settings), but none with shift states | `utf-8` |
 //! | `compose` | when a letter and its separate accent become one character (NFC): `always`, or `necessary`, which is for a value that the encoding cannot hold otherwise, and with `replace` | `necessary` |
-//! | `replace` | characters of values to write otherwise: `ä=ae, ß=ss, €=EUR`. Write a blank, comma, quote or equals sign as its code: `U+00A0=U+0020` | none |
-//! | `block`, `filler` | after the trailer, records of this one character are added until all records are a multiple of `block`; `{records}` does not count them | `1`, `9` |
+//! | `replace` | characters to replace in values: `ä=ae, ß=ss, €=EUR`. Write a space, comma, quote or equals sign as its code: `U+00A0=U+0020` | none |
+//! | `block`, `filler` | after the trailer, records filled with this character are added until the record count is a multiple of `block`; `{records}` does not count them | `1`, `9` |
 //! | `end_byte` | the file's last byte, in hexadecimal: `1A` | none |
 //! | `null` | the text of a missing value; its field is filled with spaces, never with zeros | empty |
 //! | `true`, `false` | the texts of booleans | `true`, `false` |
@@ -131,7 +131,7 @@ fn record(job: &Job, setting: &str, known: &[&str]) -> Result<Vec<(Template, Fie
                 (Template::parse_for(job, setting, text, known)?, Field::parse(setting, text, words)?);
             if field.truncate && ["{sum:", "{serial", "{rows", "{records"].iter().any(|number| text.contains(number)) {
                 return Err(Failure::Invalid(format!(
-                    "the setting {setting:?} truncates {text:?}: a number that is cut is another number"
+                    "the setting {setting:?} truncates {text:?}: truncating a number would change its value"
                 )));
             }
             Ok((template, field))

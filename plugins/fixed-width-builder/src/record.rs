@@ -37,7 +37,7 @@ impl<'a> Records<'a> {
             let longer: usize = record.iter().map(|(_, field)| field.width).sum();
             if longer > width {
                 return Err(Failure::Invalid(format!(
-                    "the setting {setting:?} makes a record of {longer}, but those of the rows have {width}: all are to have one width"
+                    "the setting {setting:?} makes a record of {longer}, but those of the rows have {width}: all records must have the same width"
                 )));
             }
         }
@@ -169,8 +169,8 @@ impl Fitting {
         if used > field.width {
             let unit = if self.in_bytes { "bytes" } else { "characters" };
             return Err(Failure::Other(format!(
-                "{}: the value has {used} {unit}, but its field {}: agree on a wider one with the partner, shorten the value in the \
-                 query, or say truncate for the field",
+                "{}: the value has {used} {unit}, but the field is {} wide: agree on a wider one with the partner, shorten the value in the \
+                 query, or add `truncate` to the field",
                 place(),
                 field.width
             )));
@@ -254,7 +254,10 @@ mod tests {
     #[test]
     fn what_is_too_long_is_refused_unless_the_column_says_truncate() {
         let said = refusal(&[COLUMNS], vec![Value::Integer(2), text("Secret person")]);
-        assert!(said.starts_with("row 2, column \"name\": the value has 13 characters, but its field 6"), "{said}");
+        assert!(
+            said.starts_with("row 2, column \"name\": the value has 13 characters, but the field is 6 wide"),
+            "{said}"
+        );
         assert!(!said.contains("Secret"), "{said}");
         let cut = [("columns", "name=6 truncate, id=2 right truncate")];
         assert_eq!(utf8(&cut, vec![vec![Value::Integer(123), text("Müllermeister")]]), "Müller12\r\n");
@@ -273,7 +276,7 @@ mod tests {
         // The euro sign has three bytes: it does not fit, and what comes after it does not slip into its place.
         assert_eq!(utf8(&settings, one("abcd€€f")), "abcd  ");
         let said = refusal(&[("columns", "name=6"), ("count", "bytes")], vec![Value::Null, text("Müller")]);
-        assert!(said.contains("the value has 7 bytes, but its field 6"), "{said}");
+        assert!(said.contains("the value has 7 bytes, but the field is 6 wide"), "{said}");
         let sjis = [("columns", "name=5"), ("count", "bytes"), ("encoding", "windows-31j"), ("line_ending", "none")];
         assert_eq!(file(&sjis, one("ア")).unwrap(), [0x83, 0x41, b' ', b' ', b' ']);
     }

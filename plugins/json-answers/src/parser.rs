@@ -33,7 +33,7 @@ impl Parser for JsonParser {
             None => Err("the file is empty: ask the partner what that means".into()),
             Some(b'{' | b'[') => Ok(Self { lexer, open: Vec::new(), is_first: true, ready: VecDeque::new() }),
             Some(_) => {
-                Err("the file is no JSON object or array: see what it says, and check `name` under [answers]".into())
+                Err("the file is not a JSON object or array: see what it says, and check `name` under [answers]".into())
             }
         }
     }

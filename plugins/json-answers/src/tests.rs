@@ -105,7 +105,7 @@ fn no_refusals_needs_evidence() {
     }
     for (file, more, cause) in [
         ("", "", "is empty"),
-        ("<html>", "", "no JSON"),
+        ("<html>", "", "not a JSON"),
         ("{}", "", "has no \"errors\""),
         ("[]", "", "has no \"errors\""),
         (r#"{"errors":null}"#, "", "has no \"errors\""),
@@ -135,7 +135,7 @@ fn settings_that_could_mislead_are_refused() {
         ("refused_records: a; by_position: yes", "needs `records`"),
         ("refused_records: $.a[*]; row_fields: b", "has no path"),
         ("file_result_field: ../a", "leads out"),
-        ("file_result_field: a; require: a != b", "is no condition"),
+        ("file_result_field: a; require: a != b", "is not a condition"),
     ] {
         fails("{}", settings, cause);
     }

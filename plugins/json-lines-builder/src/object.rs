@@ -66,7 +66,7 @@ impl Objects {
             Value::Integer(_) | Value::Float(_) if member.number_as_text => quoted(&self.words.text(value))?,
             Value::Float(float) if !float.is_finite() => {
                 return Err(Failure::Other(format!(
-                    "{}: JSON has no form for a float that is infinite or no number: name the column in the setting \"texts\", or \
+                    "{}: JSON has no form for a float that is infinite or NaN: name the column in the setting \"texts\", or \
                      take such values out in the query",
                     place()
                 )));
@@ -119,7 +119,7 @@ fn exact(text: &str, place: impl Fn() -> String) -> Result<&str, Failure> {
         return Ok(text);
     }
     Err(Failure::Other(format!(
-        "{}: the setting \"numbers\" names this column, but the value has no form as a number of JSON: take the column out of the \
+        "{}: the setting \"numbers\" names this column, but the value cannot be written as a JSON number: take the column out of the \
          setting, or such values out in the query",
         place()
     )))
@@ -129,7 +129,7 @@ fn exact(text: &str, place: impl Fn() -> String) -> Result<&str, Failure> {
 fn on_one_line(text: &str, place: impl Fn() -> String) -> Result<String, Failure> {
     let raw = serde_json::from_str::<&RawValue>(text).map_err(|error| {
         // The crate's words hold no part of the value, but a position, which is what helps.
-        Failure::Other(format!("{}: the column is of json, but its value is not ({error})", place()))
+        Failure::Other(format!("{}: the column has the type json, but its value is not valid JSON ({error})", place()))
     })?;
     let (mut quoted, mut escaped) = (false, false);
     let outside = |character: &char| {
@@ -229,7 +229,7 @@ mod tests {
             "{\"more\":{\"a b\":\"x \\\" y\\\\\",\"c\":[1.50,null]}}\n"
         );
         let failure = file(&[], one("{\"secret\": Secret}")).unwrap_err();
-        assert!(failure.reason().starts_with("row 1, column \"more\": the column is of json"), "{failure:?}");
+        assert!(failure.reason().starts_with("row 1, column \"more\": the column has the type json"), "{failure:?}");
         assert!(failure.reason().contains("column 12") && !failure.reason().contains("ecret"), "{failure:?}");
     }
 

@@ -4,9 +4,9 @@
 //! | --- | --- | --- |
 //! | `query` | name of the query | `rows` |
 //! | `parameters` | names of the scope's entries that are the query's parameters, separated by commas | all of the scope |
-//! | `columns` | `column=key` or `column`, one a line or separated by commas | all columns, under their own names |
+//! | `columns` | `column=key` or `column`, one per line or separated by commas | all columns, under their own names |
 //! | `null` | `keep` (a key with null) or `omit` (no key) | `keep` |
-//! | `numbers` | columns whose text is written as a number, digit by digit: exact numerics arrive as text, and are text without this | none |
+//! | `numbers` | columns whose text is written as a number, digit by digit: otherwise, exact numerics are written as strings | none |
 //! | `texts` | columns whose numbers are written as text: readers that keep numbers as doubles lose digits past 2^53 | none |
 //!
 //! Integers and floats are numbers, booleans are `true` and `false`, bytes are text in lower-case hex, and a column of the kind `json`

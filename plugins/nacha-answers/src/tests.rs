@@ -23,7 +23,7 @@ fn a_whole_file_is_read_with_any_line_break_or_none() {
         assert!(read(&SAMPLE[..end], &[]).contains("cut off"), "{end}");
     }
     assert!(read(SAMPLE.replace("\n799", "799"), &[]).contains("longer than 94"));
-    assert!(read("Try again later\n", &[]).contains("no NACHA file"));
+    assert!(read("Try again later\n", &[]).contains("not a NACHA file"));
 }
 
 #[test]

@@ -104,7 +104,7 @@ impl Walk {
                 if matches!(element, Element::Envelope) {
                     self.note_namespaces(tag);
                     if matches!(tag.local_name().as_ref(), b"RtrInf" | b"RtrRsnInf") {
-                        return Err("the bank returns a payment here, in a message that is no pain.002: look the payment up in the file, and have its row resent if it is to be paid again; the reader `xml` can read such returns".into());
+                        return Err("the bank returns a payment here, in a message that is not a pain.002: look the payment up in the file, and have its row resent if it is to be paid again; the reader `xml` can read such returns".into());
                     }
                 }
                 check_depth(self.open.len())?;
@@ -152,7 +152,7 @@ impl Walk {
         } else if self.has_other_document {
             Ok(FileKind::Other)
         } else {
-            Err("the file is no ISO 20022 message: check `name` under [answers]".into())
+            Err("the file is not an ISO 20022 message: check `name` under [answers]".into())
         }
     }
 }

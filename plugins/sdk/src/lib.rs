@@ -1,6 +1,6 @@
 //! For writing Waybill's partner plugins in Rust.
 //!
-//! A partner has two plugins: a [`Builder`] that makes the file from rows, and a [`Destination`] that speaks the partner's
+//! A partner has two plugins: a [`Builder`] that makes the file from rows, and a [`Destination`] that follows the partner's
 //! conventions. It may have a third, which reads its answers: the module `answers` has an example. Each is a crate of type
 //! `cdylib` that depends on this one with the feature `builder`, `destination` or `answers` (and
 //! `default-features = false`), implements one trait and names the implementation in one macro. It is built for
@@ -36,8 +36,8 @@
 //! waybill_guest::export_builder!(Addresses);
 //! ```
 //!
-//! Builders of files of rows share more than this: columns, encodings, words for true and nothing, compression. The feature `table` has
-//! it, as a module of that name.
+//! The feature `table` adds a module of that name for tabular files. It handles columns, encodings, compression, and how booleans
+//! and nulls are written.
 //!
 //! # A destination
 //!

@@ -3,9 +3,9 @@
 //!
 //! | setting | meaning | default |
 //! | --- | --- | --- |
-//! | `done_file` | the name of the file that is written after the publish, over `{final}`, `{final.stem}`, `{final.extension}`, `{final.name}`, `{final.name.stem}` and `{key}`: the text that the manifest declares | no such file |
+//! | `done_file` | the name of the file that is written after the publish, with the placeholders `{final}`, `{final.stem}`, `{final.extension}`, `{final.name}`, `{final.name.stem}` and `{key}`; it must match the pattern in the manifest | no such file |
 //! | `done_content` | `empty`; `sha256`: one line as `sha256sum` writes and checks it; or `text` | `empty` |
-//! | `done_text` | that text, over the same placeholders, `{bytes}`, `{sha256}`, `{rows}` (not for a finished file), and the times, parameters and serial number as in `name`; a brace that stands for itself is doubled | |
+//! | `done_text` | the done-file's text, with the same placeholders, `{bytes}`, `{sha256}`, `{rows}` (not for a finished file), and the times, parameters and serial number as in `name`; double a literal brace | |
 //! | `before_file`, `before_content`, `before_text` | the same for a file that is written before the publish, which the manifest declares `before_publish` | no such file |
 
 use std::fmt::Write as _;

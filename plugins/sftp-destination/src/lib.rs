@@ -4,7 +4,7 @@
 //!
 //! | setting | meaning | default |
 //! | --- | --- | --- |
-//! | `make_directories` | `yes` or `no`: make the directories that the names lie in | `no` |
+//! | `make_directories` | `yes` or `no`: create missing parent directories | `no` |
 //!
 //! What this plugin reports is a report: the host looks by itself, and concludes from what it saw.
 

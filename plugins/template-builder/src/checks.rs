@@ -71,7 +71,7 @@ fn with_pattern<T>(state: &mut State<'_, '_>, pattern: String, apply: impl FnOnc
 /// Takes the printed form too, with blanks and small letters, and gives the electronic one.
 fn iban(text: &str) -> Result<String, &'static str> {
     let compact = text.replace(' ', "").to_ascii_uppercase();
-    let base: BaseIban = compact.parse().map_err(|_| "the value is no IBAN, or its check digits are wrong")?;
+    let base: BaseIban = compact.parse().map_err(|_| "the value is not an IBAN, or its check digits are wrong")?;
     match Iban::try_from(base) {
         Ok(iban) => Ok(iban.electronic_str().to_owned()),
         // A country can join the registry after this program was built.

@@ -69,7 +69,7 @@ fn ordered(left: &Value, right: &Value, accepts: fn(Ordering) -> bool) -> Result
     let has_number = is_number(left) || is_number(right);
     if has_number && (left.is_none() || right.is_none()) {
         // Jinja puts a missing value below every number. "It is not above zero" is true of it, but "it is below" is not.
-        let missing = "the value is missing, so it is not below a number: test it with `is not none` first, or write `(value or 0)`";
+        let missing = "the value is missing, so it cannot be compared with a number: test it with `is not none` first, or write `(value or 0)`";
         return if accepts(left.cmp(right)) { Err(wrong(missing)) } else { Ok(false) };
     }
     if is_numeric(left, right) && (has_number || exact(left).and(exact(right)).is_some()) {

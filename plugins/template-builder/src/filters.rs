@@ -74,7 +74,9 @@ fn fit(value: &Value, width: usize) -> Result<String, Error> {
     let text = text(value)?;
     match text.chars().count() {
         _ if width > u16::MAX.into() => Err(wrong("a field can have at most 65535 characters")),
-        length if length > width => Err(wrong(format!("the value has {length} characters, but its field {width}"))),
+        length if length > width => {
+            Err(wrong(format!("the value has {length} characters, but the field is {width} wide")))
+        }
         _ => Ok(text),
     }
 }

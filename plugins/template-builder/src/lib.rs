@@ -3,11 +3,11 @@
 //! | setting | meaning | default |
 //! | --- | --- | --- |
 //! | `template` | the template; keep it in a file of its own, named under `[files]` | must be set |
-//! | `format` | how values are escaped: `xml`, `json` (with their quotes), `text` (a control character fails the build), `x12` (so does a separator) or `edifact` (a separator is released) | must be set |
+//! | `format` | how values are escaped: `xml`, `json` (with their quotes), `text` (a control character fails the build), `x12` (so does a separator) or `edifact` (a separator is escaped) | must be set |
 //! | `separators` | for `x12`, all its separators; for `edifact`, the six characters that follow `UNA` | `*:^~`; `:+.? '` |
 //! | `query` | name of the query that `rows` stands for, and whose rows are counted | `rows` |
 //! | `line_ending` | `lf`, `crlf` or `none`, whatever the template was saved with | `lf` |
-//! | `record_length` | every line must have so many characters | not checked |
+//! | `record_length` | every line must have this many characters | not checked |
 //! | `encoding`, `compose`, `replace` | as for `csv` | |
 //!
 //! Rows stream: each loop, count and sum runs its query again, in the build's one snapshot.

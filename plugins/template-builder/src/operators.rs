@@ -75,7 +75,7 @@ fn item(container: &Value, number: &Value) -> Result<Option<Value>, Error> {
     let key = if container.kind() == ValueKind::Map {
         find(container, number)?
     } else {
-        Some(required(number)?.units_at(0).ok_or_else(|| wrong("a place in a list must be a whole number"))?.into())
+        Some(required(number)?.units_at(0).ok_or_else(|| wrong("a list index must be a whole number"))?.into())
     };
     key.map(|key| as_text(container).get_item(&key)).transpose()
 }
@@ -104,7 +104,7 @@ fn arithmetic(left: &Value, operator: &str, right: &Value) -> Result<Option<Valu
             return Err(number_or_text());
         } else if texts().next().is_some() {
             return Err(wrong(
-                "a number meets a text of digits: write `~` to join them, or `| decimal` after the text to add them",
+                "a number is added to a string of digits: write `~` to join them, or `| decimal` after the text to add them",
             ));
         }
     }

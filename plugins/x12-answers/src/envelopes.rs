@@ -70,7 +70,7 @@ impl Within {
                 Self::Advice(advice)
             }
             (Self::OtherSet, _) if is_rejection(segment) => {
-                return Err("the partner rejects something here, in an 824 or a 277, which is not read: for an 824, set \"advice\" under [answers.options]; otherwise look it up in the file, and release its rows if they are to leave again".into());
+                return Err("the partner rejects something here, in an 824 or a 277, which is not read: for an 824, set \"advice\" under [answers.options]; otherwise look it up in the file, and use `waybill row resend` for rows that must be sent again".into());
             }
             (Self::OtherSet, _) => Self::OtherSet,
         })

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | `query` | name of the query | `rows` |
 //! | `parameters` | names of the scope's entries that are the query's parameters, separated by commas | all of the scope |
-//! | `columns` | `column=Header text` or `column`, one a line or separated by commas; quote what contains a comma: `"city=City, country"` | all columns, as they come |
+//! | `columns` | `column=Header text` or `column`, one per line or separated by commas; quote what contains a comma: `"city=City, country"` | all columns, in the query's order |
 //! | `header` | `yes` or `no`: a first row with the headers, which is bold and stays in view | `yes` |
 //! | `sheet` | the sheet's name, of at most 31 characters | `Sheet1` |
 //! | `texts` | columns that are written as text whatever their type, separated by commas | none |

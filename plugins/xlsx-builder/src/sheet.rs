@@ -33,7 +33,7 @@ impl Sheet {
     pub fn new(options: &Options, picked: Vec<Picked>) -> Result<Self, Failure> {
         if let Some(name) = options.texts.iter().find(|name| picked.iter().all(|one| one.column != **name)) {
             return Err(Failure::Invalid(format!(
-                "the setting \"texts\" names {name:?}, which is no column of the file"
+                "the setting \"texts\" names {name:?}, which is not a column of the file"
             )));
         }
         let columns = picked.into_iter().enumerate().map(|(position, picked)| Column {

@@ -14,7 +14,7 @@ pub fn check_name(name: &str, place: &str) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::Invalid(format!(
-        "{place}: {name:?} is no name for an element or attribute: write one of letters, digits, _, - and ., that begins with a letter \
+        "{place}: {name:?} is not a valid name for an element or attribute: write one of letters, digits, _, - and ., that begins with a letter \
          or _ and not with xml"
     )))
 }

@@ -4,10 +4,10 @@
 //! | --- | --- | --- |
 //! | `query` | name of the query | `rows` |
 //! | `parameters` | names of the scope's entries that are the query's parameters, separated by commas | all of the scope |
-//! | `columns` | `column=name` or `column`, one a line or separated by commas: the name of its element or attribute | all columns, under their own names |
-//! | `root`, `row` | names of the root element and of a row's | `rows`, `row` |
+//! | `columns` | `column=name` or `column`, one per line or separated by commas: the name of its element or attribute | all columns, under their own names |
+//! | `root`, `row` | names of the root element and of the row element | `rows`, `row` |
 //! | `namespace` | the namespace of all elements | none |
-//! | `values` | `elements` in the row's, or `attributes` of it | `elements` |
+//! | `values` | whether values are child `elements` or `attributes` of the row element | `elements` |
 //! | `null` | a missing value: `omit` (nothing), `empty` (an element or attribute without content), `nil` (an element with `xsi:nil`) | `omit` |
 //! | `true`, `false` | the texts of booleans | `true`, `false` |
 //! | `encoding` | `utf-8`, `us-ascii`, `iso-8859-1` or `windows-1252`; a character that it lacks is a character reference | `utf-8` |

@@ -106,10 +106,10 @@ async fn lse_08_a_login_that_the_database_refuses_waits_for_a_person_and_nothing
     let host = InProcessHost::openssh(&server, plan(url.clone(), SQL)).await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let id = host.create().await?;
-    assert_sentence(&host.until_released(id).await?, &["rows", "refuses the login", &role, "correct the url"]);
+    assert_sentence(&host.until_released(id).await?, &["rows", "refuses the credentials", &role, "url"]);
     let state = store::destination_state(&host.api, DESTINATION).await?;
     let attention = state.and_then(|state| state.attention).map(|attention| attention.why);
-    assert!(attention.as_deref().is_some_and(|why| why.contains("refuses the login")), "{attention:?}");
+    assert!(attention.as_deref().is_some_and(|why| why.contains("refuses the credentials")), "{attention:?}");
     // Another job waits without an attempt of its own.
     let other = host.create().await?;
     waybill_tests::wait::until("the other job to be deferred by policy", async || {

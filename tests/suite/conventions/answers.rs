@@ -110,7 +110,7 @@ async fn del_10_a_late_answer_settles_what_is_unknown_and_an_answer_about_anothe
     put(&partner.server, "answers/one.txt", "again one\n");
     assert_eq!(partner.looked(&one).await?, [LookResult::Contradicted]);
     assert_eq!(partner.outcome(&one).await?, completed("acknowledged_attempt"));
-    assert!(partner.seen(&one).await?.differences.iter().any(|one| one.contains("reported as a duplicate")));
+    assert!(partner.seen(&one).await?.differences.iter().any(|one| one.contains("reported a duplicate")));
     Ok(())
 }
 

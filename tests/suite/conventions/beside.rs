@@ -99,7 +99,7 @@ async fn del_10_an_old_file_where_ours_would_follow_the_data_holds_the_delivery_
     let job = partner.deliver("spring").await?;
     assert_eq!(partner.outcome(&job).await?, not_delivered("never_sent"));
     let why = partner.seen(&job).await?.held_back.unwrap_or_default();
-    assert!(why.contains("\"in/contacts-spring.json\" is already there"), "{why}");
+    assert!(why.contains("\"in/contacts-spring.json\" already exists"), "{why}");
     assert_eq!(partner.server.times_created("in/contacts-spring.csv"), 0);
     assert!(partner.server.read("sums/contacts-spring.csv.sha256").is_none(), "nothing was written beside it either");
     assert!(partner.server.collect("in/contacts-spring.json"));
@@ -125,7 +125,7 @@ async fn del_10_a_file_beside_the_data_that_could_pass_for_an_answer_is_refused_
     assert_eq!((job.status, job.failure_reason), (Status::Failed, Some(FailureReason::BuildFailed)));
     let events = partner.host.events(job.id).await?;
     let failed = events.iter().find(|event| event.kind == EventKind::Failed).and_then(|event| event.detail.clone());
-    assert!(failed.unwrap_or_default().to_string().contains("could be taken for the partner's answer"), "{events:?}");
+    assert!(failed.unwrap_or_default().to_string().contains("acknowledgment pattern"), "{events:?}");
     assert_eq!(partner.server.times_created("contacts-today.csv"), 0);
     Ok(())
 }

@@ -49,7 +49,7 @@ async fn a_skip_a_release_or_a_correction_stops_a_built_file_only_if_it_has_that
     let files = [acme.build(&[1]).await?, acme.build(&[2]).await?, acme.build(&[3]).await?, acme.build(&[4]).await?];
     assert_eq!(acme.skip(&[1, 5]).await?, [1, 5]);
     assert_eq!(acme.release(2).await?, 1);
-    acme.decide("correct", failed, "--from failed --to completed --evidence ticket")?.says(0, &[]);
+    acme.decide("settle", failed, "--anyway --outcome delivered --evidence ticket")?.says(0, &[]);
     for (file, obstacle) in files.iter().zip([Some("decided"), Some("decided"), Some("arrived"), None]) {
         assert_eq!(acme.about(file.of.job, "obstacle_of_rows_in(job)").await?, json!(obstacle));
         assert_eq!(acme.may_leave(file).await, obstacle.is_none());
@@ -104,7 +104,7 @@ async fn a_purge_stops_at_the_first_file_that_is_young_unsettled_or_kept() -> Re
     assert_eq!(acme.ask(PURGED).await?, 0);
     acme.database.pass("2 days").await?;
     assert_eq!(acme.ask(PURGED).await?, 2);
-    acme.decide("reconcile", unknown, "--outcome completed --evidence ticket")?.says(0, &[]);
+    acme.decide("settle", unknown, "--outcome delivered --evidence ticket")?.says(0, &[]);
     assert_eq!(acme.ask(PURGED).await?, 1);
     assert_eq!(acme.deliver(&[4, 5, 6]).await?.taken, [6]);
     Ok(())

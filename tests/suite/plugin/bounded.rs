@@ -129,10 +129,7 @@ async fn plg_03_a_host_call_that_does_not_return_is_bounded() -> anyhow::Result<
     let bundle = partners.misbehaving().await?;
     let waiting = destination(&bundle, &[], Silent);
     let ended = partners.build(&bundle, &waiting).await;
-    assert!(
-        matches!(&ended, Err(CallError::Host { what, .. }) if what.contains("`build_seconds` was used up")),
-        "{ended:?}"
-    );
+    assert!(matches!(&ended, Err(CallError::Host { what, .. }) if what.contains("`build_seconds`")), "{ended:?}");
     Ok(())
 }
 

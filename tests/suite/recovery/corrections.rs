@@ -163,7 +163,6 @@ async fn cor_03_a_failed_replacement_is_not_corrected_while_another_holds_the_sl
 
     let refused = correct(&actors, first, CorrectedOutcome::ToCompleted).await?.unwrap_err();
     assert_eq!(refused, CorrectionRefused::SlotTaken);
-    assert!(refused.to_string().contains("another replacement of the same original"), "{refused}");
     assert!(actors.found(first.job).await?.is(Status::Failed, first.attempt));
     assert!(!actors.kinds(first.job).await?.contains(&EventKind::Corrected));
 

@@ -123,11 +123,7 @@ async fn tried(host: &InProcessHost, files: &Files<'_>) -> anyhow::Result<Tried>
         .collect();
     if form.is_none() {
         let sentence = against.first().map(String::as_str).unwrap_or_default();
-        assert!(
-            sentence.contains("no way to publish a file without risking an existing one"),
-            "{}: {against:?}",
-            facts.banner
-        );
+        assert!(sentence.contains("no way to publish a file"), "{}: {against:?}", facts.banner);
     }
     Ok(Tried { facts, check, form })
 }
@@ -214,10 +210,7 @@ async fn delivered(host: &InProcessHost, files: &Files<'_>, form: Option<Publish
         assert_eq!(job.delivery_authorized_at, None, "it was authorized");
         assert_eq!(new, BTreeSet::new(), "something was left at the server");
         let why = host.until_attention().await?;
-        assert!(
-            why.contains("no way to publish a file without risking an existing one"),
-            "the refusal has no sentence: {why:?}"
-        );
+        assert!(why.contains("no way to publish a file"), "the refusal has no sentence: {why:?}");
         return Ok("refused; nothing was sent".to_owned());
     };
     let detail = finished(host, free).await?;

@@ -80,7 +80,7 @@ async fn del_07_a_server_that_shows_nothing_is_sent_nothing_unless_that_was_agre
     let (_server, host, job) = shows_nothing(ONE_STEP).await?;
     assert_eq!(job.delivery_authorized_at, None, "it was authorized");
     let why = host.until_attention().await?;
-    assert!(why.contains("a file that we wrote is not shown under its name"), "{why:?}");
+    assert!(why.contains("file is not visible"), "{why:?}");
     Ok(())
 }
 
@@ -89,8 +89,8 @@ async fn del_07_a_server_that_shows_nothing_cannot_prove_how_it_publishes_and_a_
     let (_server, host, job) = shows_nothing(&format!("{ONE_STEP}\nlisting_hidden = true")).await?;
     assert_eq!(job.delivery_authorized_at, None, "it was authorized");
     let why = host.until_attention().await?;
-    assert!(why.contains("a file is not shown complete after it was written and closed"), "{why:?}");
-    assert!(!why.contains("not shown under its name"), "that was agreed: {why:?}");
+    assert!(why.contains("does not appear complete"), "{why:?}");
+    assert!(!why.contains("file is not visible"), "that was agreed: {why:?}");
     Ok(())
 }
 

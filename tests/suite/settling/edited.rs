@@ -116,7 +116,7 @@ async fn rpl_05_del_10_beside_an_acceptance_by_one_of_the_contracts_nothing_is_s
         })
         .await?;
         let why = why.detail.unwrap_or_default().to_string();
-        assert!(why.contains("may be its acceptance") && why.contains(says.0), "{why}");
+        assert!(why.contains("may be an acceptance") && why.contains(says.0), "{why}");
         let state = store::destination_state(&silent.host.api, DESTINATION).await?.context("no destination")?;
         assert_eq!((state.pause, state.attention), (None, None), "one replacement holds up every job");
         // Both contracts read it once the partner writes what both know. It is tried again all the while, so an answer is always there.

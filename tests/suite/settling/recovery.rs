@@ -348,10 +348,7 @@ async fn rec_02_a_plugin_that_takes_too_long_costs_its_own_report_and_no_look_of
     let reconciler = silent.host.reconciler_with(Duration::from_secs(4)).await?;
     assert_eq!(reconciler.run_once().await?, [LookResult::Reconciled(Status::Completed)]);
     let seen = silent.evidence().await?.into_iter().rev().find_map(|one| one.look().cloned()).unwrap_or_default();
-    assert!(
-        seen.call.as_deref().is_some_and(|call| call.contains("looking at the partner took longer than 3 s")),
-        "{seen:?}"
-    );
+    assert!(seen.call.as_deref().is_some_and(|call| call.contains("server took longer than 3 s")), "{seen:?}");
     assert!(seen.look.is_some_and(|look| matches!(look.found, Found::Present(_))));
     Ok(())
 }

@@ -261,7 +261,7 @@ async fn rpl_09_a_file_that_came_first_is_found_and_its_temporary_is_left_alone(
     assert_eq!((silent.server.read(&temporary), silent.server.read(&name)), (Some(bytes.clone()), Some(bytes)));
     assert_eq!(silent.removals().await?, 0);
     let told = events_text(&silent, silent.job).await?;
-    assert!(told.contains("no longer seen absent"), "{told}");
+    assert!(told.contains("no longer known to be free"), "{told}");
     Ok(())
 }
 
@@ -294,7 +294,7 @@ async fn rpl_08_a_file_that_may_lie_in_another_folder_is_neither_looked_for_here
     moved(&silent, "/", "/new").await?;
     assert_eq!((silent.looked().await?, silent.stands().await?), (vec![LookResult::Open], UNKNOWN));
     let told = events_text(&silent, silent.job).await?;
-    assert!(told.contains("the destination lies elsewhere now"), "{told}");
+    assert!(told.contains("location has changed"), "{told}");
     let replacement = replace(&silent, None).await?;
     let job = ended(&silent, replacement).await?;
     assert_eq!((job.status, job.failure_reason), (Status::Failed, Some(FailureReason::BuildFailed)));

@@ -113,7 +113,7 @@ async fn del_05_a_check_tells_folders_of_answers_sizes_and_times_each_by_itself(
         Ok(seen.lists_answers.map(|shown| (shown.shown, shown.seen)))
     };
     assert_eq!(listed(&[]).await?, None);
-    assert_eq!(listed(&["answers"]).await?, Some((true, "answers: 1 entries".to_owned())));
+    assert_eq!(listed(&["answers"]).await?, Some((true, "answers: 1 entry".to_owned())));
     // One that cannot be listed counts, whatever comes after it.
     for folders in [&["away"][..], &["answers", "away"], &["answers", "away", "zzz"], &[".", "away"]] {
         let (shown, seen) = listed(folders).await?.unwrap_or_default();

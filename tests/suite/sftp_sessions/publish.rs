@@ -398,7 +398,7 @@ async fn lse_03_a_job_that_is_lost_during_the_upload_ends_it_and_lets_the_tempor
     lost.cancel();
     gate.open();
     let error = sending.await?.unwrap_err();
-    assert!(matches!(&error, RemoteError::NotSent { why } if why.contains("lost the job")), "{error:?}");
+    assert!(matches!(&error, RemoteError::NotSent { why } if why.contains("taken over")), "{error:?}");
     let temporary = names.temporary.clone().unwrap();
     let sent = partner.server.read(&temporary).map(|bytes| bytes.len());
     assert!(sent.is_some_and(|sent| sent < 3 * 512 * 1024), "the upload went on to its end: {sent:?}");

@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use uuid::Uuid;
+use waybill_operations::explain::{AnswerKind, DeliveryState, Story};
 use waybill_operations::owed::attention;
 use waybill_operations::{Action, JobRef, OperationError, jobs, rows, verbs};
+use waybill_rules::answers::AnswerResult;
 use waybill_rules::rows::RowsWait;
+use waybill_store::owed::problems::FileState;
 use waybill_store::rows::decisions::RowsDecision;
 use waybill_store::rows::owed::{self, RowStanding, WhyOwed};
 use waybill_store::rows::records;
@@ -16,6 +19,36 @@ use super::world::{Luck, MINUTE, World};
 
 fn decision() -> (String, String) {
     ("rosa".to_owned(), "as advised".to_owned())
+}
+
+/// True if an automatic retry or a later file will bring the job's rows.
+fn rows_will_follow(story: &Story) -> bool {
+    story.delivery.state == DeliveryState::AwaitsStandingOrder
+        || story.keyed_rows.as_ref().is_some_and(|rows| {
+            matches!(rows.owed.state, Some(FileState::Failed | FileState::Rejected))
+                && rows.owed.counts.contains_key(&WhyOwed::OnItsWay)
+        })
+}
+
+fn has_answer(story: &Story, kind: AnswerKind) -> bool {
+    story.answer.as_ref().is_some_and(|answer| answer.kind == kind)
+}
+
+/// True if the refused rows may have been sent again, in a later file or in the period that a restore has lost.
+fn may_have_been_resent(story: &Story) -> bool {
+    if has_answer(story, AnswerKind::Refused) {
+        return story.keyed_rows.as_ref().is_some_and(|rows| rows.is_before_loss);
+    }
+    story.standing.as_ref().is_some_and(|standing| {
+        !standing.is_disputed
+            && (standing.may_have_left_again || standing.released_rows >= standing.refused_rows.max(1))
+    })
+}
+
+fn is_partly_accepted(story: &Story) -> bool {
+    story.standing.as_ref().map_or(has_answer(story, AnswerKind::PartlyAccepted), |standing| {
+        standing.result == Some(AnswerResult::PartlyAccepted) && !standing.is_disputed && !standing.counts_disagree
+    })
 }
 
 impl World {
@@ -97,12 +130,13 @@ impl World {
 
     async fn follow_explanation(&mut self, id: Uuid) -> Result<()> {
         let job = JobRef { tenant: self.db.tenant, id };
-        let Some(recommended) = Box::pin(verbs::explain(&self.db.api, job)).await?.recommended else { return Ok(()) };
+        let mut story = Box::pin(verbs::explain(&self.db.api, job)).await?;
+        let Some(recommended) = story.recommended.take() else { return Ok(()) };
         self.steps.push(format!("  operator: {id}: {}", recommended.advice));
         match recommended.action {
             Some(Action::Reconcile { .. }) => {
-                let outcome = if self.arrived.contains(&id) { "completed" } else { "not-delivered" };
-                self.db.decide("reconcile", id, &format!("--outcome {outcome} --evidence call"))?.says(0, &[]);
+                let outcome = if self.arrived.contains(&id) { "delivered" } else { "not-delivered" };
+                self.db.decide("settle", id, &format!("--outcome {outcome} --evidence call"))?.says(0, &[]);
             }
             Some(Action::Replace { job, .. }) => {
                 self.mend_bad_rows().await?;
@@ -119,7 +153,7 @@ impl World {
             Some(Action::GiveUp { .. }) if self.lacking_with(RowStanding::Owed).await?.is_empty() => {
                 self.write_off(job).await?;
             }
-            Some(Action::GiveUp { .. }) => {}
+            Some(Action::GiveUp { .. } | Action::RunNow { .. }) => {}
             // An earlier step has closed this problem.
             Some(Action::Create { .. })
                 if waybill_store::owed::problems::list(&self.db.api, None, None, 50)
@@ -128,8 +162,8 @@ impl World {
                     .iter()
                     .all(|one| one.job != Some(id)) => {}
             Some(Action::Dismiss(_)) => drop(self.db.decide("dismiss", id, "")?.says(0, &[])),
-            None | Some(Action::RunNow { .. }) if recommended.advice.starts_with("Wait") => {}
-            None if ["may have left again", "may have them"].iter().any(|words| recommended.advice.contains(words)) => {
+            None if rows_will_follow(&story) => {}
+            None if may_have_been_resent(&story) => {
                 let lacking = self.lacking_with(RowStanding::Refused).await?;
                 if !lacking.is_empty() {
                     self.release(None, false, &lacking).await?;
@@ -138,10 +172,10 @@ impl World {
                 }
             }
             // The file's record was begun anew in the lost time. The operator has skipped only the rows that the partner has.
-            None if recommended.advice.contains("send only those in a new job") => {
+            None if is_partly_accepted(&story) => {
                 self.db.decide("give-up", id, "")?.says(0, &[]);
             }
-            Some(Action::Create { .. }) if recommended.advice.contains("send a new job with its own key") => {
+            Some(Action::Create { .. }) if has_answer(&story, AnswerKind::Refused) && story.keyed_rows.is_some() => {
                 self.run(self.db.queued().await?, Luck::Arrives).await?;
                 self.db.decide("give-up", id, "")?.says(0, &[]);
             }

@@ -68,8 +68,8 @@ async fn source_a_connection_that_is_not_had_waits_for_the_database_or_for_a_per
         (Place::UrlEnv("WAYBILL_TEST_UNSET".to_owned()), Remedy::Person, "WAYBILL_TEST_UNSET is not set; set it"),
         (Place::UrlFile(nowhere.path().join("url")), Remedy::Person, "cannot be read"),
         (Place::Url("not an address".to_owned()), Remedy::Person, "it is not of the form"),
-        (url("nobody_at_all", database.name()), Remedy::Person, "refuses the login"),
-        (url(&barred, database.name()), Remedy::Person, "refuses the login"),
+        (url("nobody_at_all", database.name()), Remedy::Person, "refuses the credentials"),
+        (url(&barred, database.name()), Remedy::Person, "refuses the credentials"),
         (url(SUPERUSER, "no_such_database"), Remedy::Person, "correct the url"),
         (url(&none, database.name()), Remedy::Reachable, "cannot be reached (too many connections"),
         (

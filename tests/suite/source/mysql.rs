@@ -119,14 +119,14 @@ async fn source_mysql_passes_over_nothing_and_gives_each_fault_its_class() -> an
             "\"wide\" of the query \"rows\" cannot be read: the row reaches",
         ),
         ("SELECT point(1, 2)", "GEOMETRY"),
-        ("SELECT * FROM old", "no snapshots (old with MyISAM)"),
-        ("SELECT count(*) FROM over_old", "no snapshots (perhaps through a view"),
+        ("SELECT * FROM old", "snapshots (old with MyISAM)"),
+        ("SELECT count(*) FROM over_old", "snapshots (perhaps through a view"),
         ("SELECT (SELECT d FROM digits)", "more than one row"),
         ("SELECT :tenant::uuid", "has no `::`"),
         ("SELECT tenant FROM numbered WHERE tenant = :tenant", as_number),
         ("SELECT :tenant FROM numbered WHERE tenant IN (:tenant, 7)", as_number),
         ("SELECT tenant FROM numbered WHERE tenant = CAST(:other AS SIGNED)", "warning 1292"),
-        ("SELECT ?", "other parameters"),
+        ("SELECT ?", "different parameters"),
         ("DO 1", "returns no rows"),
     ] {
         let error = read(&url, sql).await.unwrap_err();
@@ -137,7 +137,7 @@ async fn source_mysql_passes_over_nothing_and_gives_each_fault_its_class() -> an
     assert_eq!(read(&url, advised).await?, [[Value::Null]]);
     let described =
         queries(&url, &[("rows", "SELECT * FROM over_old LIMIT :most")]).describe(Duration::from_secs(60)).await;
-    assert!(described[0].columns.as_ref().is_err_and(|error| error.to_string().contains("no snapshots")));
+    assert!(described[0].columns.as_ref().is_err_and(|error| error.to_string().contains("ENGINE = InnoDB")));
 
     let (by_name, authority) = (url.replace("127.0.0.1", "localhost"), server.path("ca.pem"));
     read(&format!("{url}?socket={}", server.path("socket")), "SELECT 1").await?;
@@ -146,11 +146,11 @@ async fn source_mysql_passes_over_nothing_and_gives_each_fault_its_class() -> an
     read(&format!("{by_name}?ssl-ca={authority}"), "SELECT 1").await?;
     read(&format!("{url}?ssl-mode=verify_ca&ssl-ca={authority}"), "SELECT 1").await?;
     for (url, sql, says) in [
-        (url.replace("se%40cret", "wrong"), "SELECT 1", "refuses the login"),
-        (format!("{url}?ssl-mode=disabled"), "SELECT 1", "refuses the login"),
-        (url.replace("/crm", "/none"), "SELECT 1", "refuses the login"),
+        (url.replace("se%40cret", "wrong"), "SELECT 1", "refuses the credentials"),
+        (format!("{url}?ssl-mode=disabled"), "SELECT 1", "refuses the credentials"),
+        (url.replace("/crm", "/none"), "SELECT 1", "refuses the credentials"),
         (format!("{url}?ssl-ca={authority}"), "SELECT 1", "certificate"),
-        (url.clone(), "SELECT * FROM mysql.db", "lacks a right"),
+        (url.clone(), "SELECT * FROM mysql.db", "lacks a privilege"),
         (url.clone(), "SELECT :period_start", "own time zone is -05:00"),
     ] {
         let error = read(&url, sql).await.unwrap_err();

@@ -51,7 +51,7 @@ async fn ops_01_migrating_twice_and_at_once_does_it_once_and_tells_what_was_done
     Ok(())
 }
 
-/// The last migration of the latest release. `docs/development.md` says when to raise it.
+/// The last migration of the latest release. `CONTRIBUTING.md` says when to raise it.
 const RELEASED_SCHEMA: i64 = 107;
 /// Whether hosts of the latest release may keep running on the new schema.
 const IS_ROLLING_UPGRADE: bool = false;
@@ -67,7 +67,7 @@ async fn unreleased_migrations_admit_released_hosts_exactly_if_the_upgrade_is_ro
     .bind(IS_ROLLING_UPGRADE)
     .fetch_all(&mut db.login(Role::Reader).await?)
     .await?;
-    assert!(wrong.is_empty(), "see \"Write a migration\" in docs/development.md: {wrong:?}");
+    assert!(wrong.is_empty(), "see \"Write a migration\" in CONTRIBUTING.md: {wrong:?}");
     Ok(())
 }
 

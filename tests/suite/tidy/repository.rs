@@ -119,7 +119,7 @@ fn tidy_a_crate_that_turns_its_unit_tests_off_has_none() -> anyhow::Result<()> {
 fn tidy_the_architectures_paths_exist() -> anyhow::Result<()> {
     let root = sources::repository();
     let mut text = std::fs::read_to_string(root.join("ARCHITECTURE.md"))?;
-    text.extend(sources::files("docs/internals", "md")?.into_iter().map(|page| page.text));
+    text.extend(sources::files("host/docs", "md")?.into_iter().map(|page| page.text));
     let looks_like_a_path = Regex::new(r"^[\w.-]+(?:/[\w.-]+)*/?$")?;
     let missing: Vec<&str> = text
         .split('`')
@@ -132,7 +132,7 @@ fn tidy_the_architectures_paths_exist() -> anyhow::Result<()> {
         })
         .filter(|word| !root.join(word).exists() && !root.join("host/src").join(word).exists())
         .collect();
-    assert!(missing.is_empty(), "ARCHITECTURE.md or docs/internals names what does not exist: {missing:?}");
+    assert!(missing.is_empty(), "ARCHITECTURE.md or host/docs names what does not exist: {missing:?}");
     Ok(())
 }
 

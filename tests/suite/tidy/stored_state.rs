@@ -8,7 +8,7 @@ use super::sources::repository;
 
 #[tokio::test]
 async fn tidy_every_table_has_its_row_under_stored_state() -> anyhow::Result<()> {
-    let page = std::fs::read_to_string(repository().join("docs/internals/stored-state.md"))?;
+    let page = std::fs::read_to_string(repository().join("host/docs/stored-state.md"))?;
     let mut described = BTreeSet::new();
     // The first two lines of the table are its head.
     for row in page.lines().filter(|line| line.starts_with('|')).skip(2) {
@@ -22,7 +22,7 @@ async fn tidy_every_table_has_its_row_under_stored_state() -> anyhow::Result<()>
     let tables: BTreeSet<String> = query.fetch_all(&database.admin().await?).await?.into_iter().collect();
     let (missing, gone): (Vec<_>, Vec<_>) =
         (tables.difference(&described).collect(), described.difference(&tables).collect());
-    assert!(missing.is_empty(), "add {missing:?} to the table in docs/internals/stored-state.md");
-    assert!(gone.is_empty(), "docs/internals/stored-state.md describes {gone:?}, which the schema does not have");
+    assert!(missing.is_empty(), "add {missing:?} to the table in host/docs/stored-state.md");
+    assert!(gone.is_empty(), "host/docs/stored-state.md describes {gone:?}, which the schema does not have");
     Ok(())
 }

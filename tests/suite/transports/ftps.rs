@@ -151,7 +151,7 @@ async fn a_cut_listing_is_no_listing_and_pasv_follows_any_failure_of_epsv() -> a
         }
         let listed = open(&server.lines()).await?.list("", "", 100, |_| true).await;
         if name.ends_with("short") {
-            assert!(listed.unwrap_err().to_string().contains("does not list so large a folder whole"));
+            assert!(listed.unwrap_err().to_string().contains("truncates"));
         } else {
             assert_eq!(listed?.len(), 9);
         }

@@ -44,13 +44,13 @@ pub struct CreateToken {
     pub name: Words,
     #[schemars(length(min = 1))]
     pub roles: Vec<AccessRole>,
-    /// Names or ids. Not needed while there is only one.
+    /// Names or ids. Optional if there is only one.
     #[serde(default)]
     pub tenants: Vec<String>,
     /// For all tenants, and for the installation itself.
     #[serde(default)]
     pub all_tenants: bool,
-    /// Limits the token to these destinations of one tenant, by their names or ids. It then sees and changes nothing of others.
+    /// Limits the token to these destinations of one tenant, by name or id.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1))]
     pub destinations: Option<Vec<String>>,
@@ -115,7 +115,7 @@ async fn ids_of_destinations(context: &Context, tenants: &[Option<Uuid>], typed:
     Ok(found.into_iter().collect())
 }
 
-/// List all tokens, and the sign-ins that still count.
+/// List all tokens and active sign-ins.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListTokens {}
@@ -138,9 +138,9 @@ impl Operation for ListTokens {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RevokeToken {
-    /// Its id, or the beginning of that. Never the secret.
+    /// The token's id or id prefix, not its secret.
     pub id: String,
-    /// For the audit.
+    /// The reason, for the audit log.
     pub reason: Option<String>,
 }
 
@@ -170,9 +170,9 @@ impl Operation for RevokeToken {
     }
 }
 
-/// Create a link that signs in to the console in your name, once and within an hour.
+/// Create a single-use link that signs you in to the console. It expires in an hour.
 ///
-/// The session that it starts lasts 12 hours, whatever becomes of your token. So only those who may create tokens get a link.
+/// The session lasts 12 hours even if your token is revoked, so this requires permission to create tokens.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateSignInLink {}

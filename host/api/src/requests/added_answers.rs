@@ -14,10 +14,10 @@ use super::rows::MOST_BODY_BYTES;
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
-/// Hand in an answer that came by another way, or a mended copy. The file is the body of the request. This is final.
+/// Upload an answer that arrived another way, or a corrected copy, as the request body. This is final.
 ///
-/// A host reads it like one that it has fetched, so it needs a signature where `signed_by` demands one. The file is not compared
-/// when an idempotency key is repeated, so give each file its own key.
+/// The file is processed like a fetched answer, so it must be signed if `signed_by` is set. Use a new idempotency key
+/// for each file, because the contents of repeated requests are not compared.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HandInAnswer {
@@ -25,7 +25,7 @@ pub struct HandInAnswer {
     pub destination: String,
     /// The name that the partner gave it.
     pub file_name: Option<String>,
-    /// The id of an unreadable answer whose place and name it takes.
+    /// The id of an unreadable answer to replace. Its name is reused.
     pub answer: Option<String>,
     pub reason: Words,
 }
@@ -44,18 +44,21 @@ impl Operation for HandInAnswer {
         let content = context.file.lock().await.take().ok_or_else(|| OperationError::invalid("the file is missing"))?;
         let addition = addition(context, &self.reason, self.answer.as_deref());
         let added = addition.hand_in(destination, self.file_name.as_deref(), content).await?;
-        let next = format!("It counts once a host has read it, which `waybill answer show {}` tells.", added.answer);
+        let next = format!(
+            "The answer takes effect once a host has read it. Check with `waybill answer show {}`.",
+            added.answer
+        );
         Ok(done(added, &next))
     }
 }
 
-/// Record what the partner has said of a job's file. This is final.
+/// Record the partner's answer to a job by hand. This is final.
 ///
-/// It counts like an answer that a host has read, and is shown as your word. It sends nothing again.
+/// It has the same effect as a fetched answer, and is attributed to you. Nothing is sent again.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RecordAnswer {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
     /// The result of the file. Without it, the rows that are not named stay as they are.
     pub result: Option<AnswerResult>,
@@ -64,9 +67,9 @@ pub struct RecordAnswer {
     pub refused: Vec<String>,
     /// Such keys as the text of a file with one key a line, or of a CSV file whose first line names the key's columns.
     pub key_file: Option<String>,
-    /// Why the partner refused the file or those rows. It is content, and is not in the audit.
+    /// Why the partner refused the file or rows. This is treated as file content, and is left out of the audit log.
     pub their_reason: Option<String>,
-    /// The id of an unreadable answer whose place it takes.
+    /// The id of an unreadable answer to replace.
     pub answer: Option<String>,
     pub reason: Words,
 }
@@ -106,8 +109,8 @@ fn addition<'a>(context: &'a Context, reason: &'a Words, stands_for: Option<&'a 
 
 fn done(added: AddedAnswer, more: &str) -> Done<AddedAnswer> {
     if added.is_new {
-        Done::new("Added", format!("The answer is on record. {more}"), added)
+        Done::new("Added", format!("The answer is recorded. {more}"), added)
     } else {
-        Done::new("AlreadyAdded", format!("The same answer was on record already. {more}"), added)
+        Done::new("AlreadyAdded", format!("The same answer was already recorded. {more}"), added)
     }
 }

@@ -27,11 +27,11 @@ fn cursor<T: std::str::FromStr>(typed: Option<String>) -> Result<Option<T>> {
     typed.map(|typed| typed.parse().map_err(wrong)).transpose()
 }
 
-/// List the partner's answers to a job, or to all files of its set, and say what they add up to.
+/// List the partner's answers to a job or its set, with the overall result.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListAnswersOfJob {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
 }
 
@@ -46,15 +46,15 @@ impl Operation for ListAnswersOfJob {
 
 /// List the rows of a job or its set that the partner has named and not accepted, with their keys and reasons.
 ///
-/// A reason that they give for the whole file comes first. Each request is in the audit.
+/// A reason that they give for the whole file comes first. Each request is recorded in the audit log.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListRefusedRows {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
     #[serde(default)]
     pub limit: Limit,
-    /// The `next` of the page before.
+    /// The `next` value of the previous page.
     pub cursor: Option<String>,
 }
 
@@ -78,12 +78,12 @@ impl Operation for ListRefusedRows {
 pub struct ListAnswers {
     /// The destination's name or id. By default all.
     pub destination: Option<String>,
-    /// Only those that have notices or cannot be read or tied, and that nobody has dismissed.
+    /// Only those that have notices or cannot be read or matched, and that nobody has dismissed.
     #[serde(default)]
     pub needs_person: bool,
     #[serde(default)]
     pub limit: Limit,
-    /// The `next` of the page before.
+    /// The `next` value of the previous page.
     pub cursor: Option<String>,
 }
 
@@ -102,11 +102,11 @@ impl Operation for ListAnswers {
     }
 }
 
-/// Show an answer: its checksum, what has read it, who has signed it, and how each of its parts was tied.
+/// Show an answer's checksum, reader and signer, and how each part was matched to a job.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowAnswer {
-    /// The answer's id, or the beginning of that.
+    /// The answer's id or id prefix.
     pub answer: String,
 }
 
@@ -121,11 +121,11 @@ impl Operation for ShowAnswer {
 
 /// List the notices in an answer, with their keys and reasons.
 ///
-/// A notice refuses nothing, but asks a person to look at a file or a row. Each request is in the audit.
+/// A notice refuses nothing, but asks a person to look at a file or a row. Each request is recorded in the audit log.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListNotices {
-    /// The answer's id, or the beginning of that.
+    /// The answer's id or id prefix.
     pub answer: String,
     /// Only those of the part with this number.
     pub part: Option<u32>,
@@ -134,7 +134,7 @@ pub struct ListNotices {
     pub all: bool,
     #[serde(default)]
     pub limit: Limit,
-    /// The `next` of the page before.
+    /// The `next` value of the previous page.
     pub cursor: Option<String>,
 }
 
@@ -153,13 +153,13 @@ impl Operation for ListNotices {
 
 /// Download an answer, byte for byte as it was fetched.
 ///
-/// Each request is in the audit. The header `Repr-Digest` has the SHA-256. 409 says why there is no file.
+/// Each request is recorded in the audit log. The header `Repr-Digest` has the SHA-256. 409 says why there is no file.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DownloadAnswer {
-    /// The answer's id, or the beginning of that.
+    /// The answer's id or id prefix.
     pub answer: String,
-    /// Give the text into which its reader has converted it instead.
+    /// Return the reader's text version instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub text: bool,
 }
@@ -178,17 +178,17 @@ impl Operation for DownloadAnswer {
     }
 }
 
-/// State that an answer, or a part of it, is about this job. This is final.
+/// Match an answer, or one of its parts, to a job. This is final.
 ///
-/// It then counts like one that the host has tied, so it can settle an unknown outcome.
+/// This has the same effect as an automatic match, so it can settle an unknown outcome.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TieAnswer {
-    /// The answer's id, or the beginning of that.
+    /// The answer's id or id prefix.
     pub answer: String,
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
-    /// The number of the part. Not needed if only one is not tied.
+    /// The number of the part. Optional if only one is not matched.
     pub part: Option<u32>,
     pub reason: Words,
 }
@@ -211,11 +211,11 @@ impl Operation for TieAnswer {
     }
 }
 
-/// Say that nothing more is to be done about an answer that has notices, or cannot be read or tied.
+/// Dismiss an answer that has notices, is unreadable or matches no job.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DismissAnswer {
-    /// The answer's id, or the beginning of that.
+    /// The answer's id or id prefix.
     pub answer: String,
     /// Also dismiss all earlier answers of its destination.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -238,18 +238,20 @@ impl Operation for DismissAnswer {
         )
         .await?;
         let (outcome, sentence) = match dismissed {
-            0 => ("NothingToDismiss", "It does not need a person.".to_owned()),
+            0 => ("NothingToDismiss", "The answer does not need attention.".to_owned()),
             _ if self.and_earlier => (
                 "Dismissed",
-                format!("Dismissed {}. What is not tied counts for no job.", counted(dismissed, "answer")),
+                format!("Dismissed {}. Unmatched parts do not affect any job.", counted(dismissed, "answer")),
             ),
-            _ => ("Dismissed", "It no longer needs a person. What is not tied counts for no job.".to_owned()),
+            _ => {
+                ("Dismissed", "The answer no longer needs attention. Unmatched parts do not affect any job.".to_owned())
+            }
         };
         Ok(Done::new(outcome, sentence, DecidedAnswer { answer }))
     }
 }
 
-/// Have a host list a destination's answers now, and read again those that it could not read.
+/// Fetch a destination's answers now, and retry any that were unreadable.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FetchAnswers {
@@ -272,8 +274,7 @@ impl Operation for FetchAnswers {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
         answers::fetch_now(&context.pool, context.tenant, destination).await?;
-        let sentence =
-            "A host that serves the destination lists its answers now, and reads again those that it could not read.";
+        let sentence = "A host will now fetch the destination's answers, and retry any that were unreadable.";
         Ok(Done::new("Due", sentence, RequestedFetch { destination }))
     }
 }

@@ -15,11 +15,11 @@ use crate::route::{Route, Scope};
 
 const MOST_EXPORTED: u16 = 20_000;
 
-/// Read the audit, newest first: every change that was asked for, and every request that a role did not allow.
+/// Read the audit log, newest first: every requested change, and every request denied for lack of a role.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReadAudit {
-    /// Only entries about this: a delivery key, a job's whole id, or a partner or destination with all its jobs.
+    /// Only entries about this: a delivery key, a job's full id, or a partner or destination with all its jobs.
     pub target: Option<String>,
     /// Only entries of the person or token with exactly this name.
     pub actor: Option<String>,
@@ -31,11 +31,11 @@ pub struct ReadAudit {
     pub since: Option<String>,
     /// Only entries before this time.
     pub before: Option<String>,
-    /// Of those days and times; UTC by default.
+    /// The time zone of the filters; UTC by default.
     pub time_zone: Option<String>,
     #[serde(default)]
     pub limit: Limit,
-    /// The `next` of the page before.
+    /// The `next` value of the previous page.
     pub cursor: Option<i64>,
 }
 
@@ -52,9 +52,9 @@ impl Operation for ReadAudit {
     }
 }
 
-/// Export up to 20,000 entries of the audit at once. The export is itself recorded there, with its filter.
+/// Export up to 20,000 entries of the audit log at once. The export is itself recorded there, with its filter.
 ///
-/// The fields are those for reading the audit.
+/// The fields are those for reading the audit log.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExportAudit {
@@ -100,7 +100,8 @@ impl ExportAudit {
         let Self { target, actor, action, on, since, before, time_zone } = self;
         if let Some(word) = action.as_ref().filter(|action| !action.contains('.')) {
             return Err(OperationError::invalid(format!(
-                "{word:?} is no action; write it as the audit's entries do, such as job.cancel or destination.resume"
+                "{word:?} is not a known action; use a name from the audit log, such as job.cancel or \
+                 destination.resume"
             )));
         }
         let (zone, now) = (times::zone(time_zone)?, waybill_store::clock(&context.pool).await?);

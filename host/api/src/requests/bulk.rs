@@ -15,10 +15,11 @@ use super::job_changes::cancel_request;
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
-/// Cancel up to 500 jobs, and answer for each.
+/// Cancel up to 500 jobs, with a result for each.
 ///
-/// A dry run with a search lists the open jobs that match, newest first, and the failed ones that await a standing order.
-/// Send their ids as `previewed` to cancel exactly those. Without `previewed`, the request applies to what matches now.
+/// A dry run with a search lists the matching open jobs, newest first, and failed jobs that await an automatic retry.
+/// Send their ids as `previewed` to cancel exactly those. Without `previewed`, the request applies to whatever matches
+/// now.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CancelJobs {
@@ -26,7 +27,7 @@ pub struct CancelJobs {
     pub search: Option<String>,
     pub time_zone: Option<String>,
     pub reason: Words,
-    /// The jobs to cancel, each by its id or its delivery key. If a key fits no job or several, none is canceled.
+    /// The jobs to cancel, each by its id or its delivery key. If a key matches no job or several, none is canceled.
     pub previewed: Option<Vec<String>>,
     /// Only list the jobs.
     #[serde(default)]
@@ -35,21 +36,21 @@ pub struct CancelJobs {
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Cancellations {
-    /// As they were found.
+    /// The jobs as they were before the request.
     pub jobs: Vec<jobs::JobSummary>,
-    /// The code of each one's answer, by its id.
+    /// The result code for each job, by id.
     pub outcomes: BTreeMap<Uuid, String>,
-    /// Each one's whole answer. Empty in a dry run.
+    /// The full result for each job. Empty in a dry run.
     #[serde(default)]
     pub answers: Vec<OneCancellation>,
     /// More than these match.
     pub more: bool,
-    /// What the search was taken to mean.
+    /// How the search was interpreted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub understood: Option<String>,
 }
 
-/// What canceling this job alone would have answered.
+/// The result of canceling one job.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct OneCancellation {
     pub job: Uuid,
@@ -65,7 +66,7 @@ pub struct OneCancellation {
 pub enum CancelEffect {
     /// The job will not send its file, and no replacement of it is on its way.
     NothingSent,
-    /// The file may have left or may still leave, or there is no such job. The sentence says which.
+    /// The file may have been sent or may still be sent, or the job does not exist. The sentence says which.
     Refused,
     /// There is no result; repeat the request for this job.
     TryAgain,
@@ -81,7 +82,8 @@ impl Operation for CancelJobs {
             (None, Some(search)) => (matching(context, search, self.time_zone).await?, Vec::new()),
             (None, None) => return Err(OperationError::invalid("give the jobs' ids as previewed, or a search")),
         };
-        let more = if about.more { " More match than one request takes; repeat it for those." } else { "" };
+        let more =
+            if about.more { " More jobs match than one request can handle; repeat it for the rest." } else { "" };
         if self.dry_run {
             let sentence = tally(about.jobs.iter().map(expected).chain(missing.iter().map(|_| "Not found")));
             return Ok(Done::new("DryRun", sentence + more, about));
@@ -105,9 +107,9 @@ impl Operation for CancelJobs {
 impl OneCancellation {
     pub fn in_few_words(&self) -> &'static str {
         match (self.outcome.as_str(), self.effect) {
-            (_, CancelEffect::TryAgain) => "Without a result, so try again",
+            (_, CancelEffect::TryAgain) => "Result unknown; try again",
             ("TooLate", _) => "Too late",
-            ("HistoryUnknown", _) => "Held back after a restore, and unchanged",
+            ("HistoryUnknown", _) => "Blocked by recovery mode, and unchanged",
             ("NotFound", _) => "Not found",
             (_, CancelEffect::Refused) => "Another job of the delivery may send or have sent the file",
             ("CanceledWhileQueued", _) => "Canceled",
@@ -187,15 +189,15 @@ fn expected(job: &jobs::JobSummary) -> &'static str {
     match job.status.parse() {
         // A job that has sent nothing yet has no other alert.
         Ok(Status::Queued | Status::Running) if job.alert.is_some() => {
-            "Held back after a restore, and would stay unchanged"
+            "Blocked by recovery mode, and would stay unchanged"
         }
         Ok(Status::Queued) if job.set.as_ref().is_some_and(|set| set.delivered > 0) => {
-            "Partly delivered, so that it is too late"
+            "Partly delivered, and too late to cancel"
         }
         Ok(Status::Queued) => "Queued, and would be canceled",
         Ok(Status::Running) => "Running, and would only be asked to stop",
-        Ok(Status::Delivering) => "Delivering, so that it is too late",
-        _ if job.awaits_standing_order => "Failed, and would no longer be replaced by a standing order",
+        Ok(Status::Delivering) => "Being delivered, and too late to cancel",
+        _ if job.awaits_standing_order => "Failed, and would no longer be retried automatically",
         _ => "Ended already",
     }
 }

@@ -14,14 +14,14 @@ use super::fields::{Done, Words};
 use crate::operation::{Context, Operation, Result};
 use crate::route::{Route, Scope};
 
-/// Show the database's identity, and all that is held back since a restore or failover.
+/// Show the database's identity, and everything that recovery mode is blocking.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowDatabase {}
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct DatabaseState {
-    /// The environment whose destinations it takes. Null until `waybill migrate --environment` has named one.
+    /// The environment that this database serves. Null until set with `waybill migrate --environment`.
     #[serde(default)]
     pub environment: Option<Environment>,
     pub system: String,
@@ -32,7 +32,7 @@ pub struct DatabaseState {
     /// New jobs wait too.
     pub on_hold: bool,
     pub jobs: Vec<HeldJob>,
-    /// Keys that are not recorded as delivered, and that a forgotten replacement may have delivered.
+    /// Deliveries that are not recorded as delivered, but may have been delivered by a retry that the database lost.
     pub undelivered: Vec<HeldJob>,
     #[serde(flatten)]
     pub automation: database::Automation,
@@ -71,7 +71,7 @@ impl Operation for ShowDatabase {
     }
 }
 
-/// Declare that the database was restored. Every job is then held back.
+/// Declare that the database was restored. Recovery mode then blocks every job.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeclareRestore {
@@ -92,17 +92,18 @@ impl Operation for DeclareRestore {
     }
 }
 
-/// State what the database lost, and release jobs that are held back. This is final.
+/// Accept the database's data loss, and unblock the jobs in recovery mode. This is final.
 ///
-/// They are sent even if they were delivered in the time that was lost. Schedules, counters, standing orders and records of rows each wait for
-/// a statement of their own, unless `standing` and `fences_intact` say that a failover lost nothing.
+/// The jobs are sent even if they were delivered during the lost time. Schedules, counters, automatic retries and
+/// ledgers each need a separate confirmation, unless `standing` and `fences_intact` declare that a failover lost
+/// nothing.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "flags of a request")]
 pub struct AcceptLoss {
-    /// Release only this job: its whole id or, while there is one tenant, its delivery key.
+    /// Unblock only this job: its full id or, if there is only one tenant, its delivery key.
     pub job: Option<String>,
-    /// Release all.
+    /// Unblock all jobs.
     #[serde(default)]
     pub all: bool,
     pub lost: Words,
@@ -140,7 +141,7 @@ impl Operation for AcceptLoss {
         let of = match (job, self.all, self.standing) {
             (Some(job), false, false) => LossOf::Job(job),
             (None, true, standing) => LossOf::All { standing },
-            _ => return Err(OperationError::invalid("give either job or all; standing goes only with all")),
+            _ => return Err(OperationError::invalid("give either `job` or `all`; `standing` requires `all`")),
         };
         let pool = &context.pool;
         let acceptance = store::LossAcceptance {
@@ -169,15 +170,15 @@ impl Operation for AcceptLoss {
         let returned = if ends_hold { store::recover::return_journaled(pool).await? } else { 0 };
         if returned > 0 {
             warnings = format!(
-                "{warnings}The hosts' journals have put {} on record. ",
-                words::counted(returned, "forgotten file")
+                "{warnings}Restored {} from the hosts' journals. ",
+                words::counted(returned, "delivery record")
             );
             effect =
                 database::effect(pool, &store::read_hold(pool).await?, &store::hold_after(pool, &acceptance).await?)
                     .await?;
         }
         let (outcome, recorded, will) = if self.dry_run {
-            ("DryRun", "Nothing was written.".to_owned(), "would")
+            ("DryRun", "Nothing was changed.".to_owned(), "would")
         } else {
             ("Recorded", database::accept(pool, acceptance).await?, "will")
         };
@@ -185,7 +186,10 @@ impl Operation for AcceptLoss {
         let undelivered = match effect.undelivered.len() as u64 {
             0 => String::new(),
             keys => {
-                format!(" {} {will} count as not replaced in the lost time.", words::counted(keys, "undelivered key"))
+                format!(
+                    " {} {will} be assumed to have had no retry in the period missing from the database.",
+                    words::counted(keys, "undelivered key")
+                )
             }
         };
         let sentence =

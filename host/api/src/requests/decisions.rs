@@ -14,11 +14,11 @@ use super::fields::{Done, read_job_tag};
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
-/// Settle an unknown outcome, or close a held job as delivered. This is final.
+/// Settle an unknown outcome, or record a job in recovery mode as delivered. This is final.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReconcileJob {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
     pub outcome: Outcome,
     /// The attempt that you decide about; the current one by default.
@@ -65,7 +65,7 @@ impl Operation for ReconcileJob {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CorrectJob {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
     /// The job's `ETag`, which has the outcome that is recorded.
     pub if_match: String,
@@ -101,7 +101,7 @@ impl Operation for CorrectJob {
             _ => {
                 return conflict(
                     "NothingToCorrect",
-                    "A correction turns Completed into Failed, or Failed into Completed; nothing was written.",
+                    "A correction turns Completed into Failed, or Failed into Completed; nothing was changed.",
                 );
             }
         };
@@ -126,7 +126,7 @@ impl Operation for CorrectJob {
                 twice = arrived_twice(&rows);
                 decision.keyed_rows = Some(rows).filter(|rows| !rows.queries.is_empty());
             } else {
-                twice.push("Whether rows arrived twice could not be read; the job's explanation says so.".to_owned());
+                twice.push("Waybill could not check whether rows arrived twice; see the job's explanation.".to_owned());
             }
         }
         Ok(decision.recorded("Corrected", failure, &twice))
@@ -154,7 +154,7 @@ pub struct Decision {
     pub was: String,
     pub stood: String,
     pub told: Vec<Line>,
-    /// Continues "This step".
+    /// The effect of the decision, as text that follows the words "This step".
     pub means: String,
     /// After a correction to Completed: the rows of the file, if its query has a `row_key`, and which of them arrived twice.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -177,7 +177,7 @@ impl Decision {
     }
 
     fn shown(self) -> Done<Self> {
-        Done::new("DryRun", "Nothing was written. Repeat without the dry run to record it.", self)
+        Done::new("DryRun", "Nothing was changed. Repeat without the dry run to record it.", self)
     }
 
     fn recorded(self, outcome: &str, failure: Option<FailureReason>, remarks: &[String]) -> Done<Self> {

@@ -13,7 +13,7 @@ use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
 const NO_LONGER_RETIRED: &str =
-    "It is no longer retired. The next run of each schedule covers the whole time since its last one.";
+    "The destination is no longer retired. The next run of each schedule covers the whole time since its last one.";
 
 /// List destinations, and what each waits for.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -73,7 +73,7 @@ pub struct RetireDestination {
     pub destination: String,
     /// Needed unless this is a dry run.
     pub reason: Option<Words>,
-    /// Only say what is still owed.
+    /// Only show what is still owed.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -95,8 +95,8 @@ impl Operation for RetireDestination {
             ("DryRun", "Nothing was changed.", retirements::still_owed(pool, destination).await?)
         } else {
             let reason = self.reason.ok_or_else(|| OperationError::invalid("give a reason, or ask for a dry run"))?;
-            let what =
-                "Its schedules have ended, and it takes no new jobs. Its history stays, and resuming it undoes this.";
+            let what = "The destination's schedules are stopped, and it accepts no new jobs. Its history is kept. To undo \
+                 this, resume it.";
             ("Retired", what, retirements::retire(pool, destination, &context.by(), &reason.0).await?)
         };
         let sentence = format!("{what}\n{}", retirement::in_words(&owed, context.tenant, destination));
@@ -104,7 +104,7 @@ impl Operation for RetireDestination {
     }
 }
 
-/// Enable a destination that a person disabled or retired. If its server was ever checked, the last check must agree.
+/// Enable a disabled or retired destination. If its server was ever checked, the last check must have passed.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EnableDestination {
@@ -125,13 +125,13 @@ impl Operation for EnableDestination {
         } else if answer.was_retired {
             format!("{NO_LONGER_RETIRED} {}", jobs_tried(answer.woken))
         } else {
-            format!("Its jobs can start again. {}", jobs_tried(answer.woken))
+            format!("The partner's jobs can start again. {}", jobs_tried(answer.woken))
         };
         Ok(Done::new("Enabled", sentence, Switch { destination: answer.destination }))
     }
 }
 
-/// Make a destination ready that is unreachable, needs attention, or is disabled or retired.
+/// Resume a destination that is unreachable, needs attention, or is disabled or retired.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ResumeDestination {
@@ -179,11 +179,11 @@ impl Operation for ResumeDestination {
         };
         let (outcome, sentence) = match (&before.attention_why, was_paused) {
             _ if was_retired => ("Resumed", format!("Resumed. {NO_LONGER_RETIRED} {tried}")),
-            (Some(why), _) => ("Resumed", format!("Resumed. It had needed attention: {why}\n{tried}")),
+            (Some(why), _) => ("Resumed", format!("Resumed. The problem was: {why}\n{tried}")),
             (None, true) if was_disabled => ("Resumed", format!("Resumed. It had been disabled. {tried}")),
             (None, true) => ("Resumed", format!("Resumed. It had been unreachable. {tried}")),
             (None, false) if woken.is_none() => ("WasReady", tried),
-            (None, false) => ("WasReady", format!("It was already ready. {tried}")),
+            (None, false) => ("WasReady", format!("The destination was already ready. {tried}")),
         };
         Ok(Done::new(
             outcome,

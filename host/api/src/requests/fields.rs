@@ -21,7 +21,7 @@ pub(crate) fn check_length_of_words(input: &serde_json::Value) -> Result<(), Ope
     Ok(())
 }
 
-/// A person's words for the record. Not blank.
+/// Free text that is recorded with the request. It must not be blank.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String")]
 #[schemars(inline, extend("minLength" = 1, "maxLength" = MOST_WORDS))]
@@ -35,7 +35,7 @@ impl TryFrom<String> for Words {
     }
 }
 
-/// How many at most, from 1 to 500.
+/// The maximum number of results, from 1 to 500.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "u16")]
 #[schemars(inline, extend("minimum" = 1, "maximum" = 500))]
@@ -61,7 +61,7 @@ pub struct Page<T> {
     pub items: Vec<T>,
     /// The `cursor` of the next page; null after the last.
     pub next: Option<String>,
-    /// What the search or the filter was taken to mean, in a sentence.
+    /// How the search or filter was interpreted, as a sentence.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub understood: Option<String>,
 }
@@ -75,7 +75,7 @@ impl<T> Page<T> {
     }
 }
 
-/// What came of a request.
+/// The result of a request.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "{T}")]
 pub struct Done<T> {

@@ -11,18 +11,18 @@ use super::fields::{Done, Words};
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
-/// Approve a kept file, a small export, or the changed query of a scheduled job.
+/// Approve a stored file, a small export, or the changed query of a scheduled job.
 ///
-/// Of a kept file, exactly the approved bytes leave. With `approval = true`, the caller needs the role `approver` and a
-/// token or a sign-in, must name the checksum, and must not have created or edited the job. A small export that is not
-/// kept is built again, and waits again if it has become smaller. A changed query needs the role `operator`.
+/// A stored file is sent exactly as approved. With `approval = true`, the caller needs the role `approver` and a token
+/// or a sign-in, must give the checksum, and must not have created or edited the job. A small export that is not stored
+/// is built again, and needs another approval if it has become smaller. A changed query needs the role `operator`.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApproveJob {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
     pub reason: Words,
-    /// The `checksum_to_approve` of the job's kept files. If anything else waits, nothing is approved.
+    /// The `checksum_to_approve` of the job's stored files. If it does not match, nothing is approved.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checksum: Option<String>,
 }
@@ -48,19 +48,20 @@ impl Operation for ApproveJob {
     }
 }
 
-/// Give a delivery up, so that nothing of it leaves or blocks.
+/// Abandon a delivery, and unblock later ones.
 ///
-/// It cancels what is open, closes the problem and lets later jobs pass. An approver can use it to refuse a file that awaits an
-/// approval, whose rows are then held.
+/// This cancels its open jobs and closes its problem. An approver can use it to refuse a file that needs approval,
+/// which puts the file's rows on hold.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GiveUpJob {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
-    /// What becomes of its rows. It is needed where each row is sent once, or when it changes.
+    /// What happens to the delivery's rows. Required if the query sends each row only once, or only when the row
+    /// changes.
     pub rows: Option<RowsDecision>,
     pub reason: Words,
-    /// Only say what would happen.
+    /// Only show what would happen.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -92,13 +93,14 @@ impl Operation for GiveUpJob {
     }
 }
 
-/// Let later jobs pass one that ended without a delivery.
+/// Unblock the jobs that are waiting behind an undelivered job.
 ///
-/// It can then no longer be replaced. Its serial number goes to the next job, unless a file with it may have arrived.
+/// That job can then no longer be retried. Its serial number goes to the next job, unless a file with that number may
+/// have arrived.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseTurn {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
     pub reason: Words,
 }
@@ -111,11 +113,15 @@ impl Operation for ReleaseTurn {
         let job = released(context, &self.job).await?;
         let release = store::order::release_turn(&context.pool, job.id, &context.by()).await?;
         if !release.released {
-            let text = "Only a key that has ended without a delivery, and holds up later jobs, can be released.";
+            let text = "This applies only to a job that ended without being delivered and is blocking later jobs.";
             return Err(OperationError::conflict("NotBlocking", Message::new(text).see(Action::Explain(job))));
         }
         let number = jobs::serial_after(&release);
-        Ok(Done::new("Released", format!("Later jobs go on, and this one can no longer be replaced.{number}"), job))
+        Ok(Done::new(
+            "Released",
+            format!("Later jobs can continue, and this one can no longer be retried.{number}"),
+            job,
+        ))
     }
 }
 

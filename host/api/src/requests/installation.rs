@@ -74,7 +74,7 @@ impl Operation for Diagnose {
     }
 }
 
-/// Acknowledge what one of the doctor's checks finds now. For a time, those findings raise no alert and send no message.
+/// Snooze the current findings of a doctor check, so that they raise no alerts or notifications.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AcknowledgeFindings {
@@ -82,7 +82,7 @@ pub struct AcknowledgeFindings {
     pub check: String,
     /// Only the findings that contain this text.
     pub matching: Option<String>,
-    /// For how long. Most checks allow at most a year. 0 withdraws an acknowledgment.
+    /// How long to snooze. Most checks allow at most a year. 0 cancels a snooze.
     pub expires_in_seconds: u32,
     pub reason: Words,
 }
@@ -111,10 +111,13 @@ impl Operation for AcknowledgeFindings {
         let findings = acknowledge(&context.pool, &diagnoses, &request).await?;
         let which = counted(findings.len() as u64, "finding");
         let (outcome, sentence) = if request.time.is_zero() {
-            ("Withdrawn", format!("The acknowledgment of {which} is withdrawn."))
+            ("Withdrawn", format!("The snooze of {which} is canceled."))
         } else {
             let until = store::Timestamp(store::clock(&context.pool).await? + request.time);
-            ("Acknowledged", format!("You acknowledged {which} until {until}. New findings of this check still count."))
+            (
+                "Acknowledged",
+                format!("You snoozed {which} until {until}. New findings of this check are still reported."),
+            )
         };
         Ok(Done::new(outcome, sentence, AcknowledgedFindings { findings }))
     }

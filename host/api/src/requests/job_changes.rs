@@ -29,7 +29,7 @@ pub struct CreateJob {
     pub not_before: Option<Timestamp>,
     /// An alert is raised if it is not delivered by then.
     pub deadline: Option<Timestamp>,
-    /// The file does not leave after this time.
+    /// The file is not sent after this time.
     pub not_after: Option<Timestamp>,
     /// Higher ones start first.
     #[serde(default)]
@@ -96,9 +96,9 @@ pub struct SendFile {
     pub destination: String,
     /// Identifies the delivery to the partner, and is unique in the tenant. Generated if absent.
     pub delivery_key: Option<String>,
-    /// In hex. A file with another digest makes no job.
+    /// The file's SHA-256 in hex. If it does not match, no job is created.
     pub sha256: Option<String>,
-    /// The name that the file has at your end. It is shown and can be searched, and does not name the file at the partner.
+    /// Your own name for the file, for display and search. It does not affect the name that the partner sees.
     pub file_name: Option<String>,
     /// For plugins that read it; each as `name=value`.
     #[serde(default)]
@@ -106,7 +106,7 @@ pub struct SendFile {
     pub not_before: Option<Timestamp>,
     /// An alert is raised if it is not delivered by then.
     pub deadline: Option<Timestamp>,
-    /// The file does not leave after this time.
+    /// The file is not sent after this time.
     pub not_after: Option<Timestamp>,
     #[serde(default)]
     pub priority: i16,
@@ -133,13 +133,13 @@ impl Operation for SendFile {
     }
 }
 
-/// Change the terms of a queued job.
+/// Edit a queued job.
 ///
-/// What is absent stays. If the job was edited or claimed since it was read, the answer is 412.
+/// Omitted fields are unchanged. Returns 412 if the job was edited or started since you read it.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EditJob {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
     /// The job's `ETag`.
     pub if_match: String,
@@ -151,7 +151,7 @@ pub struct EditJob {
     /// Removes `not_before`.
     #[serde(default)]
     pub start_now: bool,
-    /// For the audit.
+    /// The reason, for the audit log.
     pub reason: Option<String>,
 }
 
@@ -177,7 +177,7 @@ impl Operation for EditJob {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let start = match (self.not_before, self.start_now) {
-            (Some(_), true) => return Err(OperationError::invalid("not_before and start_now exclude each other")),
+            (Some(_), true) => return Err(OperationError::invalid("not_before and start_now cannot be used together")),
             (Some(time), false) => Some(jobs::StartTime::NotBefore(time.0)),
             (None, now) => now.then_some(jobs::StartTime::Immediately),
         };
@@ -214,12 +214,12 @@ impl Operation for EditJob {
 
 /// Cancel a job, if that is still possible.
 ///
-/// 200: it is canceled. 202: it is running, and was only asked to stop. 409: too late, or it had ended. In all three cases
-/// no standing order replaces the delivery any more, and a replacement that an order has created is canceled too if possible.
+/// 200: the job is canceled. 202: it is running, and was only asked to stop. 409: it is too late, or the job had ended.
+/// In all three cases automatic retries of the delivery stop, and one that was already created is canceled if possible.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CancelJob {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
     pub reason: Option<String>,
     /// The id under which the request is recorded. By default it is derived from the idempotency key.
@@ -266,14 +266,14 @@ pub(super) fn cancel_request(context: &Context, id: Uuid, reason: Option<String>
     }
 }
 
-/// Have a host look at the partner's server for a job now.
+/// Check the partner's server for a job's file now.
 ///
-/// Nothing is sent. The job's events show the result once `looking` is false. For a job that is held back after a
-/// restore, search its destination instead.
+/// Nothing is sent. The job's events show the result once `looking` is false. For a job that is blocked by recovery
+/// mode, search its destination instead.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RequestLook {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
 }
 
@@ -289,6 +289,6 @@ impl Operation for RequestLook {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let job = context.job(&self.job).await?;
         jobs::request_look(&context.pool, job, &context.by()).await?;
-        Ok(Done::new("Due", "The next running host that serves the destination checks now.", DueLook { job: job.id }))
+        Ok(Done::new("Due", "The next available host will check the partner's server.", DueLook { job: job.id }))
     }
 }

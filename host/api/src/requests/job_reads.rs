@@ -23,7 +23,7 @@ use crate::route::Route;
 pub struct ListJobs {
     /// As in the console: `partner:acme state:unknown on:tuesday`, a key, or a file's name.
     pub search: Option<String>,
-    /// Of the days and times in the search; UTC by default.
+    /// The time zone of days and times in the search; UTC by default.
     pub time_zone: Option<String>,
     /// Only these states, such as `Queued` or `OutcomeUnknown`.
     #[serde(default)]
@@ -35,7 +35,7 @@ pub struct ListJobs {
     pub created_by: Option<String>,
     #[serde(default)]
     pub limit: Limit,
-    /// The `next` of the page before.
+    /// The `next` value of the previous page.
     pub cursor: Option<String>,
 }
 
@@ -73,13 +73,13 @@ fn read_cursor(cursor: &str) -> Option<store::JobCursor> {
     Some(store::JobCursor { created_at, job: job.parse().ok()? })
 }
 
-/// Show a job's state and terms.
+/// Show a job's state and settings.
 ///
-/// Its `ETag` is what an edit or a correction sends as `If-Match`.
+/// Send its `ETag` as `If-Match` with an edit or a correction.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowJob {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
 }
 
@@ -105,7 +105,7 @@ impl Operation for ShowJob {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExplainJob {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
 }
 
@@ -124,7 +124,7 @@ impl Operation for ExplainJob {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowReceipt {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
 }
 
@@ -141,7 +141,7 @@ impl Operation for ShowReceipt {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JobEvents {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
 }
 
@@ -153,16 +153,17 @@ pub struct JobProgress {
     pub destination: Uuid,
     /// Such as `Running` or `Failed/NotDelivered`.
     pub state: String,
-    /// What people read for that state, such as `Sending` or `Closed`. Programs should use `state` and `delivery`.
+    /// The state's display name, such as `Sending` or `Closed`. Programs should use `state` and `delivery`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_name: Option<String>,
-    /// What is true of it now, and why.
+    /// The job's current status and the reason for it.
     pub stands: String,
     /// Only a person's correction can still change this job's outcome. A replacement may still deliver its key.
     pub settled: bool,
-    /// What has become of its delivery key as a whole. Wait for this before you create another job for the same data.
+    /// The status of the whole delivery, including retries. Wait for this before you create another job for the same
+    /// data.
     pub delivery: Delivery,
-    /// No later look can settle it.
+    /// No later check can settle the outcome.
     pub waits_for_a_person: bool,
     /// The receipt's sentence with its warnings, once the file is delivered.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -170,15 +171,15 @@ pub struct JobProgress {
     /// What a queued job waits for, besides a free host.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait: Option<jobs::Wait>,
-    /// Nothing more happens to it until a person acts: it needs an approval, is held back, its destination needs attention, or
-    /// its outcome is unknown and no look is planned.
+    /// The job cannot continue until someone acts: it needs approval, recovery mode blocks it, its destination needs
+    /// attention, or its outcome is unknown and no check is planned.
     #[serde(default)]
     pub needs_a_person: bool,
-    /// It is held back after a restore or failover.
+    /// It is blocked by recovery mode after a restore or failover.
     pub held: bool,
-    /// A look at the partner's server is due or under way.
+    /// A check of the partner's server is due or in progress.
     pub looking: bool,
-    /// What the API's reply to the commit says, where a reader reads that.
+    /// The result in the partner API's response to the commit request, if a reader is configured for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commit_reply: Option<store::answers::api_results::CommitReply>,
     pub events: Vec<Line>,
@@ -241,7 +242,7 @@ impl Operation for JobEvents {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DownloadHistory {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
 }
 
@@ -318,12 +319,13 @@ impl Operation for DownloadHistory {
 
 /// Follow events.
 ///
-/// With `Accept: text/event-stream` they come as server-sent events, and `Last-Event-ID` takes the place of `cursor`.
-/// Otherwise the answer is what is there now. No event is ever inserted behind a cursor.
+/// With `Accept: text/event-stream`, the response is a stream of server-sent events, and `Last-Event-ID` replaces
+/// `cursor`. Otherwise it contains the events available now. No event is ever inserted behind a cursor.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FollowEvents {
-    /// Where to go on: a `next`, an event's id, or `start` for all that are kept. Without it: from now on.
+    /// Where to continue: a `next` value, an event's id, or `start` for all stored events. By default, only new events
+    /// are returned.
     pub cursor: Option<String>,
     /// Only this job's.
     pub job: Option<String>,
@@ -333,7 +335,7 @@ pub struct FollowEvents {
 pub struct EventBatch {
     pub items: Vec<StreamedEvent>,
     pub next: String,
-    /// False if more is there already.
+    /// False if more events are already available.
     pub caught_up: bool,
 }
 
@@ -354,16 +356,16 @@ impl Operation for FollowEvents {
         let after = match self.cursor.as_deref() {
             None => head.last,
             Some("start") => head.purged_through,
-            Some(cursor) => {
-                head.position(cursor).ok_or_else(|| {
-                    let text = "The stream cannot go on from this cursor: events were purged, a restore or failover has lost some, or it is none of ours. Follow from now on, and read the current states: ";
-                    let message = match context.tenants[..] {
-                        [tenant] => Message::new(text).action(Action::ListJobs { tenant }),
-                        _ => Message::new(text).text("list the jobs."),
-                    };
-                    OperationError::conflict("CursorLost", message)
-                })?
-            }
+            Some(cursor) => head.position(cursor).ok_or_else(|| {
+                let text = "The stream cannot continue from this cursor: events were purged or lost in a restore or \
+                         failover, or the cursor is not from this installation. Reconnect without a cursor, and \
+                         read the current states: ";
+                let message = match context.tenants[..] {
+                    [tenant] => Message::new(text).action(Action::ListJobs { tenant }),
+                    _ => Message::new(text).text("list the jobs."),
+                };
+                OperationError::conflict("CursorLost", message)
+            })?,
         };
         let (through, id) = (head.last.min(after + POSITIONS), |position| head.cursor(position));
         let mut events = store::events::between(&context.pool, &context.tenants, after, through).await?;

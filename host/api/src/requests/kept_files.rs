@@ -11,11 +11,11 @@ use super::fields::{Done, Words};
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
-/// List a job's kept file, or all files of its set, without their content.
+/// List a job's stored file, or all files of its set, without their content.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListKeptFiles {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
 }
 
@@ -28,20 +28,21 @@ impl Operation for ListKeptFiles {
     }
 }
 
-/// Show the first lines of a job's kept file or set, and for an approver its total and its rows.
+/// Show the first lines of a job's stored file or set, and for an approver its total and its rows.
 ///
-/// Each request is in the audit. Of an encrypted file, the clear text is shown if that is kept. 409 says why there is no file.
+/// Each request is recorded in the audit log. For an encrypted file, the clear text is shown if that is kept. 409 says
+/// why there is no file.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PreviewKeptFile {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
     /// The name of one file of a set.
     pub file: Option<String>,
     /// How many, from 1 to 100; 10 by default.
     #[schemars(range(min = 1, max = 100))]
     pub lines: Option<u8>,
-    /// The most rows of each query; 20 by default. The first 5,000 are kept.
+    /// The maximum number of rows per query; 20 by default. The first 5,000 are kept.
     pub rows: Option<u16>,
     /// Such as `windows-1250`. By default it is detected.
     pub encoding: Option<String>,
@@ -67,18 +68,18 @@ impl Operation for PreviewKeptFile {
     }
 }
 
-/// Download a job's kept file, byte for byte as it leaves.
+/// Download a job's stored file, byte for byte as it is sent.
 ///
-/// Each request is in the audit. The header `Repr-Digest` has the SHA-256. If the stored content is damaged, the response
-/// ends before its `Content-Length`. 409 says why there is no file.
+/// Each request is recorded in the audit log. The header `Repr-Digest` has the SHA-256. If the stored content is
+/// damaged, the response ends before its `Content-Length`. 409 says why there is no file.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DownloadKeptFile {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
-    /// The name of one file. It is needed for a set.
+    /// The name of one file. Required for a set.
     pub file: Option<String>,
-    /// Of an encrypted file, give the content before it was compressed and encrypted. It needs `keep_clear_text`.
+    /// For an encrypted file, return the content before compression and encryption. Requires `keep_clear_text`.
     #[serde(default)]
     pub clear_text: bool,
 }
@@ -97,14 +98,14 @@ impl Operation for DownloadKeptFile {
     }
 }
 
-/// Remove what is kept of a delivery before its time.
+/// Remove a delivery's stored files before they expire.
 ///
-/// This covers all files of a set, their clear text, the uploaded file, and the resends, which share the bytes. It is refused
-/// while one of those deliveries may still need the file.
+/// This covers all files of a set, their unencrypted copies, the uploaded file, and resends of the same content. The
+/// request is refused while one of those deliveries may still need the file.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RemoveKeptFile {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
     pub reason: Words,
 }

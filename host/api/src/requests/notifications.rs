@@ -13,7 +13,7 @@ use super::fields::Done;
 use crate::operation::{Context, Operation, Result};
 use crate::route::{Route, Scope};
 
-/// List the names of the channels of mail and chat that hosts have in their configuration.
+/// List the configured mail and chat channels.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListChannels {}

@@ -11,18 +11,18 @@ use super::fields::{Done, Limit, Page, Words};
 use crate::operation::{Context, Operation, Result};
 use crate::route::{Route, Scope};
 
-/// List dead letters: wake-ups and webhooks that the drain has given up on.
+/// List dead letters: worker notifications and webhooks that are no longer retried.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListDeadLetters {
     /// `broker`, or `webhook:` and a name.
     pub channel: Option<String>,
-    /// List those instead that have failed and are still tried.
+    /// List failed entries that are still being retried instead.
     #[serde(default)]
     pub retrying: bool,
     #[serde(default)]
     pub limit: Limit,
-    /// The `next` of the page before.
+    /// The `next` value of the previous page.
     pub cursor: Option<Uuid>,
 }
 
@@ -59,7 +59,7 @@ impl Operation for ShowDeadLetter {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReplayDeadLetters {
-    /// This one. Without it: any, up to the limit.
+    /// The entry to replay. By default all are replayed, up to the limit.
     pub message: Option<String>,
     /// Only those of this channel.
     pub channel: Option<String>,
@@ -71,7 +71,7 @@ pub struct ReplayDeadLetters {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Replayed {
     pub messages: Vec<Uuid>,
-    /// The limit left some.
+    /// More entries remain beyond the limit.
     pub more: bool,
 }
 
@@ -90,14 +90,15 @@ impl Operation for ReplayDeadLetters {
         if messages.is_empty() && self.message.is_some() {
             return Err(OperationError::conflict(
                 "NotDead",
-                Message::new("it was published or is still tried; nothing was written"),
+                Message::new("the entry was already sent or is still being retried; nothing was changed"),
             ));
         }
         if let Some(channel) = self.channel.filter(|_| messages.is_empty()) {
-            let sentence = format!("no dead letter has the channel {channel:?}; `waybill outbox list` shows theirs");
+            let sentence =
+                format!("no dead letter has the channel {channel:?}; see `waybill outbox list` for the channel names");
             return Err(OperationError::not_found("NotFound", Message::new(sentence)));
         }
-        let rest = if page.next.is_some() { " There are more; repeat this." } else { "" };
+        let rest = if page.next.is_some() { " More remain, so run this again." } else { "" };
         let sentence = format!("{} will be sent again.{rest}", words::counted(messages.len() as u64, "dead letter"));
         Ok(Done::new("Replayed", sentence, Replayed { messages, more: page.next.is_some() }))
     }

@@ -10,7 +10,7 @@ use waybill_store::{self as store};
 use crate::operation::{Context, Operation, Result};
 use crate::route::{Route, Scope};
 
-/// List what needs a person, in all tenants that you may see: at most 50 of each kind.
+/// List what needs attention, in all tenants that you may see: at most 50 of each kind.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListConcerns {}
@@ -31,7 +31,7 @@ impl Operation for ListConcerns {
 pub struct ShowStatistics {
     #[serde(default)]
     pub period: Period,
-    /// Where days and hours begin, such as `Europe/Berlin`. By default UTC.
+    /// The time zone, such as `Europe/Berlin`; UTC by default.
     pub time_zone: Option<String>,
 }
 

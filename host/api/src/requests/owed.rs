@@ -17,19 +17,19 @@ use super::fields::{Done, Limit, Words};
 use crate::operation::{Context, Operation, Result};
 use crate::route::{Route, Scope};
 
-/// List the files that were or will be due on one day, and say how the day went.
+/// List the files due on one day, with a summary of the day.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowDay {
     /// Such as `2026-12-24`, `yesterday`, `tomorrow` or `tuesday`. By default today.
     pub date: Option<String>,
-    /// Where the day begins and ends, such as `Europe/Berlin`. By default UTC.
+    /// The time zone, such as `Europe/Berlin`; UTC by default.
     pub time_zone: Option<String>,
     /// Only this destination, by its name or id.
     pub destination: Option<String>,
     #[serde(default)]
     pub limit: Limit,
-    /// The `next` of the page before.
+    /// The `next` value of the previous page.
     pub cursor: Option<String>,
 }
 
@@ -53,13 +53,13 @@ impl Operation for ShowDay {
     }
 }
 
-/// Say how each of the last 30 days went at a destination, and when its last and next delivery are.
+/// Summarize each of a destination's last 30 days, and show its last and next delivery.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowLastDays {
-    /// A name or an id. Without it, the answer has the first 50 destinations by name.
+    /// A name or an id. By default, the first 50 destinations by name are returned.
     pub destination: Option<String>,
-    /// Where days begin and end, such as `Europe/Berlin`. By default UTC.
+    /// The time zone, such as `Europe/Berlin`; UTC by default.
     pub time_zone: Option<String>,
 }
 
@@ -80,7 +80,7 @@ impl Operation for ShowLastDays {
     }
 }
 
-/// List everything that needs a person, in all tenants that you may see.
+/// List everything that needs attention, in all tenants that you may see.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowAttention {}
@@ -95,9 +95,9 @@ impl Operation for ShowAttention {
     }
 }
 
-/// Say that nobody needs to act on up to 500 files that were not delivered, and answer for each.
+/// Dismiss up to 500 undelivered files, with a result for each.
 ///
-/// Dismissing sends nothing and cancels nothing, and a dismissed job can still be replaced. An unknown outcome cannot be
+/// Dismissing sends nothing and cancels nothing, and a dismissed job can still be retried. An unknown outcome cannot be
 /// dismissed.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -105,7 +105,7 @@ pub struct DismissJobs {
     /// The jobs, by id or delivery key. An expected file that has no job is named by the id of its problem.
     #[serde(default)]
     pub jobs: Vec<String>,
-    /// In place of `jobs`: all files of this destination that need a person.
+    /// In place of `jobs`: all files of this destination that need attention.
     pub destination: Option<String>,
     pub reason: Words,
     /// With `destination`: only list the files.
@@ -170,7 +170,7 @@ async fn open_at(context: &Context, typed: &str) -> Result<(Vec<OneDismissal>, &
         })
         .collect();
     let more =
-        if found.len() > LARGEST_PAGE.into() { " More need a person; repeat the request for those." } else { "" };
+        if found.len() > LARGEST_PAGE.into() { " More need attention; repeat the request for those." } else { "" };
     found.truncate(LARGEST_PAGE.into());
     Ok((found, more))
 }

@@ -18,7 +18,7 @@ use crate::route::Route;
 
 const MOST_LISTED: u16 = 10_000;
 
-/// Check a destination's record of rows against its source.
+/// Check a destination's ledger against its source.
 ///
 /// It sends nothing, and may take 100 seconds. The rows that it finds are owed from then on.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -55,9 +55,9 @@ impl Operation for BalanceRows {
     }
 }
 
-/// Send or write off the rows that balances have found and that no run would take.
+/// Send or write off missed rows that a balance found and that no run would pick up.
 ///
-/// It runs no query. Rows that a restore or a new key may have forgotten are never sent by this.
+/// This runs no query. It never sends rows that may be missing from the ledger because of a restore or a new row key.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DecideBalancedRows {
@@ -83,10 +83,13 @@ impl Operation for DecideBalancedRows {
             rows::decide_balanced(&context.pool, context.tenant, destination, self.send, &context.by(), &self.reason.0)
                 .await?;
         let (outcome, sentence) = match (rows, self.send) {
-            (0, _) => ("NothingToDecide", "No balance has found rows that wait for this decision.".to_owned()),
+            (0, _) => ("NothingToDecide", "No rows found by a balance are waiting for this decision.".to_owned()),
             (_, true) => (
                 "Due",
-                format!("The next job reaches back for {}. Wait for it, or create one now.", counted(rows, "row")),
+                format!(
+                    "The next job will look back far enough to include {}. Wait for it, or create one now.",
+                    counted(rows, "row")
+                ),
             ),
             (_, false) => (
                 "WrittenOff",
@@ -99,7 +102,7 @@ impl Operation for DecideBalancedRows {
 
 /// List the rows that a destination owes, with their keys where those are stored.
 ///
-/// It lists at most 10,000, beginning with those that need a person. Reading them is recorded in the audit.
+/// It lists at most 10,000, beginning with those that need attention. Reading them is recorded in the audit log.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListOwedRows {
@@ -125,21 +128,22 @@ impl Operation for ListOwedRows {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
         let sentence = row_words::owed(&owed::summary(&context.pool, destination).await?.owed);
-        let none = "No row waits for a later file. Rows in unsettled files, and refused rows that nobody has released, are shown with their jobs.";
+        let none = "No rows are waiting for a later file. Rows in unsettled files, and refused rows that have not been \
+             retried, are shown with their jobs.";
         let rows = owed::list(&context.pool, destination, MOST_LISTED).await?;
         Ok(Done::new("Listed", sentence.unwrap_or_else(|| none.to_owned()), OwedRows { rows }))
     }
 }
 
-/// Ask how up to 10,000 rows stand.
+/// Look up the status of up to 10,000 rows.
 ///
-/// It changes nothing, and shows no content of files and no reasons of the partner.
+/// This changes nothing, and returns neither file content nor the partner's reasons.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LookUpRows {
     /// The destination's name or id.
     pub destination: String,
-    /// The query's name. Not needed if only one has a `row_key`.
+    /// The query's name. Optional if only one has a `row_key`.
     pub query: Option<String>,
     /// One key after another, each with one value for each column of the `row_key`.
     #[serde(default)]

@@ -114,7 +114,7 @@ impl Operation for CheckServer {
 pub struct TryQuery {
     /// The destination's name or id.
     pub destination: String,
-    /// Its name in destinations.toml. Not needed if there is only one.
+    /// Its name in destinations.toml. Optional if there is only one.
     pub query: Option<String>,
     /// By default the parameters of the next scheduled run.
     #[serde(default)]
@@ -242,13 +242,13 @@ impl Operation for ShowSetup {
     }
 }
 
-/// Search a destination for names that fit the key of a job that is held back after a restore.
+/// Search a destination for names that match the key of a job that is blocked by recovery mode after a restore.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SearchDestination {
     /// The destination's name or id.
     pub destination: String,
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
 }
 
@@ -275,13 +275,13 @@ impl Operation for SearchDestination {
         }
         let found = jobs::look_for_held(&context.pool, &context.bundles().await?, &job).await?;
         let sentence = if !found.of_the_key.is_empty() {
-            format!("These names at the partner fit its key: {}.", found.of_the_key.join(", "))
+            format!("These files at the partner match the job's key: {}.", found.of_the_key.join(", "))
         } else if found.names_show_the_key {
-            "No name at the partner fits its key; they may have taken the file.".to_owned()
+            "No file at the partner matches the job's key; they may already have collected it.".to_owned()
         } else {
             let there = match found.of_any_key.as_slice() {
                 [] => "No such file is there now.".to_owned(),
-                names => format!("These files are there, and may be of any delivery: {}.", names.join(", ")),
+                names => format!("These files are there, and could belong to any delivery: {}.", names.join(", ")),
             };
             format!(
                 "This partner's file names do not show the key, so only the partner or a file's content can tell whether this job was delivered. {there}"

@@ -42,9 +42,9 @@ pub struct RunNow {
     pub scope: BTreeMap<String, String>,
     /// Generated if absent.
     pub delivery_key: Option<String>,
-    /// As a dry run has shown it. If the schedule has had another run since, nothing is created.
+    /// The value from a dry run. If the schedule has run since, nothing is created.
     pub period_start: Option<Timestamp>,
-    /// Only say what would be in the file.
+    /// Only show what would be in the file.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -65,9 +65,9 @@ impl Operation for RunNow {
     }
 }
 
-/// Create the jobs of a schedule's runs that got none.
+/// Create jobs for scheduled runs that have none.
 ///
-/// Each has its run's period and time, and neither `deadline` nor `not_after`.
+/// Each job has its run's period and time, and neither `deadline` nor `not_after`.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SendPeriod {
@@ -94,12 +94,13 @@ impl Operation for SendPeriod {
         let runs = runs_without_job(&all, &self.schedule, self.start);
         if runs.is_empty() {
             return Err(not_open(
-                "No run of this schedule is without a job there; see `waybill partner show`. The time after a schedule's removal is exported when the schedule is put back.",
+                "No matching run of this schedule is missing a job; see `waybill partner show`. To export the time \
+                 since a schedule was removed, restore the schedule.",
             ));
         }
         if runs.len() > 1 && self.delivery_key.is_some() {
             return Err(OperationError::invalid(
-                "several periods are open, and a key is for one; name the period's start too",
+                "several periods are open, and a key applies to only one; also give the period's start",
             ));
         }
         let mut created = Vec::new();
@@ -121,7 +122,8 @@ impl Operation for SendPeriod {
                     return Err(refusal("KeyTaken", &format!("the delivery key {key:?} is taken; give another")));
                 }
                 Closing::Held => {
-                    let why = "it may have been sent in the time that a restore has lost; accept the restore and resume the schedule first";
+                    let why = "it may have been sent during the time that a restore lost; end recovery mode and resume \
+                         the schedule first";
                     return Err(refusal("Held", why));
                 }
             }
@@ -177,9 +179,9 @@ impl Operation for SkipPeriod {
     }
 }
 
-/// Let a schedule's queued jobs use the query that is in force.
+/// Let a schedule's queued jobs use the current query.
 ///
-/// A scheduled job otherwise runs only with the query that was in force when it was created.
+/// Otherwise a scheduled job runs only with the query that was active when it was created.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApproveQuery {
@@ -200,7 +202,8 @@ impl Operation for ApproveQuery {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let all = schedules_around(context, &self.destination, &self.schedule).await?;
         let Some(state) = all.iter().find(|state| state.schedule.name == self.schedule && !state.removed) else {
-            let text = "The schedule was removed, so the query in force may not be meant for its periods. Put its bundle back, or decide about each job: `waybill job explain` says how.";
+            let text = "The schedule was removed, so the current query may not suit its periods. Restore its bundle, or \
+                 decide about each job: `waybill job explain` says how.";
             return Err(OperationError::conflict("Removed", Message::new(text)));
         };
         let outdated = scheduled_jobs::outdated(&context.pool, Some(context.tenant)).await?;
@@ -213,8 +216,7 @@ impl Operation for ApproveQuery {
             ));
         }
         jobs.sort_unstable();
-        let sentence =
-            format!("The waiting jobs are built with the query that is in force. Jobs approved: {}.", jobs.len());
+        let sentence = format!("The waiting jobs will use the current query. Jobs approved: {}.", jobs.len());
         Ok(Done::new("Approved", sentence, DecidedPeriods { periods: jobs.len(), jobs }))
     }
 }

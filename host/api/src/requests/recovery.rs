@@ -11,7 +11,7 @@ use super::fields::{Done, Words};
 use crate::operation::{Context, Operation, Result};
 use crate::route::{Route, Scope};
 
-/// After a restore, put the deliveries of the hosts' journals on record, and end the hold if no journal is missing.
+/// Restore lost deliveries from the hosts' journals, and end recovery mode if no journal is missing.
 ///
 /// Without `confirm`, this only shows the plan.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -19,10 +19,10 @@ use crate::route::{Route, Scope};
 pub struct RecoverDatabase {
     /// The `code` of the plan that you have read. You state that its list of hosts is complete.
     pub confirm: Option<String>,
-    /// Another host has delivered since the backup, and its journal is lost. The hold then stays.
+    /// Another host has delivered since the backup, and its journal is lost. Recovery mode then stays on.
     #[serde(default)]
     pub host_missing: bool,
-    /// The `unknown_files` in the partners' folders are not ours.
+    /// Confirms that Waybill did not send the `unknown_files` in the partners' folders.
     #[serde(default)]
     pub anyway: bool,
     pub reason: Option<Words>,

@@ -14,17 +14,17 @@ use crate::route::Route;
 /// Deliver a job's file again, with a replacement job.
 ///
 /// If the first file did arrive, the partner may have it twice. The job's explanation says whether that can be. The
-/// replacement sends the kept file, if there is one. Otherwise the file is built anew, and may differ from the first.
+/// replacement sends the stored file, if there is one. Otherwise the file is rebuilt, and may differ from the first.
 /// For a set, this replaces the first file that is missing, and the rest follows.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct ReplaceJob {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
-    /// Also why a second copy does no harm.
+    /// The reason, including why a second copy does no harm.
     pub reason: String,
-    /// Your statement that earlier attempts can no longer upload their file, and why.
+    /// Your confirmation that earlier attempts can no longer upload their file, and why.
     pub cannot_upload: Option<String>,
     /// Where the partner's agreement to an overwrite is recorded.
     pub overwrite_agreement: Option<String>,
@@ -38,7 +38,7 @@ pub struct ReplaceJob {
     /// Refuse, with `OutcomeUnknown`, while the outcome of the delivery is unknown.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_if_settled: bool,
-    /// Build the file anew with today's data, although the first one is kept.
+    /// Rebuild the file from current data, even if the original is stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub build_anew: bool,
 }
@@ -52,7 +52,7 @@ pub struct Replacement {
     pub replacement: Uuid,
     pub delivery_key: String,
     pub open_attempts: Vec<Option<Uuid>>,
-    /// What your statements were taken to cover.
+    /// What your confirmations apply to.
     pub notes: Vec<String>,
 }
 
@@ -123,7 +123,7 @@ impl Operation for AdoptFile {
     }
 }
 
-/// Replace all failed jobs of a destination of which nothing can have reached the partner.
+/// Retry all of a destination's failed jobs that cannot have reached the partner.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReplaceUnsent {
@@ -158,9 +158,9 @@ impl Operation for ReplaceUnsent {
         };
         let jobs = jobs::replace_unsent(&context.pool, context.tenant, &request).await?;
         let count = words::counted(jobs.iter().filter(|one| one.refused.is_none()).count() as u64, "job");
-        let (outcome, done) = if dry_run { ("DryRun", "would be replaced") } else { ("Created", "replaced") };
+        let (outcome, done) = if dry_run { ("DryRun", "would be retried") } else { ("Created", "retried") };
         let held = if store::installation_is_held(&context.pool).await? {
-            " Failed jobs that are held back after a restore are left out; see `waybill database show`."
+            " Failed jobs that are blocked by recovery mode are skipped; see `waybill database show`."
         } else {
             ""
         };
@@ -168,7 +168,7 @@ impl Operation for ReplaceUnsent {
     }
 }
 
-/// Show a destination's standing order.
+/// Show a destination's automatic retry setting.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowStandingOrder {
@@ -185,13 +185,13 @@ impl Operation for ShowStandingOrder {
     }
 }
 
-/// Order that jobs which fail from now on with nothing sent are replaced in your name.
+/// Automatically retry, in your name, future jobs that fail before anything is sent.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GiveStandingOrder {
     /// The destination's name or id.
     pub destination: String,
-    /// How often one delivery is replaced at most; 0 withdraws the order.
+    /// The maximum number of retries per delivery; 0 turns automatic retries off.
     #[schemars(range(max = 10))]
     pub times: u8,
     pub reason: Words,
@@ -229,17 +229,24 @@ async fn order_in_force(
     new: Option<&store::StandingOrder>,
 ) -> Result<Done<OrderInForce>> {
     let Some((id, order)) = destinations::standing_order(&context.pool, context.tenant, destination, new).await? else {
-        return Ok(Done::new("NoOrder", "its failed jobs wait for a person.", OrderInForce { id: None, order: None }));
+        return Ok(Done::new(
+            "NoOrder",
+            "failed jobs are not retried automatically.",
+            OrderInForce { id: None, order: None },
+        ));
     };
     let times = words::counted(order.times.unsigned_abs(), "time");
-    let sentence =
-        format!("standing order {id} of {} replaces an unsent delivery up to {times}: {}", order.by, order.reason);
+    let sentence = format!(
+        "automatic retry (id {id}), turned on by {}, retries an unsent delivery up to {times}; reason: {}",
+        order.by, order.reason
+    );
     let destination = destinations::existing(&context.pool, context.tenant, destination).await?;
     let (outcome, sentence) = if store::standing_order_is_held(&context.pool, destination).await? {
         (
             "Held",
             format!(
-                "the database was restored or failed over, so nothing is replaced until this order is given again: {sentence}"
+                "the database was restored or failed over, so automatic retries are paused until you turn them on \
+                 again: {sentence}"
             ),
         )
     } else {

@@ -9,16 +9,16 @@ use super::fields::{Done, Words};
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
-/// Send the kept bytes of a delivered file once more, as a new delivery.
+/// Send the stored bytes of a delivered file once more, as a new delivery.
 ///
 /// The first job stays Completed, and no new serial number is used. It overwrites nothing, so it fails if the partner
 /// still has a file of that name. For a set, all files are sent again unless `file` names one.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ResendJob {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
-    /// Also why a second copy does no harm.
+    /// The reason, including why a second copy does no harm.
     pub reason: Words,
     /// Another name for the file. One without a folder stays in the folder of the first.
     pub name: Option<String>,

@@ -51,15 +51,15 @@ pub struct FindRow {
     pub destination: Option<String>,
     /// The query's name. By default all.
     pub query: Option<String>,
-    /// Leave out the reasons of a partner who has refused the row. Otherwise a caller with the role downloader gets them,
-    /// and that is in the audit.
+    /// Leave out the reasons of a partner who has refused the row. Otherwise a caller with the role downloader gets
+    /// them, and that is recorded in the audit log.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub without_reasons: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct FoundRows {
-    /// One for each record that has a row with this key.
+    /// One entry for each ledger that has a row with this key.
     pub rows: Vec<FoundRow>,
 }
 
@@ -111,7 +111,7 @@ async fn record_reading(context: &Context, job: Uuid) -> Result<()> {
 pub struct SkipRows {
     /// The destination's name or id.
     pub destination: String,
-    /// The query's name. Not needed if only one has a `row_key`.
+    /// The query's name. Optional if only one has a `row_key`.
     pub query: Option<String>,
     /// Parameters of the query. They override those of the next scheduled run.
     #[serde(default)]
@@ -123,10 +123,11 @@ pub struct SkipRows {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub key_digests: Option<rows::NamedKeys>,
-    /// State that every row which the query returns has left. While jobs wait for the record, this or `key_file` is needed.
+    /// Confirms that every row the query returns was already sent. While jobs wait for the ledger to be confirmed, this
+    /// or `key_file` is required.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all: bool,
-    /// State that the named keys are right, although all are unknown or some resemble the keys of unsent rows.
+    /// Confirm that the named keys are right, although all are unknown or some resemble the keys of unsent rows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub anyway: bool,
     pub reason: Words,
@@ -182,16 +183,16 @@ pub(crate) fn finish_skip(context: &Context, input: Value, answer: Value) -> Box
     })
 }
 
-/// Let rows that count as sent leave again.
+/// Mark sent rows to be sent again.
 ///
-/// They leave with the next file if the query still returns them. Name them by their keys, or by a job.
+/// They go into the next file if the query still returns them. Select them by key or by job.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct ReleaseRows {
     /// The destination's name or id.
     pub destination: String,
-    /// The query's name. Not needed if only one has a `row_key`, or with `job`.
+    /// The query's name. Optional if only one has a `row_key`, or with `job`.
     pub query: Option<String>,
     /// One key after another, each with one value for each column of the `row_key`.
     #[serde(default)]
@@ -199,16 +200,16 @@ pub struct ReleaseRows {
     /// The text of a file with one key a line, or of a CSV file whose first line names the key's columns. It can have 200,000
     /// keys and 8 MiB.
     pub key_file: Option<String>,
-    /// Release all rows of this job's file: its delivery key, its id, or the beginning of that.
+    /// Send all rows of this job's file again: its delivery key, id or id prefix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// With `job`: release only the rows that the partner has refused, in that file or in all files of its set.
+    /// With `job`: send only the rows that the partner refused, in that file or in all files of its set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub refused: bool,
     /// A verb names each file of a set by itself.
     #[serde(skip)]
     pub only_own_file: bool,
-    /// Release all rows of a file that is refused in part, because the partner confirms that they have taken none.
+    /// Send all rows of a partly refused file again, because the partner confirms that they processed none.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub anyway: bool,
     pub reason: Words,
@@ -251,20 +252,21 @@ impl Operation for ReleaseRows {
     }
 }
 
-/// State that a destination's record lacks no row that has left, or answer its question.
+/// Confirm that a destination's ledger contains every sent row, or say whether it still applies.
 ///
-/// Its jobs wait for this after a restore, and when it gets a new `row_key` after it has sent files. They wait for an `answer`
-/// when the receiver, the source or the key's type has changed. A request without one is refused with the question.
+/// Jobs wait for this after a restore, and when a destination that has sent files gets a new `row_key`. They wait for
+/// an `answer` when the receiver, the source or the key's type has changed. A request without one is refused, and the
+/// error contains the question.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ConfirmRows {
     /// The destination's name or id.
     pub destination: String,
     pub reason: Words,
-    /// `yes` always means that the rows which have left before still count as sent.
+    /// `yes` always means that previously sent rows still count as sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer: Option<YesOrNo>,
-    /// Confirm although the record lacks the rows of a delivery that is known to have arrived.
+    /// Confirm even though the ledger lacks the rows of a delivery that is known to have arrived.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub anyway: bool,
 }
@@ -296,7 +298,7 @@ impl Operation for ConfirmRows {
         };
         let (outcome, sentence) = match rows::confirm(&context.pool, context.tenant, destination, &request).await? {
             Some(sentence) => ("Confirmed", sentence),
-            None => ("NotWaiting", "No job was waiting for the record of rows to be confirmed.".to_owned()),
+            None => ("NotWaiting", "No job was waiting for the ledger to be confirmed.".to_owned()),
         };
         Ok(Done::new(outcome, sentence, ConfirmedRows { destination }))
     }

@@ -30,28 +30,28 @@ pub struct ScheduleSummary {
     pub destination: Uuid,
     pub destination_name: String,
     pub name: String,
-    /// The patterns of a list have `; ` between them.
+    /// Multiple patterns are separated by `; `.
     pub cron: String,
     pub time_zone: String,
-    /// What becomes of a run on a day off. Null if the schedule has no days off.
+    /// What happens to a run on a day off. Null if the schedule has no days off.
     pub on_day_off: Option<OnDayOff>,
     /// RFC 3339, with the offset of its zone.
     pub last_run: Option<String>,
     pub next_runs: Vec<String>,
-    /// What a person must see to.
+    /// What needs attention.
     pub problem: Option<String>,
     /// The periods that have no job, oldest first.
     pub open_periods: Vec<OpenPeriod>,
-    /// No bundle in force has it. It is listed as long as it has open periods.
+    /// The schedule is not in any active bundle. It is listed as long as it has open periods.
     pub removed: bool,
     /// It waits after a restore, until a person states its last run.
     pub held: bool,
     /// A run has been due for a minute, so no host seems to run the schedule.
     #[serde(default)]
     pub overdue: bool,
-    /// How many of its queued jobs were created for another query than the one in force.
+    /// How many queued jobs were created for a query that has since changed.
     pub jobs_with_changed_query: usize,
-    /// What is probably not meant in the schedules of its destination.
+    /// Likely mistakes in the destination's schedules.
     pub warnings: Vec<String>,
 }
 
@@ -135,9 +135,9 @@ fn no_such_schedule() -> OperationError {
     )
 }
 
-/// State the last run of a schedule that had its job.
+/// Confirm the last run of a schedule for which a job was created.
 ///
-/// After a restore, a schedule waits for this. The runs after it are made up for.
+/// After a restore, a schedule waits for this, and then catches up on later runs.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ResumeSchedule {
@@ -174,24 +174,24 @@ impl Operation for ResumeSchedule {
         if !state.held && state.runs_without_job.is_empty() {
             return Err(OperationError::conflict(
                 "NotWaiting",
-                Message::new("The schedule does not wait for anybody."),
+                Message::new("The schedule is not waiting for a confirmation."),
             ));
         } else if (times_have_changed || (state.held && uses_period)) && last < self.last.0 {
             // The stated time may be a run by the former times, or one that a person started. The rows up to it would then leave twice.
             let text = format!(
                 "The schedule has no run at this time. If the partner's last period ends at this time, as after Run now or a change \
-                 of the times, add `--exactly`. If it ends with the run before, state {}.",
+                 of the times, add `--exactly`. If it ends with the previous run, enter {}.",
                 state.schedule.zone().rfc_3339(last)
             );
             return Err(OperationError::conflict("NotARun", Message::new(text)));
         } else if !store::schedules::state_last(&context.pool, state, last).await? {
             let text = format!(
-                "The run of {} has a job already. State that one, or a later.",
+                "The run of {} already has a job. Give that run or a later one.",
                 words::at(state.last.unwrap_or(state.now))
             );
             return Err(OperationError::conflict("TooEarly", Message::new(text)));
         }
-        let mut sentence = format!("Its runs after {} get their jobs.", state.schedule.zone().rfc_3339(last));
+        let mut sentence = format!("Jobs will be created for the runs after {}.", state.schedule.zone().rfc_3339(last));
         let mut resumed = ScheduleState { last: Some(last), since: last, now: last, held: false, ..state.clone() };
         // Without a restore, the statement can only be about the runs that got no job: the partner has their rows.
         if !state.held {

@@ -65,14 +65,17 @@ impl Operation for ShowSerial {
         let (outcome, sentence) = if counter.held {
             let lost = match reset.zip(date_to_state) {
                 Some((reset, day)) => format!(
-                    "numbers of {}. Ask the partner for the last one of that {}, or 0 if they have none, and state it with the date {day}",
+                    "numbers of {}. Ask the partner for the last one of that {}, or 0 if they have none, and enter \
+                     it with the date {day}",
                     period_name(reset, day),
                     reset.period()
                 ),
-                None => format!("numbers from {next} on. Ask the partner for the last one, and state it"),
+                None => {
+                    format!("numbers from {next} on. Ask the partner for the last number they received, and enter it")
+                }
             };
             let open = each(&in_doubt, |one| format!("{} is still open.", called(one)));
-            ("Held", format!("The database was restored, and may have forgotten {lost}.{open}"))
+            ("Held", format!("The database was restored, and may have lost track of {lost}.{open}"))
         } else {
             ("Counting", counting_sentence(&counter, next))
         };
@@ -91,7 +94,7 @@ impl Operation for ShowSerial {
     }
 }
 
-/// State the last serial number that may have reached the partner.
+/// Confirm the last serial number that may have reached the partner.
 ///
 /// After a restore, numbers wait for this. It can lower the counter, but not below a number that a file has had.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -106,13 +109,13 @@ pub struct StateSerial {
     /// For a counter that starts again after its last number: it has done so since the latest number on record.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub started_again: bool,
-    /// What becomes of each open job that got a number up to `last` before a restore, by the job's delivery key or id.
+    /// What happens to each open job that got a number up to `last` before a restore, by the job's delivery key or id.
     #[serde(default)]
     pub jobs: BTreeMap<String, NumberDecision>,
     pub reason: Words,
 }
 
-/// What becomes of an open job's serial number.
+/// What happens to an open job's serial number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NumberDecision {
@@ -183,7 +186,7 @@ async fn counter(context: &Context, typed: &str, day: Option<Date>) -> Result<(U
     let counter = counter.ok_or_else(|| OperationError::conflict("NoSerial", Message::new(text)))?;
     if day.is_some() && counter.counting.reset.is_none() {
         return Err(OperationError::invalid(
-            "this counter has no `reset`, so its numbers belong to no date; leave the date out",
+            "this counter has no `reset`, so its numbers do not depend on a date; leave the date out",
         ));
     }
     Ok((destination, counter))
@@ -232,12 +235,13 @@ fn period_name(reset: Reset, day: Date) -> String {
 
 fn too_low(tenant: Uuid, highest: &NumberedDelivery, counting: Counting) -> OperationError {
     let otherwise = if wraps(counting) {
-        " If the counter has started again since, say so with `--started-again` (in the API, `started_again`)."
+        " If the counter has restarted since then, add `--started-again` (in the API, `started_again`)."
     } else {
         ""
     };
     let text = format!(
-        "{} keeps its number, and no number is given twice. Nothing was recorded. State {}, or a higher one.{otherwise}",
+        "{} keeps its number, and no number is used twice. Nothing was recorded. Enter {} or a higher \
+         number.{otherwise}",
         called(highest),
         highest.serial
     );
@@ -249,7 +253,8 @@ fn undecided(open: &[NumberedDelivery]) -> OperationError {
         let otherwise = if one.can_be_renumbered {
             "If they have another file with it, renumber the job."
         } else {
-            "It cannot be renumbered, because it is running or its file was named already: if they have another file with that number, let the job end, and release its turn."
+            "The job cannot be renumbered, because it is running or its file is already named. If the partner has \
+             another file with that number, let the job end, then give it up."
         };
         format!("{} is still open. If the partner has no file with that number, keep it. {otherwise}", called(one))
     });
@@ -261,7 +266,7 @@ fn undecided(open: &[NumberedDelivery]) -> OperationError {
 }
 
 fn called(one: &NumberedDelivery) -> String {
-    format!("The delivery {} (job {}, number {})", one.delivery_key, one.job, one.serial)
+    format!("The delivery “{}” (job {}, number {})", one.delivery_key, one.job, one.serial)
 }
 
 /// Makes a sentence for each delivery, with a space before it.

@@ -8,9 +8,9 @@ use waybill_rules::access::AccessRole;
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
-/// Show the files that a destination has got in a month, with their rows, sums and approvers.
+/// Show the files delivered to a destination in a month, with their rows, sums and approvers.
 ///
-/// Resends and unknown outcomes have totals of their own. `notes` says what the totals cannot show.
+/// Resends and unknown outcomes have separate totals. `notes` says what the totals cannot show.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowStatement {
@@ -20,7 +20,7 @@ pub struct ShowStatement {
     pub month: Option<String>,
     /// The zone in which the month begins and ends. By default it is the destination's.
     pub time_zone: Option<String>,
-    /// Show a run as one line, in the place of its pieces. Without the role `downloader` that is always so.
+    /// Show each run as one line instead of listing its pieces. This always applies without the role `downloader`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_run: bool,
 }

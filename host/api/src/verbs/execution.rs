@@ -17,7 +17,7 @@ use crate::requests::fields::{Done, Words};
 
 pub(super) type Fields = Map<String, Value>;
 
-/// A plan, and what came of it. The other fields are those of the answer to its last step.
+/// A plan and its result. The other fields come from the result of its last step.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Performed {
     pub plan: Plan,
@@ -48,7 +48,8 @@ impl Execution {
         let lines = wording::lines(&plan);
         if confirm.is_some_and(|code| !code.trim().eq_ignore_ascii_case(&plan_code)) {
             let text = format!(
-                "Nothing was changed, because the plan is no longer the one that you confirmed. It is now {plan_code}:\n{}",
+                "Nothing was changed, because the plan differs from the one that you confirmed. The new plan is \
+                 {plan_code}:\n{}",
                 lines.join("\n")
             );
             return Err(OperationError::conflict("PlanChanged", Message::new(text))
@@ -106,7 +107,7 @@ impl Execution {
         } else {
             command_line::command(&Action::RunNow { tenant, destination }) + "`"
         };
-        self.lines.push(format!("No scheduled run will take these rows. Send the next file with `{command}."));
+        self.lines.push(format!("No scheduled run will pick up these rows. Send the next file with `{command}."));
     }
 
     pub fn finish(mut self) -> Done<Performed> {
@@ -132,7 +133,7 @@ pub(super) async fn take<O: Operation>(context: &Context, request: O) -> Result<
     if let Some(begun) = begun
         && let Err(error) = audit::finish(&context.pool, begun, outcome_of(&result)).await
     {
-        tracing::warn!(action = O::ROUTE.name, %error, "the audit lacks this outcome");
+        tracing::warn!(action = O::ROUTE.name, %error, "the outcome could not be written to the audit log");
     }
     Ok(serde_json::from_value(result?)?)
 }

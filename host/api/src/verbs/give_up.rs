@@ -19,19 +19,21 @@ use crate::requests::holds::{GiveUpJob, ReleaseTurn};
 use crate::requests::owed::DismissJobs;
 use crate::route::Route;
 
-/// Abandon what is open beneath a file, a set or a run, and unblock later deliveries.
+/// Abandon the unfinished parts of a file, set or run, and unblock later deliveries.
 ///
-/// An approver can use it to refuse a file that awaits an approval, whose rows are then put on hold. One request takes up to 500 pieces.
+/// An approver can use this to refuse a file that needs approval, which puts its rows on hold. One request handles up
+/// to 500 pieces.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GiveUp {
     /// The job's delivery key or id. An expected file that has no job is named by the id of its problem.
     pub job: String,
-    /// What becomes of its rows. It is needed where each row is sent once, or when it changes.
+    /// What happens to the delivery's rows. Required if the query sends each row only once, or only when the row
+    /// changes.
     pub rows: Option<RowsDecision>,
-    /// It is needed unless this is a dry run.
+    /// Required unless this is a dry run.
     pub reason: Option<Words>,
-    /// Let later jobs pass a job whose outcome is still unknown.
+    /// Unblock later jobs even though this job's outcome is still unknown.
     #[serde(default)]
     pub anyway: bool,
     /// Only return the plan.

@@ -27,24 +27,25 @@ use crate::route::Route;
 
 const KEEP_LEDGER: &str = "To keep the ledger and send only new rows, answer yes.";
 
-/// Let a destination's jobs go on, together with those of all your destinations that wait for the same cause.
+/// Resume a destination, and any of your other destinations that are blocked by the same cause.
 ///
-/// If it needs attention, a host first checks its server and queries again. A request makes at most one of the statements
-/// `answer`, `rows_complete`, `last_run` and `new_query`. The response says in `still_waits_for` which are still needed.
+/// If it needs attention, a host first checks its server and queries again. A request can include at most one of the
+/// confirmations `answer`, `rows_complete`, `last_run` and `new_query`. In the response, `still_waits_for` lists those
+/// that are still needed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct Resume {
     /// The destination's name or id.
     pub destination: String,
-    /// It is needed for a statement, and to enable a disabled destination.
+    /// Required with a confirmation, and to enable a disabled destination.
     pub reason: Option<Words>,
     /// The answer about a new receiver, source or key. `yes` keeps the ledger, and `no` begins a new one.
     pub answer: Option<YesOrNo>,
-    /// The ledger lacks no row that was sent or written off.
+    /// Confirms that the ledger contains every row that was sent or written off.
     #[serde(default)]
     pub rows_complete: bool,
-    /// Go on without the check, or although the ledger lacks the rows of a delivery that is known to have arrived.
+    /// Resume without the check, or although the ledger lacks the rows of a delivery that is known to have arrived.
     #[serde(default)]
     pub anyway: bool,
     /// After a restore: the last run whose file may have reached the partner.
@@ -55,7 +56,7 @@ pub struct Resume {
     /// Queued jobs of a schedule may use the query that was changed after their creation.
     #[serde(default)]
     pub new_query: bool,
-    /// The schedule that the statement is about. It is not needed if there is only one.
+    /// The schedule that the confirmation applies to. Optional if there is only one.
     pub schedule: Option<String>,
     /// Only return the plan.
     #[serde(default)]
@@ -84,7 +85,7 @@ impl Operation for Resume {
             if matches!(statement, Statement::Fixed { .. }) {
                 for wait in Box::pin(still_waits_for(context, id, &around)).await? {
                     execution.about.plan.unblocked_jobs = 0;
-                    execution.lines.push(format!("\nIt would still wait: {wait}"));
+                    execution.lines.push(format!("\nThe destination would still wait: {wait}"));
                 }
             }
             return Ok(execution.finish());
@@ -127,7 +128,9 @@ impl Resume {
         .flatten();
         match (made.next(), made.next()) {
             (only, None) => Ok(only.unwrap_or(Statement::Fixed { has_reason: self.reason.is_some() })),
-            _ => Err(OperationError::invalid("make one statement at a time")),
+            _ => {
+                Err(OperationError::invalid("give only one of answer, rows_complete, last_run and new_query at a time"))
+            }
         }
     }
 
@@ -193,12 +196,15 @@ async fn check(context: &Context, destination: Uuid, was_source_refused: bool) -
     let request = relay::Request::new(&CheckServer::ROUTE, context, json!({ "destination": destination }));
     let check: ServerCheck = match request.pass_on(&context.pool).await {
         Err(OperationError::Refused(refusal)) => {
-            return Ok(format!("It was not checked: {}", waybill_operations::command_line::message(&refusal.message)));
+            return Ok(format!(
+                "The destination was not checked: {}",
+                waybill_operations::command_line::message(&refusal.message)
+            ));
         }
         answer => serde_json::from_value(answer?)?,
     };
     if check.outcome == "Agrees" {
-        return Ok("The check of its server and queries has passed.".to_owned());
+        return Ok("The server and queries passed the check.".to_owned());
     }
     let failed = waybill_remote::contradictions(&check.findings).chain(waybill_remote::contradictions(&check.queries));
     let failed: Vec<_> = failed.chain(server_check::not_asked(&check.queries)).cloned().collect();

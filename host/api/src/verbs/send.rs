@@ -17,19 +17,20 @@ use crate::requests::resends::ResendJob;
 use crate::requests::rows::ReleaseRows;
 use crate::route::Route;
 
-/// Send what was refused or not delivered beneath a file, a set or a run.
+/// Retry the refused or undelivered parts of a file, set or run.
 ///
-/// A failed file is replaced, refused rows go into the next file, and a file that was not approved is built again. It never sends
-/// an accepted or written-off row, or a file whose outcome is unknown. One request takes up to 500 pieces.
+/// A failed file gets a new job, refused rows go into the next file, and a file that was not approved is built again.
+/// This never sends an accepted or written-off row, or a file whose outcome is unknown. One request handles up to 500
+/// pieces.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct Retry {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
-    /// It is needed unless this is a dry run.
+    /// Required unless this is a dry run.
     pub reason: Option<Words>,
-    /// Your statement that earlier attempts can no longer upload their file, and why.
+    /// Your confirmation that earlier attempts can no longer upload their file, and why.
     pub cannot_upload: Option<String>,
     /// Where the partner's agreement to an overwrite is recorded.
     pub overwrite_agreement: Option<String>,
@@ -39,7 +40,7 @@ pub struct Retry {
     /// Refuse if the file may have arrived, a newer one has its name, or the delivery was canceled or is too late.
     #[serde(default)]
     pub only_if_unsent: bool,
-    /// Build the file anew with today's data, although the first one is kept.
+    /// Rebuild the file from current data, even if the original is stored.
     #[serde(default)]
     pub build_anew: bool,
     /// Only return the plan.
@@ -173,17 +174,17 @@ impl Retry {
     }
 }
 
-/// Send a file once more that has arrived, or may have.
+/// Resend a file that has arrived, or may have.
 ///
-/// A delivered file or set is sent from its kept bytes, as a new delivery. With `anyway`, a file whose outcome is unknown is
-/// replaced. Only that takes the statements from `cannot_upload` to `build_anew`.
+/// A delivered file or set is sent from its stored copy, as a new delivery. With `anyway`, a file whose outcome is
+/// unknown gets a replacement job. The fields from `cannot_upload` to `build_anew` apply only in that case.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct Resend {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
-    /// It is needed unless this is a dry run.
+    /// Required unless this is a dry run.
     pub reason: Option<Words>,
     /// Another name for the file. One without a folder stays in the folder of the first.
     pub name: Option<String>,
@@ -192,7 +193,7 @@ pub struct Resend {
     /// Send it although the outcome of the first copy is unknown, or the partner has accepted a part of it.
     #[serde(default)]
     pub anyway: bool,
-    /// Your statement that earlier attempts can no longer upload their file, and why.
+    /// Your confirmation that earlier attempts can no longer upload their file, and why.
     pub cannot_upload: Option<String>,
     /// Where the partner's agreement to an overwrite is recorded.
     pub overwrite_agreement: Option<String>,
@@ -202,7 +203,7 @@ pub struct Resend {
     /// Refuse if the file may have arrived, a newer one has its name, or the delivery was canceled or is too late.
     #[serde(default)]
     pub only_if_unsent: bool,
-    /// Build the file anew with today's data, although the first one is kept.
+    /// Rebuild the file from current data, even if the original is stored.
     #[serde(default)]
     pub build_anew: bool,
     /// Only return the plan.

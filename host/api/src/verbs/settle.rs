@@ -16,16 +16,16 @@ use crate::requests::decisions::{CorrectJob, ReconcileJob};
 use crate::requests::fields::{Done, job_tag};
 use crate::route::Route;
 
-/// State whether a file has arrived, whatever is recorded so far. No file is moved.
+/// Record whether a file has arrived. No file is sent or removed.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Settle {
-    /// The job's delivery key, its id, or the beginning of that.
+    /// The job's delivery key, id or id prefix.
     pub job: String,
     pub outcome: Outcome,
     /// The attempt that you decide about; the current one by default.
     pub attempt: Option<Uuid>,
-    /// It is needed unless this is a dry run, and so is `evidence`.
+    /// Required unless this is a dry run, and so is `evidence`.
     pub reason: Option<String>,
     /// Where the evidence is: a ticket, an email, a log.
     pub evidence: Option<String>,
@@ -55,6 +55,8 @@ impl Operation for Settle {
             facts.named.contents = record.own_contents();
         }
         let Self { outcome, attempt, anyway, failure_reason, dry_run, .. } = self.clone();
+        // After a restore, a recorded failure is not final: a retry that delivered the file may have been lost.
+        let anyway = anyway || record.key_in_doubt();
         let plan = verbs::settle(&facts, outcome == Outcome::Completed, anyway || dry_run);
         let mut execution =
             Execution::begin(execution::planned(context, &record, plan).await?, self.confirm.as_deref(), dry_run)?;
@@ -77,7 +79,7 @@ impl Operation for Settle {
         execution
             .lines
             .extend((!owed.is_empty()).then(|| {
-                format!("The partner is owed {} again, so a later file can send those.", wording::rows(owed))
+                format!("The partner is owed {} again, which a later file can include.", wording::rows(owed))
             }));
         if let Some(step) = execution.steps().first() {
             let sentence = execution.note(step, done)?;

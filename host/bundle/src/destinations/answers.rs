@@ -74,11 +74,13 @@ fn of_reader(
     let query = keyed_query(terms, rows).map_err(|what| at.fault(&["queries"], what))?;
     let is_asked = |way| terms.name.quotes() == Some(way) || terms.tie_by.iter().flatten().any(|one| *one == way);
     if is_asked(TieBy::Serial) && !has_serial {
-        let what = "[answers] in partner.toml ties answers by the serial number, and this destination has none; add `serial = { first = 1 }` under [destination.rules]";
+        let what = "[answers] in partner.toml matches answers by the serial number, and this destination has none; \
+            add `serial = { first = 1 }` under [destination.rules]";
         return Err(at.fault(&["rules"], what));
     }
     if is_asked(TieBy::Rows) && query.is_none() {
-        let what = "[answers] in partner.toml ties answers by their rows, and no query has a `row_key`; add one with the columns that the partner quotes";
+        let what = "[answers] in partner.toml matches answers by their rows, and no query has a `row_key`; add one \
+            with the columns that the partner quotes";
         return Err(at.fault(&["queries"], what));
     }
     // A built-in reader counts by its name, so that hosts of different versions agree.

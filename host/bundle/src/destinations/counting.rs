@@ -51,9 +51,9 @@ pub(super) fn check(
         Some(Reset::Yearly) => "{date:%Y}",
     };
     Err(format!(
-        "when this counter starts again, a file would get a name that was used before, and would not be sent; put {date} or {{key}} \
-         into the file's name, or set `names_reused = true` under [contract] in partner.toml if the partner agreed to reuse names. \
-         A date that is moved by working days does not count, because several days share it"
+        "when this counter resets, a file would get a name that was used before, and would not be sent; put {date} or \
+         {{key}} into the file's name, or set `names_reused = true` under [contract] in partner.toml if the partner \
+         agreed to reuse names. A date that is moved by working days does not count, because several days share it"
     ))
 }
 
@@ -70,7 +70,7 @@ fn check_day_serial(manifest: &Manifest, settings: &BTreeMap<String, String>) ->
     };
     match final_names(manifest, settings).into_iter().find(repeats) {
         Some(name) if !manifest.contract.names_reused => {
-            Err(format!("the name {name} would come again on the next day; put {{date}} or {{key}} into it"))
+            Err(format!("the name {name} would be repeated on the next day; put {{date}} or {{key}} into it"))
         }
         _ => Ok(()),
     }

@@ -121,7 +121,7 @@ fn entries_of<'t>(
     may_be_empty: bool,
 ) -> Result<Vec<FoundEntry<'t>>, DocumentError> {
     if document.has(&["id"]) {
-        return Err(document.fault(&["id"], "a destination's keys stand below the line `[[destination]]`; add it"));
+        return Err(document.fault(&["id"], "a destination's keys belong below the line `[[destination]]`; add it"));
     }
     for key in document.table().keys() {
         let key: &str = key.get_ref();
@@ -171,7 +171,9 @@ impl FoundEntry<'_> {
             Some(here) => format!(
                 "this database is for {here}, and a destination without an `environment` may be a real partner; add `environment = \"production\"` if it is, and otherwise `environment = \"{here}\"`"
             ),
-            None => "this destination has an `environment`, and the database does not know its own; tell it with `waybill migrate --environment NAME`".to_owned(),
+            None => "this destination has an `environment`, but the database has none; set it with `waybill migrate \
+                --environment NAME`"
+                .to_owned(),
         };
         Err(self.fault("environment", what))
     }

@@ -44,7 +44,8 @@ pub(super) fn apply(
     if rules.files == Some(true) {
         return Err(at.fault(
             &["rules", "files"],
-            "a set is built from queries, so a destination with members takes no finished files; remove `files = true`",
+            "a set is built from queries, so a destination with members cannot accept uploaded files; remove `files = \
+             true`",
         ));
     }
     rules.files = Some(false);

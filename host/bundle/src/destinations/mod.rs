@@ -148,7 +148,8 @@ fn destination(
     if one.tenant_name.as_ref().is_some_and(|name| !usable(name) || name.parse::<Uuid>().is_ok()) {
         return Err(at.fault(
             &["tenant_name"],
-            "`tenant_name` must have 1 to 64 characters in one line, no blanks around them, and be no UUID",
+            "`tenant_name` must be one line of 1 to 64 characters, without leading or trailing spaces, and must not \
+             be a UUID",
         ));
     }
     let calendar = one.calendar.as_ref().map(|written| written.read(shared.directory)).transpose();
@@ -205,7 +206,8 @@ fn destination(
     };
     for (index, schedule) in rules.schedules.iter().enumerate() {
         if let Some(name) = needed.iter().find(|name| schedule.parameters().all(|given| given != **name)) {
-            let hint = if *name == DELIVERED_UNTIL { "; the host gives it to a query with a `row_key`" } else { "" };
+            let hint =
+                if *name == DELIVERED_UNTIL { "; the host provides it only to a query with a `row_key`" } else { "" };
             return Err(at.fault(
                 &["schedule", &index.to_string(), "name"],
                 format!(
@@ -265,7 +267,8 @@ fn database(query: &WrittenQuery, directory: &Path) -> Result<Database, String> 
             "has a password in its url: move the url into a file that only the service can read and set url_file, or use an environment variable with url_env".to_owned(),
         ),
         (Some(Database::Url(url)), None) if Dialect::of_url(&url).is_none() => Err("has a url that does not begin with postgres:// or mysql://; only PostgreSQL, MySQL and MariaDB can be queried".to_owned()),
-        (Some(Database::Url(_)), None) if query.dialect.is_some_and(|dialect| dialect != query.dialect()) => Err("has a `dialect` that is not that of its url; remove `dialect`".to_owned()),
+        (Some(Database::Url(_)), None) if query.dialect.is_some_and(|dialect| dialect != query.dialect()) => Err("has \
+            a `dialect` that does not match its url; remove `dialect`".to_owned()),
         (Some(database), None) => Ok(database),
         (None, _) => Err("has no database: set one of url_env, url_file, url".to_owned()),
         (Some(_), Some(_)) => Err("has more than one database: keep one of url_env, url_file, url".to_owned()),

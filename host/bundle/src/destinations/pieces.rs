@@ -20,8 +20,8 @@ pub(super) fn apply(
 ) -> Result<(), DocumentError> {
     let Some((query, split)) = manifest.pieces() else { return Ok(()) };
     let fault = |path: &[&str], what: &str| Err(at.fault(path, format!("partner.toml has `pieces`, {what}")));
-    let unordered = "which leave in any order and hold up no other";
-    let unapproved = "which cannot wait for an approval together";
+    let unordered = "which are sent in any order and do not block each other";
+    let unapproved = "which cannot be approved as a group";
     for (is_set, key, why) in [
         (rules.in_order, "in_order", unordered),
         (keeping.approval, "approval", unapproved),
@@ -32,7 +32,7 @@ pub(super) fn apply(
         }
     }
     if counting != Counting::default() {
-        return fault(&["rules", "serial"], "whose numbers never start again; remove `last` and `reset`");
+        return fault(&["rules", "serial"], "whose serial numbers cannot be reset; remove `last` and `reset`");
     }
     if let Some(other) = rows.queries.keys().find(|name| *name != query) {
         let what = format!("so only the query {query:?} can have a `row_key`; remove this one, or join the queries");
@@ -40,7 +40,8 @@ pub(super) fn apply(
     }
     let Some(keyed) = rows.queries.get_mut(query).filter(|keyed| keyed.withholds()) else {
         let what = format!(
-            "so the query {query:?} needs a `row_key`, with `send = \"once\"` or \"changes\". Only the record of rows can tell what a missing piece leaves owed"
+            "so the query {query:?} needs a `row_key`, with `send = \"once\"` or \"changes\". Waybill needs the \
+             ledger to know which rows are still owed when a piece fails"
         );
         return fault(&["queries", query], &what);
     };
@@ -49,7 +50,8 @@ pub(super) fn apply(
     {
         let key = if keyed.holds_bad_rows { "bad_rows" } else { "max_rows" };
         let what = format!(
-            "and `{key}` could leave some rows of a value out of its file; remove it, or select one row for each value, with `row_key = [{column:?}]`"
+            "and `{key}` could leave a piece without some of its rows; remove it, or select one row for each value, \
+             with `row_key = [{column:?}]`"
         );
         return fault(&["queries", query, key], &what);
     }

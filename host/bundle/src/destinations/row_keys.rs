@@ -29,11 +29,13 @@ pub(super) fn read(
         if rows.queries.is_empty() {
             return Err(fault("`keep_rows` needs a query with a `row_key`, because no rows are recorded without one"));
         }
-        let wrong = "`keep_rows` must be a duration of up to ten years, such as \"400d\"; to keep the record for ever, leave it out";
+        let wrong = "`keep_rows` must be a duration of up to ten years, such as \"400d\"; to keep the ledger forever, \
+            leave it out";
         rows.keep_seconds = Some(KeepingRules::seconds_of(text).map_err(|_| fault(wrong))?);
     }
     if let Some(text) = &written.rules.balance {
-        let wrong = "`balance` says how far back the daily balance looks, and must be a duration of up to ten years, such as \"90d\"";
+        let wrong = "`balance` is the lookback of the daily balance, and must be a duration of up to ten years, such \
+            as \"90d\"";
         rows.balance_seconds =
             Some(KeepingRules::seconds_of(text).map_err(|_| at.fault(&["rules", "balance"], wrong))?);
     }
@@ -52,7 +54,9 @@ pub(super) fn read(
             && query.counts_withheld_rows != Some(false)
         {
             let what = format!(
-                "query {other:?} withholds rows that have left before, and query {name:?} does not know which. A count or a sum in it would be wrong. Compute totals in the template instead; if this query has none, add `counts_withheld_rows = false` to it"
+                "query {other:?} skips rows that were already sent, but query {name:?} does not, so its counts or \
+                 sums would be wrong. Compute totals in the template instead; if this query has none, add \
+                 `counts_withheld_rows = false` to it"
             );
             return Err(at.fault(&["queries", name], what));
         }
@@ -64,7 +68,8 @@ pub(super) fn read(
     }
     if let Some(name) = withholding {
         if manifest.contract.overwrites_last.is_some() {
-            let what = "each file overwrites the last (`overwrites_last` in partner.toml), so the rows of a file that the partner has not taken yet would be lost; remove `overwrites_last`, or use `send = \"all\"`";
+            let what = "each file overwrites the last (`overwrites_last` in partner.toml), so the rows of a file that \
+                the partner has not collected yet would be lost; remove `overwrites_last`, or use `send = \"all\"`";
             return Err(at.fault(&["queries", name, "send"], what));
         }
         imply(rules).map_err(|(key, what)| at.fault(&["rules", key], what))?;
@@ -112,7 +117,8 @@ fn check_options(query: &WrittenQuery, queries: usize) -> Result<(), (&'static s
         if queries > 1 {
             return Err((
                 key,
-                "the destination has several queries, and leaving out rows of one could tear them from their rows in another; remove this key, or join the queries into one",
+                "the destination has several queries, and leaving out rows of one could separate them from related \
+                 rows in another; remove this key, or join the queries into one",
             ));
         }
     }
@@ -132,7 +138,8 @@ fn imply(rules: &mut DestinationRules) -> Result<(), (&'static str, &'static str
     if rules.files == Some(true) {
         return Err((
             "files",
-            "the rows of a finished file cannot be withheld, so a destination that sends each row once takes none; remove `files = true`",
+            "a destination that sends each row once cannot accept uploaded files, because Waybill cannot remove \
+             already sent rows from them; remove `files = true`",
         ));
     }
     if rules.sessions.is_some_and(|sessions| sessions > NonZeroU32::MIN) {

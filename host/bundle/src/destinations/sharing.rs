@@ -28,8 +28,9 @@ pub fn with_shared_table(text: &str) -> Option<String> {
     }
     places.lines.sort_by_key(|lines| lines.start);
     let end = if text.contains("\r\n") { "\r\n" } else { "\n" };
-    let mut table =
-        format!("# Every destination, here or in destinations/, has what stands under `shared`.{end}[shared]{end}");
+    let mut table = format!(
+        "# Every destination, here or in destinations/, inherits the settings under `shared`.{end}[shared]{end}"
+    );
     for lines in &places.lines {
         table.extend([text.get(lines.clone())?.trim_end(), end]);
     }

@@ -236,5 +236,5 @@ fn an_example_that_was_copied_without_change_is_told_as_such() {
         .replace("@ACCOUNT@", include_str!("../../../src/cli/plugin/template/account.toml"))
         .replace("@PARTNER@", "acme");
     let error = read(&template).unwrap_err();
-    assert!(error.line == 13 && error.what.contains("placeholder") && error.what.contains("ssh-keyscan"), "{error}");
+    assert!(error.line == 14 && error.what.contains("placeholder") && error.what.contains("ssh-keyscan"), "{error}");
 }

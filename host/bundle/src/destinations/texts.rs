@@ -113,7 +113,8 @@ fn is_document(path: &Path) -> bool {
 fn read_other(bundle: &Path, file: &str) -> Result<String, BundleFault> {
     let path = bundle.join(file);
     if !is_document(&path) {
-        let what = format!("is not read; a destination's file lies directly in {FOLDER}/, and its name ends in .toml");
+        let what =
+            format!("is not read; a destination's file must be directly in {FOLDER}/, and its name must end in .toml");
         return Err(BundleFault::Component { file: file.to_owned(), what });
     }
     let bytes = crate::files::read(&path, crate::files::DOCUMENT_BYTES).map_err(|error| unreadable(file, &error))?;

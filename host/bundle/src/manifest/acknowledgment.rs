@@ -22,7 +22,8 @@ impl Manifest {
             let what = if !file.trigger {
                 "only the removal of a trigger is a receipt: set `trigger = true`, or remove `removed_within_seconds`"
             } else if self.contract.is_hidden() {
-                "a folder that shows no files cannot show that a trigger was removed: remove `removed_within_seconds`"
+                "a folder that cannot be listed cannot show that a trigger was removed: remove \
+                 `removed_within_seconds`"
             } else if !(1..=MOST_REMOVAL_SECONDS).contains(&within.as_secs()) {
                 "`removed_within_seconds` must be from 1 to 31536000, which is a year"
             } else {
@@ -69,7 +70,10 @@ impl Manifest {
             (Some(_), false) => {
                 return fault(
                     "name",
-                    "it is not defined what such a file means: add `accept`, a regular expression for its content; or, if the file's existence is the answer, use `accept_name` or `refuse_name` instead of `name`".to_owned(),
+                    "the contract does not say what this file means: add `accept`, a regular expression for its \
+                     content; or, if the file's existence is the answer, use `accept_name` or `refuse_name` instead \
+                     of `name`"
+                        .to_owned(),
                 );
             }
             (None, true) => {
@@ -82,7 +86,9 @@ impl Manifest {
             (None, false) if names.is_empty() => {
                 return fault(
                     "",
-                    "it is not defined how the partner answers: set `name` and `accept` for a file whose content is read, or `accept_name` and `refuse_name` for files whose existence is the answer".to_owned(),
+                    "the contract does not say how the partner answers: set `name` and `accept` for a file whose \
+                     content is read, or `accept_name` and `refuse_name` for files whose existence is the answer"
+                        .to_owned(),
                 );
             }
             (Some(_), true) | (None, false) => {}
@@ -152,7 +158,8 @@ impl Manifest {
 
     const fn naming_advice(&self) -> &'static str {
         if self.contract.names_reused {
-            "under `names_reused` the final name is that of many deliveries, so the partner must put {key} or {serial} into the answer's name, without a `*` right next to it"
+            "with `names_reused`, many deliveries share a final name, so the partner must put {key} or {serial} into \
+             the answer's name, without a `*` right next to it"
         } else {
             "add {key}, {serial} or the part of the final name that varies, such as {final.name}, to its name, without a `*` right next to it, which could match part of a longer key"
         }

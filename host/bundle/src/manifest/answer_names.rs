@@ -32,7 +32,8 @@ impl Manifest {
             return Ok(());
         };
         let what = format!(
-            "the answers' name {} also matches our {kind} name {name}, so the host would take its own file for the partner's answer; add the folder, beginning or ending that only answers have",
+            "the answers' name {} also matches our {kind} name {name}, so the host would mistake its own file for the \
+             partner's answer; add the folder, prefix or suffix that only answers have",
             answers.name.as_str()
         );
         Err(document.fault(&["answers", &at.to_string(), "name"], what))

@@ -35,7 +35,7 @@ impl Manifest {
                     ("route", "`route` must be \"commit\", or the name of a route under [api.look]")
                 }
                 (Some(_), Some(_)) if reader.accepts_by_silence => {
-                    ("silence", "an API that gives no result has accepted nothing; remove `silence`")
+                    ("silence", "a missing result from an API cannot count as an acceptance; remove `silence`")
                 }
                 (Some(api), Some(route))
                     if route == COMMIT && reader.accepts_unnamed_rows && api.commit.delivered.contains(&202) =>
@@ -85,7 +85,10 @@ impl Manifest {
         match terms.map(|(key, _)| -> &str { key.get_ref() }).find(|term| !TERMS.contains(term)) {
             Some(term) => Err(document.fault(
                 &["contract", term],
-                format!("`{term}` is about a folder, which an API lacks; remove it, and say under [api] what each status proves"),
+                format!(
+                    "`{term}` applies to folders, not to an API; remove it, and say under [api] what each status \
+                     proves"
+                ),
             )),
             None => Ok(()),
         }
@@ -109,7 +112,7 @@ mod tests {
             ("\"{bytes}\", Up", "\"{length}\", Up", "no request states the file's size"),
             ("\"{metadata}\"", "'{chunk_end}'", "only in a request that carries a chunk"),
             ("keep = {", "# {", "{id} has no value here"),
-            ("\"{chunk_offset}\"", "'{at}'", "nothing says which chunk"),
+            ("\"{chunk_offset}\"", "'{at}'", "not identify its chunk"),
             ("{chunk_end}", "{end}", "{end} has no value here"),
             ("8_388_608", "0", "nonzero"),
             (&offset("delivered_values = [\"{chunk_end}\"]"), "", "get the same status"),
@@ -143,7 +146,7 @@ mod tests {
         for (old, new, line, words) in [
             ("file = 'own.wasm'", "builtin = 'sftp'", 6, "cannot deliver to an API"),
             ("file = 'own.wasm'", "builtin = 'https'", 10, "{id} has no value here"),
-            ("POST /u/{id}/done", "GET /u", 10, "must begin with POST or PUT"),
+            ("POST /u/{id}/done", "GET /u", 10, "must start with POST or PUT"),
             ("POST /u/{id}/done", "POST https://other.example/u", 10, "must begin with `/`"),
             ("{id}/done", "../done", 10, "`..`"),
             ("{id}/done", "{id/done", 10, "a single brace"),
@@ -157,8 +160,8 @@ mod tests {
             ("/d/{key}", "/d", 16, "must name the delivery"),
             ("[404]", "[404]\n[api.signing]\nheaders = ['Host']", 20, "the host sets Host"),
             ("[404]", "[404]\n[api.signing]\nheaders = ['idempotency-key']", 20, "the host sets idempotency-key"),
-            ("[404]", "[500]", 18, "cannot stand for an absent"),
-            ("[404]", "[404]\n[contract]\ncollects = true", 20, "`collects` is about a folder"),
+            ("[404]", "[500]", 18, "that a delivery is absent"),
+            ("[404]", "[404]\n[contract]\ncollects = true", 20, "`collects` applies to folders"),
         ] {
             let fault = Manifest::parse(&MANIFEST.replacen(old, new, 1)).unwrap_err();
             assert!(fault.line == line && fault.what.contains(words), "{new}: {fault}");

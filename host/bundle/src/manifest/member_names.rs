@@ -102,12 +102,15 @@ impl Manifest {
         } else if self.members().len() > 1 {
             (["member", "1"], "there can be no other [[member]]; remove it, or send a set with `split`")
         } else if is_archive {
-            (["options", "compress"], "they cannot share an archive; move `compress` into the member's `options`")
+            (["options", "compress"], "pieces cannot share an archive; move `compress` into the member's `options`")
         } else if contract.names_reused {
-            (["contract", "names_reused"], "they have no order in which to reuse a name; remove `names_reused`")
+            (
+                ["contract", "names_reused"],
+                "pieces are sent in any order and cannot reuse a name; remove `names_reused`",
+            )
         } else if contract.min_rows.is_some() || contract.min_percent.is_some() {
             let key = if contract.min_rows.is_some() { "min_rows" } else { "min_percent" };
-            (["contract", key], "a run has no size to judge; remove this term")
+            (["contract", key], "the size of the whole export cannot be checked; remove this term")
         } else if contract.empty.is_some_and(|rule| rule != SmallExportRule::Skip) {
             (["contract", "empty"], "a run without rows sends nothing; remove `empty`")
         } else {

@@ -358,7 +358,8 @@ impl Manifest {
             let mut answers = self.contract.acknowledgment.iter().flat_map(Acknowledgment::names);
             if let Some((_, answer)) = answers.find(|(_, answer)| overlap(name, answer, final_name, Final::Any)) {
                 return fault(format!(
-                    "the auxiliary name {name} matches the acknowledgment's name ({answer}), so the host would take its own file for the partner's answer; make them differ"
+                    "the auxiliary name {name} matches the acknowledgment's name ({answer}), so the host would \
+                     mistake its own file for the partner's answer; make them differ"
                 ));
             }
             if file.trigger && file.before_publish {
@@ -377,7 +378,8 @@ impl Manifest {
             return Err(document.fault(
                 &["contract", one.term],
                 format!(
-                    "`{}` must say where this is agreed: a document, a mail, a ticket; if it is not, leave it out",
+                    "`{}` must say where the partner agreed to this, such as a document, email or ticket; if they \
+                     have not, leave it out",
                     one.term
                 ),
             ));
@@ -391,7 +393,9 @@ impl Manifest {
         if self.contract.exclusive_create && !auxiliary.iter().any(|file| file.trigger) {
             return Err(document.fault(
                 &["contract", "exclusive_create"],
-                "with exclusive_create the partner sees the file while it is being written: add a [[contract.auxiliary]] with trigger = true, which shows that it is complete; if they get it only at its close, use whole_at_close instead",
+                "with exclusive_create the partner sees the file while it is being written: add a \
+                 [[contract.auxiliary]] with trigger = true, which shows that it is complete; if they get it only \
+                 after it is closed, use whole_at_close instead",
             ));
         }
         Ok(())

@@ -27,7 +27,7 @@ pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<S
         };
         let content = content.and_then(|content| {
             let fits = contents.len() + content.len() <= TOGETHER_BYTES;
-            fits.then_some(content).ok_or_else(|| "is too much: together, [files] can have at most 4 MiB".to_owned())
+            fits.then_some(content).ok_or_else(|| "is too large: together, [files] can have at most 4 MiB".to_owned())
         });
         match content {
             Ok(content) => contents.extend(["\0", options.entry(option).or_insert(content)]),

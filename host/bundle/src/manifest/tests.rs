@@ -144,7 +144,7 @@ fn each_semantic_fault_is_told_with_its_line_and_fix() {
             "use `accept_name` or `refuse_name` instead",
         ),
         (with("[contract.acknowledgment]\naccept = 'ok'\nperiod_seconds = 60\n"), 5, "`name` is missing"),
-        (with("[contract.acknowledgment]\nperiod_seconds = 60\n"), 5, "not defined how the partner answers"),
+        (with("[contract.acknowledgment]\nperiod_seconds = 60\n"), 5, "not say how the partner answers"),
         (
             with("[contract.acknowledgment]\nrefuse_name = '*.err'\nperiod_seconds = 60\n"),
             6,

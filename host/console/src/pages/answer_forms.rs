@@ -8,9 +8,12 @@ use waybill_api::requests::added_answers::{HandInAnswer, RecordAnswer};
 use crate::widgets::form::{Form, optional};
 
 pub(super) fn hand_in(destination: Uuid, stands_for: Option<Uuid>) -> Form {
-    let title = if stands_for.is_some() { "Hand in a mended copy" } else { "Hand in an answer" };
+    let title = if stands_for.is_some() { "Upload a corrected copy" } else { "Upload an answer" };
     Form::new::<HandInAnswer>(title, json!({ "destination": destination, "answer": stands_for }))
-        .means("A host reads it like one that it has fetched. It can settle an unknown outcome, and is shown as your word. This is final.")
+        .means(
+            "Waybill processes the file as an answer from the partner, and records that you uploaded it. It can \
+             settle an unknown outcome. You cannot undo this.",
+        )
         .with(html! { label { "File" input type="file" required; } })
         .reason()
 }
@@ -20,14 +23,16 @@ pub(super) fn record_for_job(job: Uuid) -> Form {
 }
 
 pub(super) fn record_in_place_of(answer: Uuid) -> Form {
-    let hint = "Its delivery key or id. This answer then needs no person any more, so first record what it says of other jobs, on their pages.";
+    let hint = "The job's delivery key or ID. This closes the answer, so if it also covers other jobs, record those \
+         first on their own pages.";
     with_statement(
         Form::new::<RecordAnswer>("Record what it says", json!({ "answer": answer })).required("job", "Job", hint),
     )
 }
 
 fn with_statement(form: Form) -> Form {
-    form.means("It counts as the partner's answer, and is shown as your word. It can settle an unknown outcome, and sends nothing again. This is final.")
+    form.means("This counts as the partner's answer, and is recorded with your name. It can settle an unknown \
+         outcome, but resends nothing. You cannot undo this.")
         .with(html! {
             label { "The partner has" select name="result" {
                 option value="" { "refused the rows below, and said nothing of the rest" }
@@ -36,8 +41,8 @@ fn with_statement(form: Form) -> Form {
                 option value="refused" { "refused the whole file" }
                 option value="received" { "received the file, and not decided yet" }
             } }
-            label { "Refused rows" textarea name="key_file" rows="3" spellcheck="false" {} small { "One key a line, with commas between its columns." } }
+            label { "Refused rows" textarea name="key_file" rows="3" spellcheck="false" {} small { "One key per line, with commas between its columns." } }
         })
-        .with(optional("their_reason", "text", "Why they refused", "Only people who may see content can read it."))
+        .with(optional("their_reason", "text", "Why they refused", "Visible only to people who can view file contents."))
         .required("reason", "How you know", "It is recorded with your name.")
 }

@@ -49,9 +49,9 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
         h1 { "Answers" }
         nav.tabs aria-label="Which answers" {
             a href=(tab("")) aria-current=[(!needs_person).then_some("page")] { "All" }
-            a href=(tab("true")) aria-current=[needs_person.then_some("page")] { "Need a person" }
+            a href=(tab("true")) aria-current=[needs_person.then_some("page")] { "Need attention" }
         }
-        section #answers.card data-live { (table.markup(if needs_person { "No answer needs a person." } else { "No answer was fetched." })) }
+        section #answers.card data-live { (table.markup(if needs_person { "No answer needs attention." } else { "No answer was fetched." })) }
         (pager(visit, page.next.as_deref()))
     };
     Ok(Page::new("Answers", body).with(table).live(5))
@@ -64,7 +64,7 @@ fn table(visit: &Visit<'_>, answers: &[FetchedAnswer]) -> Table {
             Cell::recent(visit, one.fetched_at),
             Cell::link(&one.name, &link(visit, one.answer)),
             Cell::name(&one.destination_name),
-            Cell::new(&state, html! { @if one.needs_person { span.badge.warn { "Needs a person" } " " } (state) }),
+            Cell::new(&state, html! { @if one.needs_person { span.badge.warn { "Needs attention" } " " } (state) }),
         ]
     };
     Table::new(["Fetched", "File", "Partner", "State"], answers.iter().map(row))
@@ -73,8 +73,11 @@ fn table(visit: &Visit<'_>, answers: &[FetchedAnswer]) -> Table {
 pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     let AnswerDetails { answer, sentence, parts } = visit.ask(ShowAnswer { answer: typed.to_owned() }).await?;
     let row = |part: &AnswerPart| {
-        let tie = Form::new::<TieAnswer>("Tie to a job", json!({ "answer": answer.answer, "part": part.part }))
-            .means("It then counts for that job, and can settle an unknown outcome. This is final.")
+        let tie = Form::new::<TieAnswer>("Match to a job", json!({ "answer": answer.answer, "part": part.part }))
+            .means(
+                "This part of the answer then applies to that job, and can settle an unknown outcome. You cannot \
+                 undo this.",
+            )
             .required("job", "Job", "Its delivery key or id.")
             .reason();
         let job = part.job.zip(part.delivery_key.as_ref());
@@ -87,20 +90,20 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
         ]
     };
     let dismiss = Form::new::<DismissAnswer>("Dismiss", json!({ "answer": answer.answer }))
-        .means("It then no longer needs a person. What is not tied counts for no job.")
+        .means("The answer no longer needs attention. Unmatched parts are not applied to any job.")
         .reason()
         .with(check("and_earlier", "Also dismiss all earlier answers of this partner"));
     let text = match &answer.text_sha256 {
         Some(version) if visit.may::<DownloadAnswer>() => {
             Some(audited(visit, &format!("text-{version}"), Box::pin(converted_text(visit, answer.answer))).await)
         }
-        Some(_) => Some(html! { small { "Seeing it needs the role downloader." } }),
+        Some(_) => Some(html! { small { "You need the downloader role to see this." } }),
         None => None,
     };
     let checksums = [
         ("SHA-256", &answer.sha256),
         ("Reader", &answer.reader),
-        ("Its SHA-256", &answer.reader_digest),
+        ("Reader SHA-256", &answer.reader_digest),
         ("Signed by", &answer.signed_by),
     ];
     let body = html! {
@@ -109,7 +112,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                 h1 { (answer.name) }
                 span.faint { "from " a href=(visit.destination_link(answer.destination)) { (answer.destination_name) } }
             }
-            section.card.verdict.(if answer.needs_person { "warn" } else { "idle" }) aria-label="How it stands" {
+            section.card.verdict.(if answer.needs_person { "warn" } else { "idle" }) aria-label="Status" {
                 p.headline { (prose(visit, &sentence)) }
                 div.buttons {
                     @if answer.state == AnswerState::Unreadable {
@@ -124,7 +127,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                     }
                 }
             }
-            @if !parts.is_empty() { (card("Parts", &Table::new(["Part", "Quotes", "Says", "Job", "How"], parts.iter().map(row)).markup(""))) }
+            @if !parts.is_empty() { (card("Parts", &Table::new(["Part", "Refers to", "Result", "Job", "Match"], parts.iter().map(row)).markup(""))) }
             @if let Some(text) = &text { (card("Converted text", text)) }
             (card("Details", &html! { dl {
                 dt { "Fetched" } dd { (time(visit, answer.fetched_at)) }
@@ -149,7 +152,7 @@ async fn converted_text(visit: &Visit<'_>, answer: uuid::Uuid) -> Result<Markup>
 
 fn fetch(title: &str, destination: uuid::Uuid) -> Form {
     Form::new::<FetchAnswers>(title, json!({ "destination": destination }))
-        .means("A host lists the partner's answers now, and reads again those that it could not read.")
+        .means("Waybill checks for new answers now, and retries any that it could not read.")
 }
 
 /// The card on the page of a destination whose answers a reader reads.
@@ -164,7 +167,7 @@ pub(super) async fn of_destination(visit: &Visit<'_>, profile: &DestinationProfi
         div.buttons {
             (fetch("Fetch now", id).button(visit))
             (answer_forms::hand_in(id, None).button(visit))
-            @if !latest.is_empty() { a href=(visit.link("/answers", &[("destination", &id.to_string())])) { "All its answers" } }
+            @if !latest.is_empty() { a href=(visit.link("/answers", &[("destination", &id.to_string())])) { "All answers" } }
         }
     };
     Ok(card("Answers", &body))
@@ -189,13 +192,13 @@ pub(super) async fn of_job(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup
             .hash_one(json!([standing.summary, answered.answers]).to_string());
         audited(visit, &format!("refused-{version}"), first_refused(visit, job)).await
     } else {
-        html! { small { "Seeing which rows were not accepted, and why, needs the role downloader." } }
+        html! { small { "You need the downloader role to see which rows were not accepted, and why." } }
     };
     Ok(html! {
         @if standing.has_rows_to_list { section #refused.card { h2 { "Rows that were not accepted" } (refused) } }
         section #answers.card {
             h2 { "Answers: " (standing.summary) }
-            (Table::new(["Fetched", "File", "Says", "How"], answered.answers.iter().map(row)).markup(""))
+            (Table::new(["Fetched", "File", "Result", "Match"], answered.answers.iter().map(row)).markup(""))
             @if let Some(answer) = standing.answer_with_differences.or(standing.answer_with_notices) { div.buttons { (notices_button(visit, answer)) } }
         }
     })
@@ -247,7 +250,7 @@ fn notices_button(visit: &Visit<'_>, answer: uuid::Uuid) -> Markup {
     html! {
         @if visit.may::<ListNotices>() {
             a.button href=(visit.link(&format!("/answers/{answer}/notices"), &[])) { "Show the records to review" }
-        } @else { small { "Seeing the records to review needs the role downloader." } }
+        } @else { small { "You need the downloader role to review these records." } }
     }
 }
 
@@ -262,13 +265,14 @@ pub(super) async fn notices(visit: &Visit<'_>, typed: &str) -> Result<Page> {
             Cell::name(&subject),
             Cell::text(&says),
             Cell::text(one.reason.as_deref().unwrap_or_default()),
-            job.map_or_else(|| Cell::text("not tied"), |(job, key)| Cell::link(key, &visit.job_link(job))),
+            job.map_or_else(|| Cell::text("not matched"), |(job, key)| Cell::link(key, &visit.job_link(job))),
         ]
     };
     let table = Table::new(["Row", "Result", "Reason", "Job"], page.items.iter().map(row));
     let body = html! {
         div.heading { h1 { "Records to review" } a.button href=(link(visit, typed)) { "Open the answer" } }
-        p { "These are notices, records that match no job, and what a changed reader has read differently. None of them alone is a reason to send a row again. Dismiss the answer once you have acted on them." }
+        p { "These records are notices, match no job, or were read differently after the reader changed. None of \
+             that alone is a reason to resend a row. Dismiss the answer once you have dealt with them." }
         section.card { (table.markup("The answer has no such records.")) }
         (pager(visit, page.next.as_deref()))
     };

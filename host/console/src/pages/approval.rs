@@ -29,12 +29,12 @@ pub(super) async fn cards(visit: &Visit<'_>, job: &JobSummary, buttons: &Markup)
         Some(last) if visit.may::<PreviewKeptFile>() => {
             audited(visit, &format!("rows-{}", last.sha256), first_rows(visit, job)).await
         }
-        Some(_) => html! { small { "Seeing the rows needs the role downloader." } },
+        Some(_) => html! { small { "You need the downloader role to see the rows." } },
         None => html! {},
     };
     html! { div #to-approve.columns.wide-first {
         section.card aria-label="Approval" { (warnings(visit, comparison)) (rows) (buttons) }
-        @if comparison.total.is_some() { section.card { h2 { "Beside the last files" } (beside_last_files(visit, comparison)) } }
+        @if comparison.total.is_some() { section.card { h2 { "Compared with recent files" } (beside_last_files(visit, comparison)) } }
     } }
 }
 
@@ -55,7 +55,7 @@ async fn first_rows(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup> {
         }
         _ => format!("The first {} of ", rows.len().min(FIRST_ROWS)),
     };
-    let query = if previews.tables.len() > 1 { format!(" of {}", table.query) } else { String::new() };
+    let query = if previews.tables.len() > 1 { format!(" from {}", table.query) } else { String::new() };
     let title = format!("{which}{}{query}", counted(table.total, "row"));
     let all =
         Form::new::<PreviewKeptFile>("Show the rows", json!({ "job": job.job, "rows": ALL_ROWS })).sent_on_opening();
@@ -111,9 +111,9 @@ fn beside_last_files(visit: &Visit<'_>, comparison: &Comparison) -> Markup {
     let sums = &comparison.files.own.figures.sums;
     let of_sum = |own: &AmountSum| {
         let title = if sums.iter().all(|sum| sum.query == own.query) {
-            "Sum".to_owned()
+            "Total".to_owned()
         } else {
-            format!("Sum of {}", own.query)
+            format!("Total for {}", own.query)
         };
         levels(visit, comparison, &title, &|figures| {
             let sum = figures.sums.iter().find(|sum| (&sum.query, &sum.currency) == (&own.query, &own.currency))?;

@@ -39,15 +39,15 @@ pub(super) async fn card(visit: &Visit<'_>, needs: &Attention) -> Result<Markup>
     let (first, more) = all.split_at(all.len().min(SHOWN_AT_FIRST));
     let first = try_join_all(first.iter().map(|item| row_with_action(visit, item))).await?;
     Ok(html! { @if !all.is_empty() {
-        section #attention.card aria-label="Needs a person" {
-            h2 { "Needs a person " span.count { (all.len()) } }
+        section #attention.card aria-label="Needs attention" {
+            h2 { "Needs attention " span.count { (all.len()) } }
             ul.inbox { @for row in first { (row) } }
             @if !more.is_empty() { details #more-attention {
                 summary { (more.len()) " more" }
                 ul.inbox { @for item in more { (row(visit, item, None, None)) } }
             } }
             @if needs.problem_count as usize > needs.problems.len() {
-                p.faint { "In all, " (number(needs.problem_count.into())) " files need a person. " a href=(visit.search_link("state:failed,rejected")) { "List the failed jobs" } }
+                p.faint { "In all, " (number(needs.problem_count.into())) " files need attention. " a href=(visit.search_link("state:failed,rejected")) { "List the failed jobs" } }
             }
         }
     } })
@@ -76,11 +76,11 @@ fn form_without_job(about: About<'_>) -> Option<Form> {
         About::File(missing) => Some(dismiss(missing.id)),
         About::Concern(Concern { kind, destination, .. }) if kind == "needs_attention" => Some(
             Form::new::<Resume>("Resume", json!({ "destination": destination }))
-                .means("Fix the cause first. Its waiting jobs are then tried at once."),
+                .means("Fix the cause first. Waiting jobs are retried as soon as you resume."),
         ),
         About::Check(check) if page_of_check(check).is_none() => Some(
             Form::new::<AcknowledgeFindings>("Snooze", json!({ "check": check }))
-                .means("What this check finds now raises no alert and sends no message for that time. New findings still count.")
+                .means("Silence alerts and notifications for the current findings. New findings are still reported.")
                 .with(html! { label { "For" select name="expires_in_seconds" {
                     @for (days, words) in [(1, "a day"), (7, "a week"), (30, "30 days")] { option value=(days * 86_400) { (words) } }
                 } } })

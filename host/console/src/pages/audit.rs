@@ -104,14 +104,14 @@ pub(super) fn action(name: &str) -> Cell {
 fn action_in_words(name: &str) -> String {
     match name.split_once('.').unwrap_or(("", name)) {
         ("job", "reconcile") => "settle the outcome".to_owned(),
-        ("job", "look") => "look at the partner".to_owned(),
-        ("job", "replace") => "retry with a replacement".to_owned(),
+        ("job", "look") => "check the partner's server".to_owned(),
+        ("job", "replace") => "retry the delivery".to_owned(),
         ("job", "resend") => "resend the file".to_owned(),
         ("job", "download") => "download the kept file".to_owned(),
         ("job", "preview") => "preview the kept file".to_owned(),
         ("job", "remove_file") => "remove the kept file".to_owned(),
         ("job", "refused_rows") => "see the refused rows".to_owned(),
-        ("answer", "hand_in") => "hand in an answer".to_owned(),
+        ("answer", "hand_in") => "upload an answer".to_owned(),
         ("row", "find") => "see why a row was refused".to_owned(),
         ("destination", "pause") => "disable destination".to_owned(),
         (_, verb) if verb.contains('_') => verb.replace('_', " "),

@@ -41,7 +41,7 @@ fn bar(visit: &Visit<'_>, figures: &BalanceFigures, checked: &Markup, is_named: 
             figcaption { small {
                 @if is_named { b { (figures.subject) } ". " }
                 (checked) @if let Some(horizon) = figures.horizon { ", back to " (recent(visit, horizon)) }
-                @if shares().next().is_none() { ". It had no rows." }
+                @if shares().next().is_none() { ". No rows were found." }
             } }
             (stacked(shares().map(|share| (tone(share.standing), share.rows))))
             ul.legend { @for share in shares() { li {

@@ -68,10 +68,11 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
         }
         div #inbox data-live {
             @if day.held {
-                p.note.warn { "The database was restored. A file that is not shown as delivered may have been delivered in the time that was lost. " a href=(visit.link("/system/database", &[])) { "See what is held" } }
-            } @else if items.is_empty() { p.card.all-well.good { "Nothing needs a person." } }
+                p.note.warn { "The database was restored. A file that is not shown as delivered may have been \
+                     delivered after the backup was taken. " a href=(visit.link("/system/database", &[])) { "See the affected jobs" } }
+            } @else if items.is_empty() { p.card.all-well.good { "Nothing needs attention." } }
             @if shown != today && !items.is_empty() {
-                a href=(visit.link("/", &[])) { (counted(items.len() as u64, "thing")) @if items.len() == 1 { " needs" } @else { " need" } " a person now" }
+                a href=(visit.link("/", &[])) { (counted(items.len() as u64, "thing")) @if items.len() == 1 { " needs" } @else { " need" } " attention now" }
             }
             (inbox)
         }

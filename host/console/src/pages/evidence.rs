@@ -12,7 +12,7 @@ use crate::widgets::text::{number, prose, times};
 
 pub(super) fn section(visit: &Visit<'_>, history: &JobHistory, zone: Option<&Zone>) -> Markup {
     let Some(authorized) = history.events.iter().find(|event| event.kind == "DeliveryAuthorized") else {
-        return html! { p.empty { "The record has no authorized delivery by this job itself, so there is nothing to compare." } };
+        return html! { p.empty { "There is no record that this job started an upload, so there is nothing to compare." } };
     };
     let read = |event: &RecordedEvent| evidence_codes::from_stored(event.detail.clone()?).ok();
     let all: Vec<_> = history.events.iter().filter_map(|event| Some((event, read(event)?))).collect();
@@ -36,10 +36,10 @@ pub(super) fn section(visit: &Visit<'_>, history: &JobHistory, zone: Option<&Zon
                 }
                 (witness(authorized))
             }
-            @for (name, meaning, seen) in [("Baseline", "Under that name before we sent it", baseline), ("Found", "Under that name afterwards. A look that finds the same again adds no record.", found)] {
+            @for (name, meaning, seen) in [("Before", "On the partner's server before sending", baseline), ("After", "On the partner's server after sending. Repeat checks with the same result are not listed.", found)] {
                 div {
                     h3 { (name) small { (meaning) } }
-                    @if let Some((event, look)) = seen { (listing(look, history)) (witness(event)) } @else { p { "No look is recorded." } }
+                    @if let Some((event, look)) = seen { (listing(look, history)) (witness(event)) } @else { p { "No check is recorded." } }
                 }
             }
         }
@@ -73,11 +73,13 @@ fn listing(look: &Listing, history: &JobHistory) -> Markup {
             Found::Absent if look.vanished_on_read() => { p { "The file was there, and vanished when Waybill read it back." } }
             Found::Absent => { p { "No file." } }
             Found::NotVisible { why } => { p { "The server does not show it: " (why) } }
-            Found::Unknown { why } => { p { "It could not be seen: " (why) } }
+            Found::Unknown { why } => { p { "The check failed: " (why) } }
             Found::Present(entry) => { dl {
                 dt { "Name" } dd { code { (look.at) } }
                 dt { "Bytes" } dd { @if let Some(bytes) = entry.bytes { (number(bytes)) (mark(entry.bytes == history.job.bytes)) } @else { "not shown" } }
-                dt { "SHA-256" } dd { @if let Some(digest) = look.sha256 { code { (digest) } (mark(Some(digest.to_string()) == history.job.sha256)) } @else { span.badge.idle { "not read" } small { "It is over the read-back limit, the partner collects files at once, or it was not needed or allowed." } } }
+                dt { "SHA-256" } dd { @if let Some(digest) = look.sha256 { code { (digest) } (mark(Some(digest.to_string()) == history.job.sha256)) } @else { span.badge.idle { "not read" } small { "Waybill did not download the file to verify it. The \
+                     file was too large, the partner collects files \
+                     immediately, or a download was not needed or allowed." } } }
             } }
         }
     }

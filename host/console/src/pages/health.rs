@@ -27,15 +27,15 @@ pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Markup {
                     @if check.can_be_acknowledged() { small { (prose(visit, &check.advice)) } }
                 }
                 @if check.can_be_acknowledged() { (acknowledge(check).button(visit)) }
-                @else { a.button href=(visit.link("/", &[])) { "Open the day" } }
+                @else { a.button href=(visit.link("/", &[])) { "Open Today" } }
             } }
             @for check in checks.iter().filter(|check| !check.acknowledged.is_empty()) { li {
                 span.badge.idle { (name(check)) }
                 div { @for one in &check.acknowledged {
-                    p { (prose(visit, &one.finding)) } small { (one.by) " acknowledged this until " (time(visit, one.until)) ": " (one.reason) }
+                    p { (prose(visit, &one.finding)) } small { (one.by) " snoozed this until " (time(visit, one.until)) ": " (one.reason) }
                 } }
-                (Form::new::<AcknowledgeFindings>("Withdraw", json!({ "check": check.check, "expires_in_seconds": 0 }))
-                    .means("These findings count again.").reason().button(visit))
+                (Form::new::<AcknowledgeFindings>("End snooze", json!({ "check": check.check, "expires_in_seconds": 0 }))
+                    .means("These findings will raise alerts again.").reason().button(visit))
             } }
         }
     };
@@ -45,7 +45,7 @@ pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Markup {
 fn acknowledge(check: &Diagnosis) -> Form {
     let times = [("4 hours", 4), ("a day", 24), ("a week", 7 * 24), ("30 days", 30 * 24), ("a year", 365 * 24)];
     Form::new::<AcknowledgeFindings>("Snooze", json!({ "check": check.check }))
-        .means("What this check finds now raises no alert and sends no message for a time. New findings still do.")
+        .means("Silence alerts and notifications for the current findings. New findings are still reported.")
         .with(html! { label { "For" select name="expires_in_seconds" { @for (name, hours) in times { option value=(hours * 3600) selected[hours == 24] { (name) } } } } })
         .reason()
 }
@@ -56,7 +56,7 @@ pub(super) fn channels(visit: &Visit<'_>, names: &[String]) -> Markup {
             .means("All recipients of this channel get it.")
     };
     let body = html! {
-        @if names.is_empty() { p.note.warn { "Nobody is told when a delivery fails. Add " code { "[[notify]]" } " to the host's configuration, for mail, Slack or Teams." } }
+        @if names.is_empty() { p.note.warn { "Nobody is notified when a delivery fails. Add " code { "[[notify]]" } " to the host's configuration, for mail, Slack or Teams." } }
         ul.rows { @for name in names { li { div { (name) } (test(name).button(visit)) } } }
     };
     card("Mail and chat", &body)

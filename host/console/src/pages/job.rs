@@ -67,13 +67,13 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                             (evidence::section(visit, &history, zone.as_ref()))
                         }))
                         (folded("timeline", "Timeline", &timeline(visit, &story.timeline, zone.as_ref())))
-                        (folded("requests", "Requests and their answers", &requests(visit, &history)))
+                        (folded("requests", "Audit log", &requests(visit, &history)))
                     }
                 }
                 div.stack {
                     div.details { (card("Details", &details(visit, job, &story, &destination))) }
-                    @if family.items.len() > 1 { (card("Jobs with this key", &html! { ul.rows { @for other in family.items.iter().rev() { li {
-                        div { a href=(visit.job_link(other.job)) { @if other.replaces.is_some() { "Replacement" } @else { "Original" } } @if other.job == job.job { " (this one)" } }
+                    @if family.items.len() > 1 { (card("Jobs for this delivery", &html! { ul.rows { @for other in family.items.iter().rev() { li {
+                        div { a href=(visit.job_link(other.job)) { @if other.replaces.is_some() { "Retry" } @else { "Original" } } @if other.job == job.job { " (this one)" } }
                         (state_badge(Badge::of_job(other)))
                     } } } })) }
                 }
@@ -144,7 +144,7 @@ fn details(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &Des
             @for (name, value) in &job.reply_fields { dt { "Their " (name) } dd { code { (value) } } }
             @if let Some(name) = &job.uploaded_as { dt { "Uploaded as" } dd { code { (name) } } }
             @if let Some(rows) = job.rows { dt { "Rows" } dd { (number(rows)) } }
-            @if let Some(serial) = job.serial { dt { "Number" } dd { (serial) } }
+            @if let Some(serial) = job.serial { dt { "Serial number" } dd { (serial) } }
             @for (name, at) in [("Created", Some(job.created_at)), ("Delivered", delivered), ("Not before", job.not_before), ("Deadline", job.deadline), ("Not after", job.not_after)] {
                 @if let Some(at) = at { dt { (name) } dd { (times(visit, at, destination.zone().as_ref())) } }
             }
@@ -159,7 +159,7 @@ fn details(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &Des
             dt { "Attempts" } dd { (job.attempts) }
             dt { "Job id" } dd { a href=(visit.job_link(job.job)) { code { (job.job) } } }
         }
-        a href=(visit.link(&format!("/v1/jobs/{}/history", job.job), &[])) { "Download the whole record" }
+        a href=(visit.link(&format!("/v1/jobs/{}/history", job.job), &[])) { "Download the full history" }
     }
 }
 
@@ -187,5 +187,6 @@ fn requests(visit: &Visit<'_>, history: &JobHistory) -> Markup {
             audit::outcome(one.outcome.as_deref()),
         ]
     });
-    Table::new(["When", "Who", "Request", "Reason", "Answer"], rows).markup("None is in the audit.")
+    Table::new(["When", "Who", "Request", "Reason", "Result"], rows)
+        .markup("The audit log has no entries for this job.")
 }

@@ -202,16 +202,17 @@ pub(super) fn scope_lines(job: &JobSummary) -> impl Iterator<Item = String> {
 /// The form for an action. `None` if the action is done on another page.
 fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
     let (shown, all) = (page.job, page.destinations);
-    let parameters = html! { label { "Parameters" textarea name="scope" rows="3" { (scope_lines(shown).collect::<Vec<_>>().join("\n")) } small { "name=value, one a line." } } };
+    let parameters = html! { label { "Parameters" textarea name="scope" rows="3" { (scope_lines(shown).collect::<Vec<_>>().join("\n")) } small { "name=value, one per line." } } };
     let cannot_upload = optional(
         "cannot_upload",
         "text",
         label(Input::CannotUpload),
-        "Needed only if one might. If you are wrong, the partner may get the file twice.",
+        "Required only if an earlier attempt might still be running. If you are wrong, the partner may get the file \
+         twice.",
     );
     Some(match *action {
-        Action::Look(job) if is_held => Form::new::<partners::SearchDestination>("Look at the partner", json!({ "job": job.id, "destination": shown.destination })),
-        Action::Look(job) => Form::new::<job_changes::RequestLook>("Look at the partner", json!({ "job": job.id })),
+        Action::Look(job) if is_held => Form::new::<partners::SearchDestination>("Check for the file", json!({ "job": job.id, "destination": shown.destination })),
+        Action::Look(job) => Form::new::<job_changes::RequestLook>("Check for the file", json!({ "job": job.id })),
         Action::Cancel(job) => Form::new::<job_changes::CancelJob>(match shown.status.as_str() { "Queued" => "Cancel the job", "Running" => "Request cancellation", _ => "Cancel the delivery" }, json!({ "job": job.id })).reason(),
         Action::Dismiss(job) => dismiss(job.id),
         Action::Approve { job, checksum: None, .. } => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
@@ -232,13 +233,13 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::Edit { job, version } => Form::new::<job_changes::EditJob>("Change the job", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "scope": {} }))
             .with(parameters)
             .with(html! { label { "Destination" select name="destination" { @for one in all { option value=(one.destination) selected[one.destination == shown.destination] { (one.name) } } } } })
-            .with(optional("not_before", "datetime-local", "New start time", "Without it, the start time stays as it is.")),
+            .with(optional("not_before", "datetime-local", "New start time", "Leave blank to keep the current start time.")),
         Action::Create { destination: Some(destination), needs_key, .. } => {
             let form = Form::new::<job_changes::CreateJob>("Create a new job", json!({ "destination": destination })).with(parameters);
             if needs_key {
-                form.required("delivery_key", "Delivery key", "This job's key is used up, so the new job needs another.")
+                form.required("delivery_key", "Delivery key", "This job's key cannot be reused, so enter a new one.")
             } else {
-                form.with(optional("delivery_key", "text", "Delivery key", "Without it, one is made."))
+                form.with(optional("delivery_key", "text", "Delivery key", "Leave blank to generate one."))
             }
         }
         Action::EnableDestination { destination, .. } => Form::new::<Resume>("Resume", json!({ "destination": destination })).reason(),
@@ -256,11 +257,11 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
         }.reason().with(html! {
             @let removed = html! { label.check { input type="checkbox" name="file_removed" required[file_removed]; (label(Input::FileRemoved)) } };
             @if file_removed { (removed) }
-            @if page.can_build_anew() { label.check { input type="checkbox" name="build_anew"; "Build the file anew with today's data, in place of the kept one" } }
+            @if page.can_build_anew() { label.check { input type="checkbox" name="build_anew"; "Rebuild the file from current data instead of sending the stored copy" } }
             (rarely_needed(&html! {
                 @if !file_removed { (removed) }
                 (cannot_upload)
-                (optional("overwrite_agreement", "text", label(Input::OverwriteAgreement), "Where it is written down. Without it, nothing is overwritten."))
+                (optional("overwrite_agreement", "text", label(Input::OverwriteAgreement), "Where the agreement is documented. If you leave this blank, nothing is overwritten."))
             }))
         }),
         Action::Show(_) | Action::Explain(_) | Action::Watch(_) | Action::Create { .. } | Action::ListJobs { .. } | Action::ListDestinations { .. }

@@ -78,7 +78,7 @@ fn built(job: &JobSummary, story: &Story, destination: &DestinationProfile) -> S
     } else if job.failure_reason.as_deref() == Some("BuildFailed") {
         Step::new("Built", Tone::Bad).saying("failed")
     } else if job.status == "Running" {
-        Step::new("Built", Tone::Busy).saying("under way")
+        Step::new("Built", Tone::Busy).saying("in progress")
     } else {
         ahead("Built", job)
     }
@@ -87,7 +87,7 @@ fn built(job: &JobSummary, story: &Story, destination: &DestinationProfile) -> S
 fn approved(job: &JobSummary, destination: &DestinationProfile) -> Option<Step> {
     let kept = job.kept_files.last();
     if job.awaits_approval {
-        Some(Step::new("Approved", Tone::Warn).saying("waits for a person"))
+        Some(Step::new("Approved", Tone::Warn).saying("waiting for approval"))
     } else if let Some((file, person)) = kept.and_then(|file| Some((file, file.approved_by.as_ref()?))) {
         Some(Step::new("Approved", Tone::Good).saying(format!("by {person}")).at(file.approved_at))
     } else {
@@ -118,7 +118,7 @@ fn delivered(job: &JobSummary, story: &Story) -> Step {
         (DeliveryState::Unknown | DeliveryState::Found, _) => step(Tone::Warn).saying("not known"),
         (_, Some(set)) => step(Tone::Warn).saying(format!("{} of {} files", set.delivered, set.files)),
         (DeliveryState::UnderWay, _) if job.status == "Delivering" || !is_open(job) => {
-            step(Tone::Busy).saying("under way")
+            step(Tone::Busy).saying("in progress")
         }
         _ if job.failure_reason.as_ref().is_some_and(|reason| reason != "BuildFailed") => {
             step(Tone::Bad).saying("failed")

@@ -40,13 +40,16 @@ fn bulk_actions() -> Vec<BulkAction> {
     vec![
         BulkAction {
             form: Form::new::<CancelJobs>("Cancel the jobs", json!({}))
-                .means("A queued job is canceled, and a running one is asked to stop. Each job gets its own answer.")
+                .means("Queued jobs are canceled, and running jobs are asked to stop. You see a result for each job.")
                 .reason(),
             field: "previewed",
         },
         BulkAction {
             form: Form::new::<GiveUp>("Give up", json!({}))
-                .means("No file of these deliveries leaves any more. A job that owes rows is left as it is: give it up on its page.")
+                .means(
+                    "Nothing more is sent for these deliveries. Jobs with owed rows are not changed: give those \
+                     up on their own pages.",
+                )
                 .reason(),
             field: "each_job",
         },
@@ -80,7 +83,8 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
             let none = if search.is_empty() {
                 "No jobs yet."
             } else {
-                "No job of this tenant matches. A part of a key, file name or reference is found only in the newest 5,000 jobs."
+                "No jobs match in this tenant. Partial keys, file names and references are searched only in the \
+                 newest 5,000 jobs."
             };
             (
                 html! { @if let Some(understood) = &page.understood { p.faint { (understood) } } div.card.jobs { (table.markup(none)) @if page.items.is_empty() { (elsewhere(visit, &search, &destinations)) } } (pager(visit, page.next.as_deref())) },
@@ -123,16 +127,16 @@ pub(super) async fn cancel(visit: &Visit<'_>) -> Result<Page> {
     let jobs = &preview.about.jobs;
     let known = json!({ "previewed": jobs.iter().map(|job| job.job).collect::<Vec<_>>() });
     let form = Form::new::<CancelJobs>("Cancel them", known)
-        .means(&format!("{} Only the jobs below are canceled, and each gets its own answer.", preview.sentence))
+        .means(&format!("{} Only the jobs below are canceled. You see a result for each one.", preview.sentence))
         .reason();
     let body = html! {
         div.heading {
-            h1 { @if search.is_empty() { "Cancel all jobs of this tenant" } @else { "Cancel the jobs of " code { (search) } } }
+            h1 { @if search.is_empty() { "Cancel all jobs of this tenant" } @else { "Cancel the jobs matching " code { (search) } } }
             a href=(visit.search_link(&search)) { "Back to the list" }
         }
         @if let Some(understood) = &preview.about.understood { p.faint { (understood) } }
         @if !jobs.is_empty() { div.card { (form.inline(visit)) } }
-        div.preview { (card("As they were when this page was opened", &table(visit, jobs).markup("All that match have ended, so there is nothing to cancel."))) }
+        div.preview { (card("Matching jobs when this page was opened", &table(visit, jobs).markup("All matching jobs have ended, so there is nothing to cancel."))) }
     };
     Ok(Page::new("Cancel jobs", body))
 }
@@ -197,7 +201,7 @@ fn download(visit: &Visit<'_>, jobs: &[JobSummary]) -> Table {
 fn remark(job: &JobSummary) -> Option<String> {
     let answer = job.result().map(str::to_owned).or(job.answer.as_ref().map(PartnerAnswer::in_few_words));
     let answer = answer.map(|words| format!("Partner: {words}"));
-    job.alert.clone().or(answer).or(job.awaits_standing_order.then(|| "It awaits a standing order.".to_owned()))
+    job.alert.clone().or(answer).or(job.awaits_standing_order.then(|| "It will be retried automatically.".to_owned()))
 }
 
 pub(super) fn search_box(visit: &Visit<'_>, destinations: &[DestinationSummary]) -> Markup {

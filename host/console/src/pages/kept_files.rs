@@ -60,7 +60,7 @@ pub(super) fn approval(
         _ if !by_second_person => None,
         (false, _) => Some("Needs the role approver."),
         (true, false) => {
-            Some("A sign-in link does not prove your name. Sign in with your own token, or your company's account.")
+            Some("A sign-in link does not verify your identity. Sign in with your own token or your company account.")
         }
         (true, true) => None,
     };
@@ -82,7 +82,12 @@ pub(super) fn resend(known: Value, is_set: bool) -> Form {
     if is_set {
         return Form::new::<Resend>("Resend all", known).reason().with(super::rows::anyway());
     }
-    let name = optional("name", "text", "Another name", "Without it, the file has its first name, which must be free.");
+    let name = optional(
+        "name",
+        "text",
+        "Another name",
+        "Leave blank to use the original name, which must not exist on the partner's server.",
+    );
     Form::new::<Resend>("Resend", known).reason().with(name).with(super::rows::anyway())
 }
 
@@ -133,7 +138,7 @@ fn downloads(visit: &Visit<'_>, job: &JobSummary, file: &KeptFileSummary) -> Mar
     html! {
         @if visit.may::<DownloadKeptFile>() {
             a.button href=(link("")) { "Download" }
-            @if file.clear_text.is_some() { a.button href=(link("true")) { "Download the clear text" } }
+            @if file.clear_text.is_some() { a.button href=(link("true")) { "Download unencrypted" } }
         }
     }
 }

@@ -88,7 +88,7 @@ pub async fn show(mut visit: Visit<'_>, path: &str) -> Reply {
             (
                 status,
                 Page::new(
-                    "No page",
+                    "Page unavailable",
                     html! { h1 { "This page cannot be shown" } (refusal(visit, OperationError::Refused(refused))) },
                 ),
             )

@@ -40,17 +40,18 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
     let schedules = visit.ask(ListSchedules { runs: Some(0) }).await?;
     let is_scheduled = schedules.iter().any(|one| one.destination == profile.summary.destination && !one.removed);
     let overlap = html! { @if is_scheduled && !profile.withholds_rows && parameters::uses_period(&profile) { p.note.warn {
-        "Its schedule sends every period by itself, so the partner may get the rows of this job twice. To send the current period early, use "
+        "The schedule already sends every period, so the partner may get this job's rows twice. To send the current \
+         period early, use "
         a href=(visit.destination_link(profile.summary.destination)) { "Run now on the partner's page" } "."
     } } };
     let example = html! { @if !last.is_empty() { small { "The last delivery had " code { (last.join(", ")) } "." } } };
     let known = json!({ "destination": profile.summary.destination });
     let common = html! {
-        (optional("delivery_key", "text", "Delivery key", "What you and the partner call this delivery. Without it, one is made."))
+        (optional("delivery_key", "text", "Delivery key", "What you and the partner call this delivery. Leave blank to generate one."))
         details {
             summary { "Times" }
             div.fields {
-                (optional("not_before", "datetime-local", "Not before", "Without it, the job starts at once."))
+                (optional("not_before", "datetime-local", "Not before", "Leave blank to start now."))
                 (optional("deadline", "datetime-local", "Deadline", "An alert is raised if it is not delivered by then."))
                 (optional("not_after", "datetime-local", "Not after", "After this time it is not sent any more."))
             }

@@ -26,7 +26,7 @@ pub(super) fn fields(profile: &DestinationProfile) -> Markup {
         @for name in used.iter().filter(|name| !PERIOD.contains(&name.as_str())) {
             label {
                 span { "Parameter " code { (name) } @if !is_required { " " span.faint { "(unless the plugin sets it)" } } }
-                input name={ "scope." (name) } required[is_required] pattern=r".*\S.*" title="More than blanks";
+                input name={ "scope." (name) } required[is_required] pattern=r".*\S.*" title="Must not be blank";
             }
         }
         @if uses_period(profile) {
@@ -42,7 +42,7 @@ pub(super) fn fields(profile: &DestinationProfile) -> Markup {
                 summary { "Other parameters" }
                 div.fields { label {
                     "Parameters for the plugins" textarea name="scope" rows="2" {}
-                    small { "name=value, one a line." @if let Some(others) = &others { " Allowed are " (others.join(", ")) "." } }
+                    small { "name=value, one per line." @if let Some(others) = &others { " Allowed: " (others.join(", ")) "." } }
                 } }
             }
         }

@@ -95,12 +95,12 @@ async fn overview(visit: &Visit<'_>, profile: &DestinationProfile, schedules: &[
             @if let Some(last) = last_days.first() { (on_time(visit, last)) }
         }
         @if let Some(problem) = schedules.iter().find_map(schedules::problem) {
-            p.note.warn { a href=(visit.tab_link(summary.destination, "schedule")) { "A schedule needs a person." } " " (problem) }
+            p.note.warn { a href=(visit.tab_link(summary.destination, "schedule")) { "A schedule needs attention." } " " (problem) }
         }
         (inbox)
         div.jobs { (card("Last deliveries", &html! {
             (super::jobs::table(visit, &jobs.items).markup("No jobs yet."))
-            @if !jobs.items.is_empty() { a href=(visit.search_link(&format!("destination:\"{}\"", summary.name))) { "All its jobs" } }
+            @if !jobs.items.is_empty() { a href=(visit.search_link(&format!("destination:\"{}\"", summary.name))) { "All jobs" } }
         })) }
     })
 }
@@ -109,7 +109,7 @@ fn balance(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
     let (record, destination) = (&profile.record_of_rows, profile.summary.destination);
     let owed: u64 = record.owed.values().sum();
     let check = Form::new::<BalanceRows>("Balance now", json!({ "destination": destination }))
-        .means("The record is checked against the source. Nothing is sent.");
+        .means("Waybill compares its ledger of sent rows with your database. Nothing is sent.");
     card(
         "Balance",
         &html! {
@@ -124,10 +124,10 @@ fn on_time(visit: &Visit<'_>, last: &LastDays) -> Markup {
     card(
         "Files on time",
         &html! {
-            p.figure title="By its deadline, or without one on the day on which it was due" {
+            p.figure title="Delivered by the deadline, or on the due date if there is no deadline" {
                 @if let Some(percent) = counts.percent() {
                     b { (percent) "%" } " " span.faint { (number(counts.on_time.into())) " of " (number(counts.files.into())) " in the last 30 days" }
-                } @else { b { "–" } " " span.faint { "no file counts yet" } }
+                } @else { b { "–" } " " span.faint { "no data yet" } }
             }
             (strip(visit, last))
             div.heading {
@@ -146,7 +146,8 @@ fn schedule(visit: &Visit<'_>, profile: &DestinationProfile, all: &[ScheduleSumm
         "Schedule",
         &html! {
             @if let Some(expected) = &profile.expected { p { (prose(visit, expected)) } }
-            @else if all.is_empty() { p.faint { "None. People or programs create its jobs, and nobody is told if one is missing. To be told, add " code { "[destination.expected]" } " to destinations.toml." } }
+            @else if all.is_empty() { p.faint { "There is no schedule, so jobs are created manually or through the \
+                 API. To be notified when a file is missing, add " code { "[destination.expected]" } " to destinations.toml." } }
             (schedules::of_destination(visit, all, if runs.len() > 1 { runs } else { &[] }))
         },
     )

@@ -46,14 +46,17 @@ pub(super) fn main(
 
 pub(super) fn pause(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
     let form = Form::new::<PauseDestination>("Disable", known(profile))
-        .means("Its jobs wait in the queue until somebody resumes it. Jobs that have started go on.")
+        .means("New and queued jobs wait until someone resumes this partner. Running jobs continue.")
         .reason();
     html! { @if profile.summary.status != DISABLED { (form.button(visit)) } }
 }
 
 pub(super) fn retire(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
     let form = Form::new::<RetireDestination>("Retire", known(profile))
-        .means("Its schedules end, it takes no new jobs, and it leaves the lists. Whatever is owed still needs a person. Its history stays, and Resume undoes this.")
+        .means(
+            "Retiring a partner stops its schedules, refuses new jobs and hides it from lists. Anything still \
+             owed continues to need attention. Its history is kept, and Resume undoes this.",
+        )
         .reason()
         .with(form::check("dry_run", "Only show what is still owed"));
     html! { @if profile.summary.status != RETIRED { div.buttons { (form.button(visit)) } } }
@@ -69,9 +72,9 @@ pub(super) fn remedies(visit: &Visit<'_>, profile: &DestinationProfile) -> Marku
         return html! { a.button href=(visit.tab_link(profile.summary.destination, "rows")) { "Open the ledger" } };
     }
     let means = if profile.summary.status == RETIRED {
-        "It takes jobs again, and the next run of each schedule covers the whole time since its last one."
+        "The partner accepts jobs again. The next run of each schedule covers the whole time since its last run."
     } else {
-        "Its waiting jobs are tried at once."
+        "Waiting jobs are retried immediately."
     };
     let resume = Form::new::<Resume>("Resume", known(profile)).means(means).reason();
     let resume = resume.with(html! { @if profile.summary.next.is_some() { (super::rows::anyway()) } });
@@ -118,7 +121,7 @@ async fn run_now(visit: &Visit<'_>, profile: &DestinationProfile, schedule: Opti
         .means(&plan.contents)
         .with(html! { @if !["ready", "refused", "query fails"].contains(&profile.summary.status.as_str()) { p.note.warn { "The job waits until the destination is ready." } } })
         .with(html! { @if schedule.is_none() { (parameters::fields(profile)) } })
-        .with(optional("delivery_key", "text", "Delivery key", "What you and the partner call this delivery. Without it, one is made."));
+        .with(optional("delivery_key", "text", "Delivery key", "What you and the partner call this delivery. Leave blank to generate one."));
     Ok(form.button(visit))
 }
 

@@ -44,11 +44,11 @@ pub(super) async fn tab(visit: &Visit<'_>, profile: &DestinationProfile) -> Resu
                     p { (counter.sentence) }
                     (state_serial(&counter.about).button(visit))
                 })) }
-                @if let Some(given) = &order.about.order { (card("Standing order", &html! {
+                @if let Some(given) = &order.about.order { (card("Automatic retry", &html! {
                     p { (sentence(&order.sentence)) }
                     @if order.outcome == "Held" {
-                        (Form::new::<GiveStandingOrder>("Give it again", json!({ "destination": id, "times": given.times }))
-                            .means("It then covers the jobs that fail from now on, in your name.").reason().button(visit))
+                        (Form::new::<GiveStandingOrder>("Turn on again", json!({ "destination": id, "times": given.times }))
+                            .means("Jobs that fail from now on are retried automatically, in your name.").reason().button(visit))
                     }
                 })) }
                 (card("Contract", &html! { ul.steps { @for term in &profile.contract { li { (sentence(term)) } } } }))
@@ -100,7 +100,7 @@ fn server(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit:
         dt { "Address" } dd { @if let Some(address) = address { code { (address) } } @else { "a directory on the host" } }
         @if let Some(setup) = setup {
             dt { @if setup.routes.is_some() { "Path" } @else { "Folder" } }
-            dd { @if setup.folder == "." { "the login's own" } @else { code { (setup.folder) } } }
+            dd { @if setup.folder == "." { "the account's home directory" } @else { code { (setup.folder) } } }
             @for route in setup.routes.iter().flatten() { dt { "Route" } dd { (route) } }
             @for key in setup.keys.iter().filter(|key| !protects_file(key)) { (key_row(visit, key)) }
         }
@@ -154,20 +154,20 @@ fn files_to_edit(profile: &DestinationProfile, setup: Option<&DestinationSetup>)
 }
 
 fn state_serial(counter: &SerialCounter) -> Form {
-    Form::new::<StateSerial>("State the last number", json!({ "destination": counter.destination }))
-        .required("last", "Last number", "The highest that may have reached them. State it again to mend a slip.")
+    Form::new::<StateSerial>("Set the last number", json!({ "destination": counter.destination }))
+        .required("last", "Last number", "The highest serial number that may have reached the partner. If you make a mistake, set it again.")
         .with(html! {
             @if let Some(period) = &counter.period { label {
                 span { "Date" }
                 input name="date" type="date" value=[counter.date_to_state.as_ref().or(counter.date.as_ref())] required;
-                small { "The counter starts again each " (period) ". The number is the last of this date's " (period) "." }
+                small { "The counter resets each " (period) ". Enter the last number used in this date's " (period) "." }
             } }
-            @if counter.wraps { label.check { input type="checkbox" name="started_again"; "The counter has started again since the latest number on record" } }
+            @if counter.wraps { label.check { input type="checkbox" name="started_again"; "The counter has wrapped around since the last recorded number" } }
         })
         .with(html! { @for open in &counter.in_doubt { label {
             span { "The open delivery " code { (open.delivery_key) } " has the number " (open.serial) }
             select name={ "jobs." (open.job) } {
-                option value="" { "Choose, if that is not above the last number" }
+                option value="" { "Choose one, unless this is higher than the last number" }
                 option value="keep" { "Keep it: they have no file with that number" }
                 @if open.can_be_renumbered { option value="renumber" { "Renumber it: they have another file with that number" } }
             }

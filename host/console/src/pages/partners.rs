@@ -53,7 +53,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
                     p.note.bad { b { "In the bundle " (bundle.bundle.as_deref().unwrap_or_default()) } ", " (prose(visit, why)) }
                 }
                 @if let Some(why) = bundle.problems.first().or(bundle.destinations.iter().find(|one| one.is_refused() && (is_whole || !one.server.is_empty())).and_then(|one| one.why.as_ref())) {
-                    p.note.bad { b { @if is_whole { "The bundle " } @else { "A destination of the bundle " } (bundle.bundle.as_deref().unwrap_or_default()) " is refused: " } (prose(visit, why)) @for more in bundle.problems.iter().skip(1) { "\n" (prose(visit, more)) } }
+                    p.note.bad { b { @if is_whole { "The bundle " } @else { "A destination of the bundle " } (bundle.bundle.as_deref().unwrap_or_default()) " could not be loaded: " } (prose(visit, why)) @for more in bundle.problems.iter().skip(1) { "\n" (prose(visit, more)) } }
                 }
             } }
         }
@@ -69,7 +69,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
             summary { h2 { "Add a partner" } }
             ol.steps {
                 li { "Ask them for the server's address and fingerprint, an account, and the files' format and names." }
-                li { "A partner is a folder of files on the host, so it is added there. This asks for the rest:" (copyable("waybill partner add acme")) }
+                li { "Run this command on the host. It asks for the details and creates the partner's configuration:" (copyable("waybill partner add acme")) }
                 li { "The partner appears here within seconds. Open it, preview its file, and run it." }
             }
         }

@@ -17,7 +17,7 @@ pub(super) fn form() -> Form {
     Form::new::<RecoverDatabase>("Recover", json!({}))
         .means("This compares the hosts' journals with the database and the partners' folders. Nothing changes until you confirm the plan.")
         .with(check("host_missing", "Another host has delivered since the backup, and its journal is lost"))
-        .with(check("anyway", "New files at the partners that no journal has are not ours"))
+        .with(check("anyway", "Any new files on partners' servers that are not in a journal were not sent by us"))
         .sent_on_opening()
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn plan(visit: &Visit<'_>, done: &Done<RecoveryPlan>) -> Markup {
             p { b { (prose(visit, section.heading)) } }
             ul { @for line in &section.lines { li { (line) } } }
         }
-        @if deliveries.len() > MOST_SHOWN { p.faint { "These are the latest " (MOST_SHOWN) " forgotten files." } }
+        @if deliveries.len() > MOST_SHOWN { p.faint { "These are the latest " (MOST_SHOWN) " files missing from the database." } }
         @if !deliveries.is_empty() { (Table::new(DELIVERY_COLUMNS, latest).markup("")) }
         @if done.outcome == "DryRun" {
             label.check {

@@ -9,6 +9,7 @@ use waybill_api::verbs::{GiveUp, Resume};
 use waybill_operations::OperationError;
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::rows::{FoundRow, RowEvent, RowState};
+use waybill_operations::titles::DEFAULT_QUERY;
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::rows::RowsWait;
 use waybill_store::rows::owed::WhyOwed;
@@ -63,7 +64,8 @@ fn found_row(visit: &Visit<'_>, row: &FoundRow) -> Markup {
             ul.rows { @for event in &row.history { li { div { (event.sentence) (reason(event)) small { (time(visit, event.at)) } } (link(event)) } } }
         }
     };
-    card(&format!("A row of the query {}", row.query), &body)
+    let query = if row.query == DEFAULT_QUERY { String::new() } else { format!(" (query: {})", row.query) };
+    card(&format!("Row history{query}"), &body)
 }
 
 /// The card of a destination that has a query with a `row_key`.
@@ -75,48 +77,51 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
     let skip = Form::new::<SkipRows>("Skip rows", known())
         .means("The rows that the query returns now are recorded as sent, and nothing is sent.")
         .with(query.clone())
-        .with(lines("key_file", "Keys", "Only these rows. One key a line, with commas between its columns."))
-        .with(lines("scope", "Parameters", "One name=value a line. By default those of the next scheduled run."))
-        .with(check("all", "Every row that the query returns has left"))
+        .with(lines("key_file", "Keys", "Only these rows. One key per line, with commas between its columns."))
+        .with(lines("scope", "Parameters", "One name=value per line. By default those of the next scheduled run."))
+        .with(check("all", "Every row that the query returns was already sent"))
         .with(anyway())
         .reason()
         .with(dry_run());
-    let release = Form::new::<ReleaseRows>("Release rows", known())
-        .means("They leave again with the next file, if the query still returns them.")
+    let release = Form::new::<ReleaseRows>("Resend rows", known())
+        .means("These rows are sent again in the next file, if the query still returns them.")
         .with(query.clone())
-        .with(lines("key_file", "Keys", "One key a line, with commas between its columns."))
+        .with(lines("key_file", "Keys", "One key per line, with commas between its columns."))
         .with(optional(
             "job",
             "text",
             "Job",
-            "In place of keys: the delivery key or id of the job whose file has the rows.",
+            "Instead of row keys, enter the delivery key or ID of the job that sent the rows.",
         ))
         .reason()
         .with(dry_run());
     let confirm = Form::new::<Resume>(
-        "Confirm the record",
+        "Confirm the ledger",
         json!({ "destination": profile.summary.destination, "rows_complete": true }),
     )
-    .means("You state that the record lacks no row that has left. Every row that it lacks leaves with the next file.")
+    .means(
+        "You confirm that the ledger contains every row that was already sent. Any row missing from it is sent \
+         in the next file.",
+    )
     .reason()
     .with(anyway());
     let confirm = match profile.rows_question().filter(|_| profile.rows_wait.is_some_and(RowsWait::is_question)) {
         Some(question) => Form::new::<Resume>("Answer the question", known())
             .means(&waybill_operations::words::without_commands(&question))
-            .with(choice("answer", "Answer", &[("yes", "Yes: keep the ledger"), ("no", "No: begin a new ledger")]))
+            .with(choice("answer", "Answer", &[("yes", "Yes: keep the ledger"), ("no", "No: start a new ledger")]))
             .reason(),
         None => confirm,
     };
     let balance = Form::new::<BalanceRows>("Balance", known())
-        .means("The record is checked against the source. Nothing is sent.");
+        .means("Waybill compares its ledger of sent rows with your database. Nothing is sent.");
     let decide = |title, send: bool, effect: &str| {
         Form::new::<DecideBalancedRows>(title, json!({ "destination": profile.summary.destination, "send": send }))
-            .means(&format!("The rows that a balance has found, and that no run would take, {effect}."))
+            .means(&format!("The unsent rows that the balance check found, and that no run would pick up, {effect}."))
             .reason()
     };
-    let look_up = Form::new::<LookUpRows>("Look up rows", known())
-        .with(query)
-        .with(html! { label { "Keys, one a line" textarea name="key_file" rows="5" required spellcheck="false" {} } });
+    let look_up = Form::new::<LookUpRows>("Look up rows", known()).with(query).with(
+        html! { label { "Keys, one per line" textarea name="key_file" rows="5" required spellcheck="false" {} } },
+    );
     let counts = &profile.record_of_rows.owed;
     let body = html! {
         @if let Some(question) = profile.rows_question() { p.note.warn { (prose(visit, &question)) } }
@@ -125,8 +130,8 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
             dt { (name) }
             dd {
                 (rule.send.sentence())
-                " Its key is " code { (rule.row_key.join(", ")) } "."
-                @if let Some(until) = profile.record_of_rows.delivered_until.get(name) { small { "Delivered until " (time(visit, *until)) } }
+                " The row key is " code { (rule.row_key.join(", ")) } "."
+                @if let Some(until) = profile.record_of_rows.delivered_until.get(name) { small { "Watermark (:delivered_until): " (time(visit, *until)) } }
             }
         } }
         small { "To see which file carried a row, type its key into the " a href=(visit.search_link("")) { "search" } "." }
@@ -134,13 +139,13 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
             @if profile.withholds_rows { (balance.button(visit)) }
             @if !counts.is_empty() { (owed(profile.summary.destination).button(visit)) }
             @if counts.contains_key(&WhyOwed::Late) { (decide("Send the older rows", true, "go into the next file").button(visit)) }
-            @if [WhyOwed::Late, WhyOwed::Unsure, WhyOwed::Missing].iter().any(|why| counts.contains_key(why)) { (decide("Write rows off", false, "go into no file").button(visit)) }
+            @if [WhyOwed::Late, WhyOwed::Unsure, WhyOwed::Missing].iter().any(|why| counts.contains_key(why)) { (decide("Write rows off", false, "will not be sent").button(visit)) }
             (look_up.button(visit))
             (skip.button(visit)) (release.button(visit))
             @if profile.rows_wait.is_some() { (confirm.button(visit)) }
         }
     };
-    html! { @if !profile.keyed_queries.is_empty() { (card("Record of rows", &body)) } }
+    html! { @if !profile.keyed_queries.is_empty() { (card("Ledger", &body)) } }
 }
 
 pub(super) fn owed(destination: Uuid) -> Form {
@@ -150,11 +155,11 @@ pub(super) fn owed(destination: Uuid) -> Form {
 pub(super) fn give_up(job: Uuid, has_rows: bool) -> Form {
     let decisions = [
         ("owed", "are still owed, and go into the next file"),
-        ("written_off", "are written off, and go into no file"),
-        ("held", "are held until their values change"),
+        ("written_off", "are written off, and will not be sent"),
+        ("held", "are put on hold until their values change"),
     ];
     Form::new::<GiveUp>("Give up", json!({ "job": job }))
-        .means("No file of this delivery leaves any more, and later jobs no longer wait for it.")
+        .means("Nothing more is sent for this delivery, and it stops blocking later jobs.")
         .reason()
         .with(html! { @if has_rows { (choice("rows", "Its rows", &decisions)) } })
 }

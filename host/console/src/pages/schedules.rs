@@ -25,15 +25,16 @@ pub(super) fn of_destination(visit: &Visit<'_>, all: &[ScheduleSummary], run_now
 pub(super) fn problem(one: &ScheduleSummary) -> Option<&'static str> {
     let has = |cause| one.open_periods.iter().any(|period| period.cause == cause);
     Some(if one.held {
-        "It waits for a person, because the database was restored or an older bundle brought it back."
+        "The schedule is paused until you resume it, because the database was restored or an older bundle added it \
+         back."
     } else if one.overdue {
-        "It is overdue. No running host with the role upkeep has this schedule and its query."
+        "The schedule is overdue. No running host with the upkeep role has loaded this schedule and its query."
     } else if has(Cause::NoJob) {
-        "A run got no job. Send its period, or skip it if the partner has those rows."
+        "No job was created for a run. Send that period, or skip it if the partner already has those rows."
     } else if has(Cause::Removed) {
-        "It was removed. Put it back to send the rows since its last run, or skip them."
+        "The schedule was removed. Add it back to send the rows since its last run, or skip them."
     } else if one.jobs_with_changed_query > 0 {
-        "Its queued jobs were created for another query, and wait for approval."
+        "The query changed after jobs were queued, so those jobs need approval."
     } else if one.problem.is_some() {
         "Several of its runs have the same file name, so some are left out. Change the name or the times."
     } else {
@@ -53,14 +54,14 @@ fn schedule(visit: &Visit<'_>, one: &ScheduleSummary, run_now: Option<&Markup>) 
         @if let Some(problem) = problem(one) { p.note.warn { (problem) } }
         @if one.held {
             (Form::new::<ResumeSchedule>("Resume", known())
-                .means("Every run after that one gets its job.")
-                .with(html! { label { "The last run that may have reached them, in your time" input name="last" type="datetime-local" required; } })
-                .with(html! { label.check { input type="checkbox" name="exactly"; "Their last period ends at this very time, although the schedule has no run then" } })
+                .means("Waybill creates a job for every run after the time that you enter.")
+                .with(html! { label { "The last run that may have reached the partner, in your time zone" input name="last" type="datetime-local" required; } })
+                .with(html! { label.check { input type="checkbox" name="exactly"; "The partner's last period ends at exactly this time, although no run is scheduled then" } })
                 .reason().button(visit))
         }
         @if one.jobs_with_changed_query > 0 && !one.removed {
             (Form::new::<ApproveQuery>("Resume with the current query", known())
-                .means("The schedule's queued jobs are built with the query that is in force now.")
+                .means("The schedule's queued jobs are built with the current query.")
                 .reason().button(visit))
         }
         @for period in one.open_periods.iter().take(SHOWN_PERIODS) { (open_period(visit, one, period)) }
@@ -82,7 +83,8 @@ fn open_period(visit: &Visit<'_>, schedule: &ScheduleSummary, period: &OpenPerio
             }
             @if period.cause != Cause::Due {
                 (Form::new::<SkipPeriod>("Skip this period", known())
-                    .means("This period gets no job. Its rows leave only if a later query reaches back to them.")
+                    .means("No job is created for this period. Its rows are sent only if a later run's query also \
+                         returns them.")
                     .reason().button(visit))
             }
         }

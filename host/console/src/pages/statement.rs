@@ -37,12 +37,12 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                     button.primary type="button" data-print { "Print" }
                 }
             }
-            (totals(&statement).markup("No file has left in this month."))
+            (totals(&statement).markup("No files were sent in this month."))
             @if !statement.notes.is_empty() { ul { @for note in &statement.notes { li { (note) } } } }
             @if !statement.deliveries.is_empty() { h2 { "Deliveries" } (deliveries(visit, &statement).markup("")) }
             p.faint {
                 "Issued " (issued) " for the partner " (statement.partner) ". Times are in " (statement.time_zone) ". "
-                "Files that have not left, or are known not to have arrived, are not listed."
+                "Files that were not sent, or are known not to have arrived, are not listed."
             }
         }
     };
@@ -73,7 +73,7 @@ fn deliveries(visit: &Visit<'_>, statement: &Statement) -> Table {
         ]
     };
     let [sent, accepted, refused] = FIGURES;
-    Table::new(["Left", "Files", sent, accepted, refused, "Approved by"], statement.deliveries.iter().map(row))
+    Table::new(["Date", "Files", sent, accepted, refused, "Approved by"], statement.deliveries.iter().map(row))
 }
 
 fn files(visit: &Visit<'_>, one: &StatedDelivery) -> Markup {

@@ -72,7 +72,7 @@ pub(super) async fn dead_letters(visit: &Visit<'_>) -> Result<Page> {
     });
     let table = Table::new(["Message", "Channel", "Last error", "Given up", "Action"], rows);
     let body = html! {
-        div.heading { p.faint { "Wake-ups, webhooks and messages that were given up after repeated failures." } @if page.items.len() > 1 { (replay("Replay up to 500", json!({ "limit": 500 }))) } }
+        div.heading { p.faint { "Webhooks, notifications and internal messages that Waybill stopped retrying after repeated failures." } @if page.items.len() > 1 { (replay("Replay up to 500", json!({ "limit": 500 }))) } }
         div.card { (table.markup("There are no dead letters.")) } (pager(visit, page.next.as_deref()))
     };
     Ok(tab(visit, "Dead letters", &body).with(table))
@@ -102,7 +102,7 @@ pub(super) async fn tokens(visit: &Visit<'_>) -> Result<Page> {
         let limit = token.grants.destinations().map(|ids| ids.iter().map(name_of).collect::<Vec<_>>().join(", "));
         let limit = limit.map(|names| format!("; only at {names}")).unwrap_or_default();
         let revoke = Form::new::<RevokeToken>("Revoke", json!({ "id": token.id }))
-            .means(&format!("{} can no longer use it, from now on and for good.", token.name))
+            .means(&format!("{} immediately loses the use of this token. You cannot undo this.", token.name))
             .reason();
         [
             Cell::new(
@@ -125,12 +125,12 @@ pub(super) async fn tokens(visit: &Visit<'_>) -> Result<Page> {
                 details {
                     summary { "Limit it to destinations" }
                     fieldset {
-                        legend { "If you choose none, it is for all" }
+                        legend { "Select none to allow all destinations" }
                         @for one in &destinations { label.check { input type="checkbox" name="destinations" value=(one.destination); (one.name) } }
                     }
                 }
             }
-            label { "Ends after" select name="expires_in_seconds" { @for days in [7, 90, 365] { option value=(days * 86_400) selected[days == 90] { (days) " days" } } } }
+            label { "Expires after" select name="expires_in_seconds" { @for days in [7, 90, 365] { option value=(days * 86_400) selected[days == 90] { (days) " days" } } } }
         });
     let body = html! {
         div.heading { p.faint { "Who can use the API and this console." } (create.button(visit)) }
@@ -144,7 +144,7 @@ const fn may(role: AccessRole) -> &'static str {
         AccessRole::Reader => "sees jobs and partners",
         AccessRole::Creator => "creates jobs, also with a file of its choice where that is allowed",
         AccessRole::Operator => "edits, cancels, disables, approves, sees rows, sets serial numbers",
-        AccessRole::Replacer => "sends replacements and resends",
+        AccessRole::Replacer => "retries and resends deliveries",
         AccessRole::Reconciler => "settles and corrects outcomes",
         AccessRole::Downloader => "previews and downloads kept files",
         AccessRole::Approver => "downloads files, and approves as a second person",
@@ -163,32 +163,39 @@ pub(super) async fn database(visit: &Visit<'_>) -> Result<Page> {
         ]
     });
     let table = Table::new(["Delivery key", "Destination", "Recorded as"], rows);
-    let release = Form::new::<AcceptLoss>("Release all jobs", json!({ "all": true }))
-        .means("Every held job that is queued or running is then sent. A partner who has one already gets it twice: settle those first. Failed jobs then count as not delivered. Schedules, counters, standing orders and records of rows each wait for a statement of their own.")
+    let release = Form::new::<AcceptLoss>("Resume all jobs", json!({ "all": true }))
+        .means(
+            "Every paused job that is queued or running will be sent. Settle any that the partner already has \
+             first, or they get the file twice. Failed jobs then count as not delivered. Schedules, serial \
+             numbers, automatic retries and ledgers must each be confirmed separately.",
+        )
         .required("lost", "What was lost", "For example: 02:00 to 09:30; the partners were asked.");
     let body = html! {
         (card("State", &html! {
             @if state.on_hold || state.waiting.queued + state.waiting.owned > 0 {
-                p.note.bad { "The database was restored or failed over, and may have forgotten deliveries. Jobs wait until you recover those from the hosts' journals. If a journal is missing, ask the partners, and release the rest." }
+                p.note.bad { "Waybill is in recovery mode: the database was restored or failed over, and may be \
+                     missing deliveries. Jobs are paused until you recover those from the hosts' journals. \
+                     If a journal is missing, ask the partners what they received, then resume the \
+                     remaining jobs." }
                 div.buttons { @if state.on_hold { (super::recovery::form().button(visit)) } (release.button(visit)) }
             } @else if automation.iter().any(|line| line.waits) {
-                p.note.warn { "The jobs are released, but the entries below still wait for a statement of their own." }
-            } @else { p.note.good { "No restore or failover holds deliveries back." } }
+                p.note.warn { "Jobs have resumed, but each item below still needs your confirmation." }
+            } @else { p.note.good { "Waybill is not in recovery mode." } }
             dl {
                 @if let Some(environment) = state.environment { dt { "Environment" } dd { (environment) } }
                 dt { "System" } dd { code { (state.system) } }
                 dt { "Timeline" } dd { (state.timeline) }
-                dt { "Failovers" } dd { @if state.standing { "are accepted in advance" } @else { "hold all jobs back" } }
+                dt { "Failovers" } dd { @if state.standing { "are accepted in advance" } @else { "pause all jobs" } }
             }
         }))
-        @if !automation.is_empty() { (card("Schedules, counters, standing orders and records of rows", &html! {
-            @if state.on_hold { p.faint { "Recover first. These steps are for what that leaves waiting." } }
+        @if !automation.is_empty() { (card("Schedules, serial numbers, automatic retries and ledgers", &html! {
+            @if state.on_hold { p.faint { "Run Recover first. Use these steps only for items that are still paused afterward." } }
             ul.rows { @for line in &automation { li {
                 div { (prose(visit, &line.text)) }
                 a.button href={ "/partners/" (line.destination) "?tenant=" (line.tenant) } { "Open the destination" }
             } } }
         })) }
-        @if state.jobs.len() + state.undelivered.len() > 0 { (card("Held jobs", &table.markup(""))) (pager(visit, None)) }
+        @if state.jobs.len() + state.undelivered.len() > 0 { (card("Paused jobs", &table.markup(""))) (pager(visit, None)) }
     };
     Ok(tab(visit, "Database", &body).with(table))
 }

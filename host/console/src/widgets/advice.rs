@@ -12,7 +12,7 @@ const PLACES: [(&str, &str, &str); 12] = [
     ("destination serial", "/partners", "see the partner's page"),
     ("schedule list", "/partners", "the partner's page"),
     ("partner serial", "/partners", "see the partner's page"),
-    ("doctor", "/system", "the system's page"),
+    ("doctor", "/system", "the System page"),
     ("host list", "/system", "the list of hosts"),
     ("job explain", "/jobs", "the job's page"),
     ("partner disable", "/partners", "on its page"),

@@ -45,9 +45,9 @@ pub fn date(text: &str, format: &str) -> String {
 /// What a strip shows, in words.
 pub fn days_gone_wrong(last: &LastDays) -> String {
     match last.days.iter().filter(|day| day.verdict == Verdict::WentWrong).count() {
-        0 => "No file needs a person.".to_owned(),
-        1 => "1 day has a file that needs a person.".to_owned(),
-        days => format!("{days} days have files that need a person."),
+        0 => "No file needs attention.".to_owned(),
+        1 => "1 day has a file that needs attention.".to_owned(),
+        days => format!("{days} days have files that need attention."),
     }
 }
 

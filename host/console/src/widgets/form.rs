@@ -65,7 +65,7 @@ impl Form {
     }
 
     pub fn required(self, name: &str, label: &str, hint: &str) -> Self {
-        self.with(html! { label { (label) input name=(name) required title="More than blanks" pattern=r".*\S.*"; small { (hint) } } })
+        self.with(html! { label { (label) input name=(name) required title="Must not be blank" pattern=r".*\S.*"; small { (hint) } } })
     }
 
     pub fn reason(self) -> Self {
@@ -118,7 +118,7 @@ impl Form {
         let Some(refused) = visit.obstacle(&self.route) else { return self.barred.map(str::to_owned) };
         Some(match Refusal::from(refused).code.as_str() {
             "ReadOnly" => "This host is read-only.".to_owned(),
-            "CorrectionsOff" => "Needs a host with [http] corrections.".to_owned(),
+            "CorrectionsOff" => "Turned off on this host by the [http] corrections setting.".to_owned(),
             _ => self.barred.map_or_else(|| format!("Needs the role {}.", self.route.roles()), str::to_owned),
         })
     }

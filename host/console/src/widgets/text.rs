@@ -14,7 +14,7 @@ use crate::visit::Visit;
 /// Finds what is formatted specially in a sentence: a time, a job's id, code, or a command that becomes a button.
 #[expect(clippy::unwrap_used, reason = "a constant, which every page uses")]
 static SPECIAL: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new("([0-9-]{10} [0-9:]{8}Z)|([Jj]ob |it, |replacement, |replacement of )([0-9a-f-]{36})|`([^`]+)`|waybill (?:destination|partner) resume [0-9a-f-]{36} --tenant [0-9a-f-]{36} --as YOU|run: waybill partner check ([0-9a-f-]{36}) --as YOU").unwrap()
+    Regex::new("([0-9-]{10} [0-9:]{8}Z)|([Jj]ob |it, |replacement, |replacement of |retry, |retry of )([0-9a-f-]{36})|`([^`]+)`|waybill (?:destination|partner) resume [0-9a-f-]{36} --tenant [0-9a-f-]{36} --as YOU|run: waybill partner check ([0-9a-f-]{36}) --as YOU").unwrap()
 });
 
 pub fn prose(visit: &Visit<'_>, text: &str) -> Markup {

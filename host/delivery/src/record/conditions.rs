@@ -33,7 +33,8 @@ impl JobRecord {
             let claimed = store::order::claimed_number(&self.pool, self.job).await.map_err(try_again)?;
             if let Some(day) = claimed.none_left_on {
                 let cause = format!(
-                    "no serial number is left for a job of {day}; allow more with `last` or {{serial:N}} and replace this job, or release it"
+                    "no serial number is left for a job of {day}; allow more with `last` or {{serial:N}} and retry \
+                     this job, or give it up"
                 );
                 return Err(AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause });
             }

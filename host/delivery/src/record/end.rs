@@ -95,8 +95,8 @@ impl JobRecord {
             DeliveryResult::Concluded(
                 Conclusion::NotDelivered(_) | Conclusion::Unknown(WhyUnknown::AcknowledgedThoughNeverSent),
             ) if self.original_delivered.load(Ordering::SeqCst) => {
-                let because =
-                    "An earlier job of its key turned out to be delivered during the upload; nothing was published.";
+                let because = "During the upload, an earlier job with the same key was found to be delivered; nothing \
+                    was published.";
                 (DeliveryOutcome::Failed(FailureReason::OriginalDelivered), serde_json::json!({ "because": because }))
             }
             DeliveryResult::Concluded(conclusion) => {

@@ -19,7 +19,9 @@ use super::JobRecord;
 impl JobRecord {
     pub(super) async fn plan_file(&self, spool: &Spool) -> Result<FilePlan, AttemptEnd> {
         if self.conditions.pieces.is_some() && !self.conditions.keyed.are_in_pieces() {
-            let cause = "partner.toml no longer has `pieces`, so a retry cannot help; give the run up, and the remaining rows go into the next file".to_owned();
+            let cause = "partner.toml no longer has `pieces`, so a retry cannot help; give up the run, and the \
+                remaining rows go into the next file"
+                .to_owned();
             return Err(AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause });
         }
         let Some(kept) = self.conditions.fixed_file() else {
@@ -31,13 +33,13 @@ impl JobRecord {
         };
         if self.encrypts && self.was_built_in_clear(kept) {
             let cause =
-                "the kept file is not encrypted, and the destination encrypts its files by now; nothing was sent";
+                "the stored file is not encrypted, but the destination now requires encryption; nothing was sent";
             return Err(AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause: cause.to_owned() });
         }
         let file = self.uploads.fetch(&self.pool, &kept.content, spool).await.map_err(|error| match error {
             UploadError::Lost => AttemptEnd::Failed {
                 reason: FailureReason::BuildFailed,
-                cause: "the kept file is missing or damaged where it was stored; nothing was sent".to_owned(),
+                cause: "the stored file is missing or damaged; nothing was sent".to_owned(),
             },
             error => self.wait_for_store("read", &error),
         })?;
@@ -71,8 +73,8 @@ impl JobRecord {
             KeptOutcome::Leaves => Ok(()),
             KeptOutcome::Waits => {
                 let why = match built.files.len() {
-                    1 => "The file is built and kept.".to_owned(),
-                    files => format!("All {files} files of the set are built and kept."),
+                    1 => "The file is built and stored.".to_owned(),
+                    files => format!("All {files} files of the set are built and stored."),
                 };
                 Err(AttemptEnd::Released(ReleaseReason::Withheld { why }))
             }
@@ -86,7 +88,7 @@ impl JobRecord {
         if let Some(digest) = built.given
             && let Some(earlier) = kept_files::note_content(&self.pool, self.job, self.attempt, digest).await?
         {
-            reasons.push(format!("It has {SAME_CONTENT} {} (job {}).", earlier.delivery_key, earlier.job));
+            reasons.push(format!("The file has {SAME_CONTENT} {} (job {}).", earlier.delivery_key, earlier.job));
         }
         Ok((!reasons.is_empty()).then(|| reasons.join(" ")))
     }
@@ -137,7 +139,8 @@ impl JobRecord {
     pub(super) async fn hand_over(&self, begun: &[Uuid]) {
         // From now on the content stays only if a job needs it, so a store that was too full gets its room back.
         if let Err(error) = uploads::hand_over(&self.pool, begun).await {
-            tracing::debug!(job = %self.job, error = error_chain(&error), "the stored files are reviewed only in an hour");
+            tracing::debug!(job = %self.job, error = error_chain(&error),
+                "cleanup of the stored files is delayed by an hour");
         }
     }
 
@@ -154,9 +157,8 @@ impl JobRecord {
     /// A store that is full or absent is no fault of the job, so the job waits without using up its attempts.
     pub(super) fn wait_for_store(&self, done: &str, error: &UploadError) -> AttemptEnd {
         self.needs_delay.store(true, Ordering::SeqCst);
-        let why =
-            format!("The file could not be {done}, because the store for kept files failed: {}", error_chain(error));
-        tracing::error!(job = %self.job, why, "the job waits for the store of kept files");
+        let why = format!("The file could not be {done}, because file storage failed: {}", error_chain(error));
+        tracing::error!(job = %self.job, why, "the job is waiting for file storage");
         AttemptEnd::Released(ReleaseReason::Withheld { why })
     }
 }

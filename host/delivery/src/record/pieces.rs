@@ -36,7 +36,7 @@ impl JobRecord {
         let released = |why: &str| AttemptEnd::Released(ReleaseReason::Withheld { why: why.to_owned() });
         let failed = |cause: &str| AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause: cause.to_owned() };
         match outcome {
-            Ok(PiecesOutcome::Done) => released(&format!("Pieces built and kept: {}.", built.files.len())),
+            Ok(PiecesOutcome::Done) => released(&format!("Pieces built and stored: {}.", built.files.len())),
             Ok(PiecesOutcome::Canceled) => released("The rest of the run was canceled."),
             Ok(PiecesOutcome::RowsMovedOn) => released("Some rows are no longer due, so the rest is built again."),
             Ok(PiecesOutcome::CounterMovedOn) => {
@@ -44,9 +44,12 @@ impl JobRecord {
             }
             Ok(PiecesOutcome::StopRecorded) => AttemptEnd::Stopped { during: "building" },
             Ok(PiecesOutcome::NotOwner) => AttemptEnd::Nothing { why: "the job was taken over".to_owned() },
-            Ok(PiecesOutcome::NeedsApproval) => failed("the job needs an approval, which pieces cannot get"),
+            Ok(PiecesOutcome::NeedsApproval) => {
+                failed("the job needs an approval, which is not supported with `pieces`")
+            }
             Ok(PiecesOutcome::KeyTaken) => failed(&format!(
-                "its pieces need keys such as {}, and another delivery has one of them; create a job with another key",
+                "the job's pieces need keys such as {}, and another delivery has one of them; create a job with \
+                 another key",
                 piece_key(&self.key, 1)
             )),
             Err(error) => self.wait_for_store("stored", &error),

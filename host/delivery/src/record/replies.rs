@@ -17,7 +17,8 @@ impl Journal for JobRecord {
         let evidence = Evidence::Publish { form, answer: answer.clone() };
         Box::pin(async move {
             if let Err(error) = self.append_evidence(&evidence).await {
-                tracing::error!(job = %self.job, attempt = %self.attempt, %error, "the publish's answer could not be recorded; it is tried again before anything else is");
+                tracing::error!(job = %self.job, attempt = %self.attempt, %error,
+                    "the reply to the publish request could not be recorded; retrying before any other write");
                 *self.unrecorded.lock().await = Some(evidence);
             }
         })

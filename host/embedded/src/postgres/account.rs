@@ -27,7 +27,7 @@ impl Account {
     /// Checks that this account can enter every parent of the directory, to avoid a puzzling error later.
     pub fn check_reaches(&self, directory: &Path) -> Result<(), PostgresError> {
         for parent in directory.ancestors().skip(1) {
-            let found = fs::metadata(parent).map_err(PostgresError::io("look at", parent))?;
+            let found = fs::metadata(parent).map_err(PostgresError::io("inspect", parent))?;
             let enters = if found.uid() == self.uid {
                 found.mode() & 0o100
             } else if found.gid() == self.gid {
@@ -43,7 +43,7 @@ impl Account {
     }
 
     pub fn give(&self, path: &Path) -> Result<(), PostgresError> {
-        chown(path, Some(self.uid), Some(self.gid)).map_err(PostgresError::io("hand over", path))
+        chown(path, Some(self.uid), Some(self.gid)).map_err(PostgresError::io("change the owner of", path))
     }
 }
 

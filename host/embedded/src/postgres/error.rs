@@ -24,7 +24,8 @@ pub enum PostgresError {
         "PostgreSQL must run as `{account}` here, which cannot access {}; choose a directory that all users can reach", .blocked.display()
     )]
     Unreachable { account: String, blocked: PathBuf },
-    #[error("another process is running the database in {}; stop it first, or choose another directory. Several hosts share a database by WAYBILL_DATABASE_URL, without --embedded", .directory.display())]
+    #[error("another process is running the database in {}; stop it first, or choose another directory. To share \
+         a database between hosts, use WAYBILL_DATABASE_URL instead of --embedded", .directory.display())]
     InUse { directory: PathBuf },
     #[error(
         "the path {} is too long for a socket, and {} cannot be used instead: {why}", .wanted.display(), .instead.display()

@@ -86,7 +86,7 @@ impl Postgres {
             fs::canonicalize(&settings.directory).map_err(PostgresError::io("resolve", &settings.directory))?;
         let account = account::for_this_process()?;
         process::private_directory(&settings.directory)
-            .map_err(PostgresError::io("close to others", &settings.directory))?;
+            .map_err(PostgresError::io("restrict access to", &settings.directory))?;
         if let Some(account) = &account {
             account.check_reaches(&settings.directory)?;
             account.give(&settings.directory)?;

@@ -33,7 +33,7 @@ pub fn prepare(directory: &Path, account: Option<&Account>, temporary: &Path) ->
             return Err(refuse("it belongs to another account"));
         }
         Ok(_) => fs::set_permissions(&chosen, fs::Permissions::from_mode(0o700))
-            .map_err(PostgresError::io("close to others", &chosen))?,
+            .map_err(PostgresError::io("restrict access to", &chosen))?,
         Err(_) => process::private_directory(&chosen).map_err(PostgresError::io("make", &chosen))?,
     }
     if let Some(account) = account {

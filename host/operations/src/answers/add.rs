@@ -59,8 +59,8 @@ impl AnswerAddition<'_> {
     ) -> Result<AddedAnswer, OperationError> {
         let readers = AnswerRules::from_stored(&adding::rules_in_force(self.pool, destination).await?)?;
         let Some(most_bytes) = readers.iter().map(|reader| reader.most_bytes).max() else {
-            let why =
-                "No reader reads this partner's answers. Record what the file says with `waybill answer add --job`.";
+            let why = "No reader is configured for this partner's answers. Record what the file says with `waybill \
+                 answer add --job`.";
             return Err(refusal("NoReader", why));
         };
         let original = self.original(destination).await?;
@@ -89,7 +89,7 @@ impl AnswerAddition<'_> {
         let answer = added(outcome, &upload, &refused)?;
         // The answer is written, so a failure to read must not look like a refusal.
         let standing = Standings::read(self.pool, &[job.id]).await.ok().and_then(|standings| standings.of(job.id));
-        Ok((answer, standing.map_or("The job's explanation says how it stands.".to_owned(), |one| sentences(&one))))
+        Ok((answer, standing.map_or("See the job's explanation for its status.".to_owned(), |one| sentences(&one))))
     }
 
     async fn refused_rows(
@@ -102,7 +102,8 @@ impl AnswerAddition<'_> {
             return Ok(Vec::new());
         }
         let Some(query) = adding::answered_query(self.pool, job.id).await? else {
-            let why = "No rows of this job are on record, which takes a `row_key`. Record the result partly_accepted without keys.";
+            let why = "This job has no rows in the ledger, which requires a `row_key`. Record the result partly_accepted \
+                 without keys.";
             return Err(refusal("NoRowsOnRecord", why));
         };
         let record = rows::record_in_force(self.pool, job.tenant, destination, Some(&query)).await?;
@@ -166,7 +167,8 @@ impl StatedAnswer<'_> {
         let why = match self.result {
             None if !self.names_rows() => "give the file's result, or the keys of refused rows".to_owned(),
             Some(AnswerResult::Refused | AnswerResult::Accepted) if self.names_rows() => {
-                "that result is for the whole file; if they accepted all but these rows, it is partly_accepted"
+                "that result applies to the whole file; if the partner accepted all but these rows, use \
+                 partly_accepted"
                     .to_owned()
             }
             _ if self.their_reason.is_some_and(is_unfit) => {
@@ -207,19 +209,21 @@ fn added(outcome: AddOutcome, upload: &Upload, refused: &[RefusedRow]) -> Result
             "Held",
             "The database was restored, and may lack the job. Run `waybill database recover` first.",
         )),
-        AddOutcome::AlreadyRead => {
-            Err(refusal("AlreadyRead", "That answer was read, so nothing can stand for it. If it fits no job, tie it."))
-        }
+        AddOutcome::AlreadyRead => Err(refusal(
+            "AlreadyRead",
+            "That answer was read successfully, so it cannot be replaced. If it matches no job, use `waybill \
+                 answer tie`.",
+        )),
         AddOutcome::NotSentBefore => Err(refusal(
             "NotSentBefore",
-            "That job's file cannot have been at the partner when they answered. Check which job is meant.",
+            "The partner cannot have had that job's file when they answered. Check that you named the right job.",
         )),
         AddOutcome::NotInFile { stranger } => {
             let key = refused.iter().find(|row| row.digest == stranger).map(|row| row.words.join(", "));
             let key = bounded(&key.unwrap_or_default(), 200);
             Err(refusal(
                 "NotInFile",
-                &format!("The record has no row with the key {key} in that job's file. {}", rows::SPELLING),
+                &format!("The ledger has no row with the key {key} in that job's file. {}", rows::SPELLING),
             ))
         }
     }

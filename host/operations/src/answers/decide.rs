@@ -34,18 +34,18 @@ pub async fn tie(pool: &Pool, request: TieRequest<'_>) -> Result<(Uuid, String),
         TieOutcome::Tied => {
             // The tie is written, so a failure to read must not look like a refusal.
             let standing = Standings::read(pool, &[job.id]).await.ok().and_then(|standings| standings.of(job.id));
-            let stands = standing.map_or("The job's explanation says how it stands.".to_owned(), |one| sentences(&one));
-            return Ok((answer, format!("It now counts for the delivery {key}. {stands}")));
+            let stands = standing.map_or("See the job's explanation for its status.".to_owned(), |one| sentences(&one));
+            return Ok((answer, format!("The answer is now matched to the delivery “{key}”. {stands}")));
         }
         TieOutcome::NoSuchAnswer | TieOutcome::NoSuchJob => {
             return Err(OperationError::not_found("NotFound", Message::new("The answer or the job no longer exists.")));
         }
-        TieOutcome::NotRead => ("NotRead", "Only an answer that was read can be tied."),
+        TieOutcome::NotRead => ("NotRead", "Only an answer that was read successfully can be matched to a job."),
         TieOutcome::NothingToTie => {
-            ("NothingToTie", "It has no such part that is not tied yet, and a tie is never undone.")
+            ("NothingToTie", "The answer has no such unmatched part, and an existing match cannot be changed.")
         }
         TieOutcome::SeveralParts => {
-            ("SeveralParts", "Several of its parts are not tied. Name one with `--part` (in the API, `part`).")
+            ("SeveralParts", "The answer has several unmatched parts. Choose one with `--part` (in the API, `part`).")
         }
         TieOutcome::NotInFile => (
             "NotInFile",
@@ -53,10 +53,10 @@ pub async fn tie(pool: &Pool, request: TieRequest<'_>) -> Result<(Uuid, String),
         ),
         TieOutcome::OtherDestination => ("OtherDestination", "The job goes to another destination."),
         TieOutcome::NotSentBefore => {
-            ("NotSentBefore", "That job's file cannot have been at the partner when the answer was seen.")
+            ("NotSentBefore", "The partner cannot have had that job's file when this answer was first seen.")
         }
     };
-    let text = format!("{why} Nothing was tied. See `waybill answer show {answer}`.");
+    let text = format!("{why} Nothing was matched. See `waybill answer show {answer}`.");
     Err(OperationError::conflict(code, Message::new(text)))
 }
 
@@ -84,6 +84,7 @@ pub async fn fetch_now(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<(
     if decisions::request_round(pool, tenant, destination).await? {
         return Ok(());
     }
-    let text = "No reader reads this partner's answers. Add [answers] to its partner.toml, and let a host load it.";
+    let text = "No reader is configured for this partner's answers. Add [answers] to its partner.toml, and wait for a \
+         host to load it.";
     Err(OperationError::conflict("NoReader", Message::new(text)))
 }

@@ -73,7 +73,8 @@ pub async fn of_job(pool: &Pool, job: JobRef) -> Result<AnswersOfJob, OperationE
     jobs::find(pool, job).await?;
     let standings = Standings::read(pool, &[job.id]).await?;
     let standing = standings.of(job.id);
-    let none = "No answer is on record, and none is awaited. Only what a reader has read, or a person has added, is listed here.";
+    let none =
+        "No answer is recorded or expected. Only answers that a reader processed or a person added are listed here.";
     Ok(AnswersOfJob {
         job,
         sentence: standing.as_ref().map_or_else(|| none.to_owned(), sentences),
@@ -114,7 +115,7 @@ pub async fn download(
     let Some(stored) = read::content(pool, answer, as_text).await? else {
         let name = bounded(&name, WORDS);
         let text = if as_text {
-            format!("No text of {name} is kept: its reader has made none, or the answer is encrypted.")
+            format!("No text version of {name} is stored: the reader did not produce one, or the answer is encrypted.")
         } else {
             format!("The content of {name} is not kept.")
         };

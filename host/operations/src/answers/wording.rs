@@ -13,26 +13,32 @@ pub(super) const WORDS: usize = 200;
 /// How an answer stands, in whole sentences.
 pub fn state_in_words(answer: &FetchedAnswer) -> String {
     let own = match (answer.state, answer.untied_parts, answer.part_count) {
-        (AnswerState::Reading, ..) => "It is being read.".to_owned(),
-        (AnswerState::OtherKind, ..) if answer.bytes.is_none() => "It was not fetched.".to_owned(),
-        (AnswerState::OtherKind, ..) => "It is another kind of message, and no answer.".to_owned(),
+        (AnswerState::Reading, ..) => "The answer is being read.".to_owned(),
+        (AnswerState::OtherKind, ..) if answer.bytes.is_none() => "The answer was not fetched.".to_owned(),
+        (AnswerState::OtherKind, ..) => "This file is not an answer, but another kind of message.".to_owned(),
         (AnswerState::Unreadable, ..) => {
-            format!("It cannot be read. {}", sentence(answer.problem.as_deref().unwrap_or("no reason is recorded")))
+            format!(
+                "The answer cannot be read. {}",
+                sentence(answer.problem.as_deref().unwrap_or("no reason is recorded"))
+            )
         }
         (AnswerState::Read, ..) if answer.odd_records > 0 => {
-            format!("It has {} that the reader skipped or did not understand.", counted(answer.odd_records, "record"))
+            format!(
+                "The answer has {} that the reader skipped or did not understand.",
+                counted(answer.odd_records, "record")
+            )
         }
-        (AnswerState::Read, _, 0) => "It says nothing about any delivery.".to_owned(),
-        (AnswerState::Read, 0, 1) => "It is tied to its job.".to_owned(),
-        (AnswerState::Read, 0, all) => format!("All its {} parts are tied.", grouped(all)),
-        (AnswerState::Read, _, 1) => "It is tied to no job.".to_owned(),
+        (AnswerState::Read, _, 0) => "The answer does not mention any delivery.".to_owned(),
+        (AnswerState::Read, 0, 1) => "The answer is matched to a job.".to_owned(),
+        (AnswerState::Read, 0, all) => format!("All {} parts of the answer are matched to jobs.", grouped(all)),
+        (AnswerState::Read, _, 1) => "The answer is not matched to any job.".to_owned(),
         (AnswerState::Read, untied, all) => {
-            format!("It has {}, with {} tied to no job.", counted(all, "part"), grouped(untied))
+            format!("The answer has {}, with {} not matched to any job.", counted(all, "part"), grouped(untied))
         }
     };
     let own = match answer.differences {
         0 => own,
-        count => format!("{own} A changed reader has read it again, with {}.", counted(count, "difference")),
+        count => format!("{own} Reading it again after the reader changed showed {}.", counted(count, "difference")),
     };
     let own = match answer.added_by.as_ref().zip(answer.added_because.as_ref()) {
         Some((by, why)) => stopped(&format!("{own} {} added it by hand: {}", bounded(by, WORDS), bounded(why, WORDS))),
@@ -73,7 +79,7 @@ pub fn result_of_part(part: &AnswerPart) -> String {
 /// How a part was tied, or why it is not, in a sentence.
 pub fn part_in_words(part: &AnswerPart) -> String {
     if let Some((by, why)) = part.decided_by.as_ref().zip(part.decided_because.as_ref()) {
-        return stopped(&format!("{} tied it: {}", bounded(by, WORDS), bounded(why, WORDS)));
+        return stopped(&format!("{} matched it: {}", bounded(by, WORDS), bounded(why, WORDS)));
     }
     let what = match part.tied_by.as_deref() {
         None => return why_untied(part),
@@ -87,7 +93,7 @@ pub fn part_in_words(part: &AnswerPart) -> String {
         Some("rows") => "the keys of its rows",
         Some(other) => other,
     };
-    format!("It is tied by {what}.")
+    format!("Matched by {what}.")
 }
 
 fn why_untied(part: &AnswerPart) -> String {
@@ -97,27 +103,45 @@ fn why_untied(part: &AnswerPart) -> String {
     match part.why_untied {
         Some(WhyUntied::FitsSeveral) if part.fitting_jobs.len() == 1 => {
             format!(
-                "It fits {jobs}, but its numbers or labels stood for other rows in the file that this job replaces."
+                "This could match {jobs}, but that job replaces a file in which the same row numbers or labels \
+                 meant other rows."
             )
         }
-        Some(WhyUntied::FitsSeveral) => format!("It fits several jobs: {jobs}."),
+        Some(WhyUntied::FitsSeveral) => format!("This could match several jobs: {jobs}."),
         Some(WhyUntied::Repeated) => {
-            format!("It fits {jobs}, but the partner has said the same before, so it may be about an earlier file.")
+            format!(
+                "This could match {jobs}, but the partner has sent the same answer before, so it may be about an \
+                 earlier file."
+            )
         }
         Some(WhyUntied::OtherRows) => format!(
-            "It fits {jobs}, but that file had none of its rows. It may be about another file, or the partner does not \
-             quote the values of the row_key exactly. A line number or another label finds its row only if the builder has \
-             reported it, as with the setting row_numbers."
+            "This could match {jobs}, but that file contained none of the rows named here. Either the answer is \
+             about another file, or the partner does not quote the row_key exactly. Line numbers and other labels \
+             match only if the builder reports them, as with the setting row_numbers."
         ),
         Some(WhyUntied::AfterLoss) => format!(
-            "It fits {jobs}, but it may be about a later file, which the database has lost in a restore or a failover."
+            "This could match {jobs}, but it may be about a later file that the database lost in a restore or \
+             failover."
         ),
-        Some(WhyUntied::OtherAmount) => format!("It has the identifier of a payment in {jobs}, but another amount, so it may be somebody else's return."),
-        Some(WhyUntied::UnprovenReturn) => format!("It has the identifier of a payment in {jobs}, but nothing proves that this payment has come back."),
-        Some(WhyUntied::Unclear) => "It may refuse or return something, so this answer accepts no row that it does not name.".to_owned(),
-        Some(WhyUntied::Skipped) => "The reader's settings skip it, but it names one of our rows. If its word refuses nothing, add that to `accepted` under [answers] in partner.toml.".to_owned(),
-        Some(WhyUntied::NamesNothing) => "It names no delivery.".to_owned(),
-        Some(WhyUntied::FitsNone) | None => "It fits no file that had been sent by then.".to_owned(),
+        Some(WhyUntied::OtherAmount) => format!(
+            "The identifier matches a payment in {jobs}, but the amount differs, so this may be somebody else's \
+             return."
+        ),
+        Some(WhyUntied::UnprovenReturn) => {
+            format!("The identifier matches a payment in {jobs}, but nothing proves that the payment was returned.")
+        }
+        Some(WhyUntied::Unclear) => {
+            "This part may be a refusal or a return, so rows that the answer does not name are not counted as \
+             accepted."
+                .to_owned()
+        }
+        Some(WhyUntied::Skipped) => {
+            "The reader is configured to skip this record, but it names a row that was sent. If its status is not \
+             a refusal, add the status to `accepted` under [answers] in partner.toml."
+                .to_owned()
+        }
+        Some(WhyUntied::NamesNothing) => "This part does not name a delivery.".to_owned(),
+        Some(WhyUntied::FitsNone) | None => "This matches no file that was sent before the answer arrived.".to_owned(),
     }
 }
 
@@ -128,7 +152,7 @@ pub fn verdict_in_words(verdict: &RowVerdict) -> (String, String) {
         None | Some([]) => subject,
         Some(key) => format!("{subject} (key {})", key.join(", ")),
     };
-    let remarks = [(verdict.is_disputed, ", but also accepted"), (verdict.is_released, ", released")];
+    let remarks = [(verdict.is_disputed, ", but also accepted"), (verdict.is_released, ", marked to be sent again")];
     let remarks: String = remarks.into_iter().filter_map(|(applies, words)| applies.then_some(words)).collect();
     (subject, format!("{} ({}){remarks}", result_in_words(verdict.result), bounded(&verdict.code, WORDS)))
 }
@@ -164,7 +188,9 @@ fn change_in_words(change: &ReadingChange) -> String {
         ReadingChange::Row { earlier, later, was_taken_again } => {
             let again = match (earlier, was_taken_again) {
                 (_, true) => "; a later file has it too, so the partner may have it twice",
-                (Some(AnswerResult::Refused), false) => "; any retry of it is taken back, and any write-off stays",
+                (Some(AnswerResult::Refused), false) => {
+                    "; any retry of the row is withdrawn, and any write-off remains"
+                }
                 _ => "",
             };
             let [earlier, later] = [earlier, later].map(|result| result.map_or("not named", result_in_words));
@@ -177,7 +203,7 @@ fn change_in_words(change: &ReadingChange) -> String {
         }
         ReadingChange::Unreadable { problem } => format!(
             "cannot be read now, so its first reading still counts: {}",
-            problem.as_deref().unwrap_or("the reader takes it for another kind of message")
+            problem.as_deref().unwrap_or("the reader does not recognize it as an answer")
         ),
     }
 }
@@ -185,7 +211,7 @@ fn change_in_words(change: &ReadingChange) -> String {
 fn reading_in_words(reading: &FileReading) -> String {
     let counts = reading.counts;
     let counts = [
-        (counts.total, "in all"),
+        (counts.total, "in total"),
         (counts.accepted, "accepted"),
         (counts.pending, "pending"),
         (counts.refused, "refused"),
@@ -193,9 +219,9 @@ fn reading_in_words(reading: &FileReading) -> String {
     let accepts_unnamed_rows = reading.accepts_unnamed_rows || reading.result == Some(AnswerResult::PartlyAccepted);
     let words = [
         reading.result.map(|result| result_in_words(result).to_owned()),
-        (reading.accepted_rows > 0).then(|| format!("{} accepted by name", counted(reading.accepted_rows, "row"))),
+        (reading.accepted_rows > 0).then(|| format!("{} listed as accepted", counted(reading.accepted_rows, "row"))),
         (accepts_unnamed_rows && !reading.is_incomplete).then(|| "unnamed rows accepted".to_owned()),
-        reading.is_incomplete.then(|| "not wholly read".to_owned()),
+        reading.is_incomplete.then(|| "only partly read".to_owned()),
     ];
     let counts = counts.map(|(count, what)| count.map(|count| format!("a count of {} {what}", grouped(count))));
     words
@@ -203,7 +229,7 @@ fn reading_in_words(reading: &FileReading) -> String {
         .chain(counts)
         .flatten()
         .reduce(|all, next| format!("{all}, {next}"))
-        .unwrap_or_else(|| "only single rows named".to_owned())
+        .unwrap_or_else(|| "results for individual rows only".to_owned())
 }
 
 fn subject_in_words(about: VerdictSubject, key: Option<&[String]>) -> String {

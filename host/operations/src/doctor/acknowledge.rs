@@ -41,14 +41,14 @@ pub async fn acknowledge(
         return Err(OperationError::not_found("NoSuchCheck", Message::new(text)));
     };
     if !diagnosis.can_be_acknowledged() {
-        let text = "These are files that a partner is owed. Deliver each, or give it up with `waybill job give-up`.";
+        let text = "Findings about files cannot be snoozed. See `waybill job explain` for what to do about each file.";
         return Err(OperationError::conflict("DismissInstead", Message::new(text)));
     }
     let all = diagnosis.findings.iter().chain(diagnosis.acknowledged.iter().map(|one| &one.finding));
     let chosen: Vec<_> =
         all.filter(|finding| finding.contains(request.matching.unwrap_or_default())).cloned().collect();
     if chosen.is_empty() {
-        let text = format!("The check {check} has no such finding now, so nothing was acknowledged.");
+        let text = format!("The check {check} has no such finding now, so nothing was snoozed.");
         return Err(OperationError::conflict("NothingFound", Message::new(text)));
     }
     let subjects: Vec<_> = chosen.iter().map(|finding| diagnosis.subject(finding).to_owned()).collect();

@@ -12,60 +12,84 @@ use super::rows;
 const ADVICE: [(&str, &str); 21] = [
     (
         "undelivered",
-        "These files were not delivered. `waybill job explain` says how to deliver one. If it is no longer needed, use `waybill job give-up`.",
+        "These files were not delivered. See `waybill job explain` for how to deliver one. If it is no longer \
+         needed, use `waybill job give-up`.",
     ),
     (
         "contradiction",
-        "Read `waybill job explain`, and ask the partner. If the record is wrong, correct it with `waybill job settle --anyway`. If it is right, `waybill job give-up` closes the problem.",
+        "Read `waybill job explain`, and ask the partner. If the recorded outcome is wrong, correct it with \
+         `waybill job settle --anyway`. If it is right, `waybill job give-up` closes the problem.",
     ),
     (
         "rows_refused",
-        "The partner may have processed some of the rows, so do not send these files again. `waybill job answers` lists what they have said, and `waybill job explain` says how to send only what they lack.",
+        "The partner may have processed some of the rows, so do not send these files again. See `waybill job \
+         explain` for how to send only the missing rows.",
     ),
     (
         "missing_file",
         "Check the program that creates these jobs. `waybill status` shows how to dismiss a file that will not come.",
     ),
-    ("deadline_missed", "These files should be there by now. Deliver them, or use `waybill job give-up`."),
-    ("small_export", "These exports are empty or much smaller than expected. `waybill job approve` or cancel them."),
+    ("deadline_missed", "These files are overdue. Deliver them, or use `waybill job give-up`."),
+    (
+        "small_export",
+        "These exports are empty or much smaller than expected. Cancel them, or send them with `waybill job approve`.",
+    ),
     (
         "approval",
-        "These files are built, and leave once a person approves them. `waybill job explain` says why each waits, and who can approve it.",
+        "These files will be sent once they are approved. See `waybill job explain` for who can approve each one.",
     ),
     (
         "unclear_answer",
-        "Such a file may be a refusal. Read it, and correct the job's record or [contract.acknowledgment]. The finding ends when a check no longer finds the file. If it is harmless, snooze the finding.",
+        "These files from the partner may be refusals. Read each one, and correct the job's outcome or \
+         [contract.acknowledgment]. The finding clears when a check no longer finds the file. If the file is \
+         harmless, snooze the finding.",
     ),
     (
         "answer_needs_person",
-        "These files of partners have notices, were read differently by a changed reader, or may be refusals that cannot be read or are tied to no job. `waybill answer show` gives the reasons, and how to tie or dismiss one.",
+        "These answers need review: they contain notices, read differently since the reader changed, or may be \
+         refusals that are unreadable or match no job. `waybill answer show` gives the reason and the next step.",
     ),
-    ("answers_not_fetched", "A refusal may go unseen until this is fixed. Then try again with `waybill answer fetch`."),
+    (
+        "answers_not_fetched",
+        "You may miss a refusal while answers cannot be fetched. Fix the cause, then run `waybill answer fetch`.",
+    ),
     (
         "answer_overdue",
-        "The partner has not decided on these files within the agreed period. Ask them, and record what they say with `waybill answer add`.",
+        "The partner has not accepted or refused these files within the agreed period. Ask them, and record what \
+         they say with `waybill answer add`.",
     ),
-    ("order_blocked", "Later jobs wait for these. Settle or replace them, or use `waybill job give-up`."),
-    ("serial_held", "After a restore, state the last number with `waybill partner serial --last`."),
+    ("order_blocked", "These jobs block later ones. Settle or retry them, or use `waybill job give-up`."),
+    (
+        "serial_held",
+        "The database was restored. Ask the partner for the last serial number that may have reached them, and enter it with \
+         `waybill partner serial --last`.",
+    ),
     (
         "rows_held",
-        "The record may lack these rows, so the destination's jobs wait. Get the keys of the sent rows from the partner, and add those of the rows that you wrote off, which `waybill partner show` counts. Record them with `waybill row skip DESTINATION --keys FILE`, then run `waybill partner resume DESTINATION --rows-complete --reason WORDS`.",
+        "Jobs are blocked because sent rows may be missing from the ledger. Ask the partner for the keys of the \
+         rows they received, and add the keys of rows that you wrote off (`waybill partner show` counts those). \
+         Record them with `waybill row skip DESTINATION --keys FILE`, then run `waybill partner resume DESTINATION \
+         --rows-complete --reason WHY`.",
     ),
     (
         "standing_order_held",
-        "After a restore, these replace nothing until you give them again with `waybill job retry --destination NAME --automatically`.",
+        "Automatic retries are paused after a restore. Turn them back on with `waybill job retry --destination \
+         NAME --automatically`.",
     ),
     (
         "unknown_file",
-        "A file that Waybill does not know has this name, so every job fails. If it may be overwritten, `waybill job adopt` it; `waybill job explain` says more.",
+        "Every job fails because an unrecognized file at the destination already has this name. If that file may \
+         be overwritten, run `waybill job adopt`.",
     ),
     (
         "name_taken",
-        "These jobs have waited for over an hour for their file's name. Ask the partner to take or remove our previous file, and they leave by themselves.",
+        "These jobs have waited over an hour because the previous file with the same name is still at the \
+         destination. Ask the partner to collect or remove it. The jobs then continue automatically.",
     ),
     (
         "retired_owes",
-        "These partners are retired, and something is unfinished. `waybill partner retire NAME --dry-run` lists it, and says what to do.",
+        "These retired partners have unfinished work. `waybill partner retire NAME --dry-run` lists it, and says \
+         what to do.",
     ),
     (
         "disabled_owes",
@@ -73,9 +97,11 @@ const ADVICE: [(&str, &str); 21] = [
     ),
     (
         "jobs_lost",
-        "Create these jobs again with the same keys. `waybill audit` has each request, with the outcome LostInRestore. Once all that remain are no longer needed, or were sent under other keys, snooze this finding.",
+        "A restore lost these jobs. Create them again with the same keys. `waybill audit` lists each request with \
+         the outcome LostInRestore. If the remaining ones are no longer needed, or were sent under other keys, \
+         snooze this finding.",
     ),
-    ("schedule_stuck", "`waybill partner show` says what is wrong."),
+    ("schedule_stuck", "See `waybill partner show` for the cause."),
 ];
 
 /// The findings of each check keep the order of the concerns, which is the newest first.

@@ -8,35 +8,46 @@ use super::diagnosis::{Diagnosis, note};
 pub(super) const CONCERNS: [(&str, &str); 9] = [
     (
         "rows_owed",
-        "The partner lacks these rows. `waybill row owed DESTINATION` lists them, and `waybill job explain` says what to do.",
+        "The partner is still owed these rows. `waybill row owed DESTINATION` lists them, and `waybill job \
+         explain` says what to do.",
     ),
     (
         "rows_question",
-        "Jobs wait for the answer to one question. `waybill partner show DESTINATION` asks it, and `waybill partner resume DESTINATION --answer yes|no` answers it.",
+        "Jobs are blocked until you confirm whether earlier rows still count as sent. Read the question in \
+         `waybill partner show DESTINATION`, then run `waybill partner resume DESTINATION --answer yes|no`.",
     ),
     (
         "rows_missed",
-        "No run would take these rows. `waybill row owed DESTINATION` lists them. Decide with `waybill partner balance DESTINATION --send` or `--write-off`.",
+        "These rows were missed, and no future run will pick them up. `waybill row owed DESTINATION` lists them. \
+         Decide with `waybill partner balance DESTINATION --send` or `--write-off`.",
     ),
     (
         "rows_without_job",
-        "These rows are owed, and no file has taken them in time. `waybill row owed DESTINATION` names the deliveries that found them. Create a job with the same parameters, or write them off with `waybill row skip DESTINATION --keys FILE`. If another program creates the jobs, state its times under [destination.expected].",
+        "These owed rows were not included in a file in time. `waybill row owed DESTINATION` shows which \
+         deliveries they came from. Create a job with the same parameters, or write them off with `waybill row \
+         skip DESTINATION --keys FILE`. If another program creates the jobs, set its schedule under \
+         [destination.expected].",
     ),
     (
         "rows_backlog",
-        "If `max_rows` limits each file, raise it, or send files more often. If exports are skipped as too small, check the query, or set `small = \"wait\"` in the contract and approve the next one. The finding ends with the first file after which the partner lacks less.",
+        "If `max_rows` limits each file, raise it, or send files more often. If exports are skipped as too small, \
+         check the query, or set `small = \"wait\"` in the contract and approve the next one. The finding clears \
+         when a file reduces the backlog.",
     ),
     (
         "rows_limited",
-        "Rows that have left count against a LIMIT too. Remove it, and cap the file with `max_rows` beside the query's `row_key`.",
+        "Rows that were already sent count toward the query's LIMIT, so new rows may never be sent. Remove the \
+         LIMIT, and set `max_rows` next to the query's `row_key`.",
     ),
     (
         "source_behind",
-        "Newer rows cannot be sent while the replication is behind. Fix it, unless the finding names another remedy. The finding ends with the next build.",
+        "Newer rows cannot be sent while the source database's replication lags. Fix the replication, unless the \
+         finding suggests another step. The next build checks again.",
     ),
     (
         "query_fails",
-        "Correct the query, or undo the change. Jobs are not held back. The finding ends once the query can run: hosts keep checking, and `waybill partner check DESTINATION` does so at once.",
+        "Correct the query, or undo the change. Jobs still start in the meantime. The finding clears once the \
+         query can run. To check now, run `waybill partner check DESTINATION`.",
     ),
     (
         "balance_failed",
@@ -46,7 +57,7 @@ pub(super) const CONCERNS: [(&str, &str); 9] = [
 
 fn finding(RowNote { check, destination_name, detail }: &RowNote) -> String {
     match check.as_str() {
-        "rows_to_follow" => format!("{destination_name}: owed rows of the query \"{detail}\""),
+        "rows_to_follow" => format!("{destination_name}: owed rows{}", crate::titles::of_query(detail)),
         "no_balance" => format!("{destination_name}: its rows are not balanced"),
         _ => format!("{destination_name}: {detail}"),
     }
@@ -55,10 +66,22 @@ fn finding(RowNote { check, destination_name, detail }: &RowNote) -> String {
 pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {
     [
         ("rows_to_follow", "These rows are owed, and go into the next file."),
-        ("source_in_doubt", "Each finding says what may lose rows. It ends with the first build that no longer notices it."),
+        (
+            "source_in_doubt",
+            "These conditions in the source may cause rows to be missed. Each finding clears when a build no \
+             longer detects it.",
+        ),
         ("query_unchecked", "It is not known yet whether these new or changed queries can run. Hosts keep trying."),
-        ("deletions_unsent", "The partner keeps a row that is deleted, or that these queries no longer select. To tell them, keep returning the row with a column that marks it as deleted. Otherwise snooze this note."),
-        ("no_balance", "A row that is entered later than the query's margin is missed in silence. Set `balance = \"90d\"` under [destination.rules], and a host looks for such rows each day."),
+        (
+            "deletions_unsent",
+            "The partner is not notified when a row is deleted or drops out of these queries. If they need to \
+             know, keep returning the row with a column that marks it as deleted. Otherwise snooze this note.",
+        ),
+        (
+            "no_balance",
+            "A row that is committed too late for the query's lookback is missed without warning. Set `balance = \
+             \"90d\"` under [destination.rules] to check for such rows daily.",
+        ),
     ]
     .map(|(check, advice)| note(check, found.iter().filter(|one| one.check == check).map(finding), advice))
     .into()

@@ -36,50 +36,60 @@ impl SchedulesAndVersions {
             problem_at(
                 "open_periods",
                 self.open_periods(Cause::NoJob),
-                "No job for these rows is on record. Create their job with `waybill job retry --destination NAME --schedule NAME`, or use `waybill job give-up --destination NAME --schedule NAME` if the partner has them.",
+                "No job is recorded for these periods. Create the jobs with `waybill job retry --destination NAME \
+                 --schedule NAME`, or use `waybill job give-up --destination NAME --schedule NAME` if the partner \
+                 has the rows.",
             ),
             problem_at(
                 "schedule_overdue",
                 overdue
                     .map(|state| (state.destination, format!("{}: {}", state.destination_name, state.schedule.name))),
-                "No host with the role upkeep has these schedules and their queries. Give one the bundle, or retire a destination that is no longer used.",
+                "No host with the role upkeep has loaded these schedules and their queries. Deploy the bundle to \
+                 such a host, or retire the destination if it is no longer used.",
             ),
             note_at(
                 "removed_schedules",
                 self.open_periods(Cause::Removed),
-                "Nothing exports this time. Put the schedule back, or close its period with `waybill job give-up --destination NAME --schedule NAME`.",
+                "The schedule was removed, so the time since its last run is not exported. Restore the schedule, \
+                 or close the period with `waybill job give-up --destination NAME --schedule NAME`.",
             ),
             problem_at(
                 "schedules_overlap",
                 self.warnings(true),
-                "Each schedule has its own chain of periods. Join the two in destinations.toml, or give them different scopes.",
+                "Each schedule tracks its periods separately, so these may export the same rows. Merge them in \
+                 destinations.toml, or set each schedule's `scope` (its query parameters) to select different rows.",
             ),
             note_at(
                 "schedule_warnings",
                 self.warnings(false),
-                "Correct the schedule in destinations.toml, unless this is meant.",
+                "Correct the schedule in destinations.toml, unless this is intended.",
             ),
             note(
                 "calendar_ends",
                 self.calendars
                     .iter()
                     .filter_map(|one| Some(format!("{}: {}", one.destination_name, one.calendar.warning(one.now)?))),
-                "Get the coming days off from the partner. A running host notices the changed file.",
+                "Ask the partner for their upcoming days off, and add them to the calendar. Running hosts load the \
+                 change automatically.",
             ),
             problem_at(
                 "query_changed",
                 self.outdated_jobs(),
-                "These scheduled jobs were created for another query than the one in force. Put that bundle back, or let them use the new query with `waybill partner resume NAME --new-query` or `waybill job approve`.",
+                "The query changed after these scheduled jobs were created. Restore the previous bundle, or let \
+                 them use the new query with `waybill partner resume NAME --new-query` or `waybill job approve`.",
             ),
             problem_at(
                 "hosts_disagree",
                 self.disagreements(false),
-                "These hosts deliver with their own bundle, and run only those schedules that are also in force. Give all hosts the same bundle. To go back to an older partner.toml, add a comment to it; if it has a `revision`, raise that above the database's.",
+                "These hosts deliver with a bundle that differs from the active one, and run only the schedules \
+                 that are in both. Give all hosts the same bundle. To roll back to an older partner.toml, add a \
+                 comment to it; if it has a `revision`, raise that above the database's.",
             ),
             note_at(
                 "hosts_keep_secrets_apart",
                 self.disagreements(true),
-                "These hosts read a key, password or address from another place. Unless that is meant, give all hosts the same destinations.toml.",
+                "These hosts read a key, password or address from a different place. Unless that is intended, give \
+                 all hosts the same destinations.toml.",
             ),
         ]
     }
@@ -140,7 +150,7 @@ impl SchedulesAndVersions {
                 );
             }
             let difference = one.difference.as_deref().unwrap_or("the file is arranged differently");
-            format!("{name}: on the host {host}, compared with the version in force: {difference}")
+            format!("{name}: on the host {host}, compared with the active version: {difference}")
         };
         self.disagreements
             .iter()

@@ -7,7 +7,9 @@ use waybill_store::{Pool, StoreError};
 
 use super::diagnosis::{Diagnosis, problem};
 
-pub const DATABASE_DISK_ADVICE: &str = "Enlarge the disk, and delete none of PostgreSQL's files. Waiting jobs then continue by themselves, and this report ends a few minutes after the last refused write. To slow the database's growth, set [retention] and run `waybill purge` daily.";
+pub const DATABASE_DISK_ADVICE: &str = "Enlarge the disk. Do not delete any of PostgreSQL's files. Waiting jobs then continue automatically, and this \
+     finding clears a few minutes after the last failed write. To slow the database's growth, set [retention] and \
+     run `waybill purge` daily.";
 
 /// A journal covers no older backup, with or without a gap.
 const JOURNAL_KEPT_FOR: Duration = Duration::days(35);

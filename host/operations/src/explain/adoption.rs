@@ -8,7 +8,8 @@ use super::step::Step;
 use crate::action::Action;
 use crate::words::at;
 
-pub(crate) const OVERTAKEN: &str = "A later job has been delivered under that name since, so a replacement of this one would put older data in its place.";
+pub(crate) const OVERTAKEN: &str =
+    "A later job has since delivered a file with that name, so a retry would overwrite it with older data.";
 
 /// Why the file cannot be adopted, and what to do instead.
 pub(crate) fn obstacle(file: &BlockingFile) -> Option<&'static str> {
@@ -16,11 +17,13 @@ pub(crate) fn obstacle(file: &BlockingFile) -> Option<&'static str> {
         Some("A later job has been delivered under that name, so that file is no longer there.")
     } else if !file.may_overwrite {
         Some(
-            "The contract lets no delivery replace a file. Have the partner take that file away, or record their agreement as `overwrites_last` in partner.toml.",
+            "The contract does not allow overwriting files. Ask the partner to remove that file, or, if they agree \
+             to overwrites, set `overwrites_last` in partner.toml.",
         )
     } else if !file.recognizable {
         Some(
-            "The host could not read that file, so it could not tell it from another. Have the partner take it away; or, if it is larger than `read_back_mib`, raise that limit and create a new job.",
+            "Waybill could not read that file, so it cannot identify it later. Ask the partner to remove it. If it \
+             is larger than `read_back_mib`, you can instead raise that limit and create a new job.",
         )
     } else {
         None
@@ -28,15 +31,18 @@ pub(crate) fn obstacle(file: &BlockingFile) -> Option<&'static str> {
 }
 
 pub(super) fn remark(job: &Job, family: &Family) -> Option<String> {
-    Some(format!("That file was adopted by {}.", family.blocking_file(job)?.adopted_by.as_ref()?))
+    Some(format!(
+        "{} adopted the existing file, which allows Waybill to overwrite it.",
+        family.blocking_file(job)?.adopted_by.as_ref()?
+    ))
 }
 
 /// The step that adopts the file, where that is possible and was not done yet.
 pub(super) fn step(job: &Job, family: &Family) -> Option<Step> {
     let file = family.blocking_file(job).filter(|file| file.adopted_by.is_none() && obstacle(file).is_none())?;
     let instruction = format!(
-        "If {} ({} bytes, seen {}) may be overwritten, adopt it. Such a file can be a delivery that a restored database has \
-         forgotten, or the last one of another tool. The next delivery then replaces it, and this job can be replaced.",
+        "If {} ({} bytes, seen {}) is safe to overwrite, adopt it, then retry this job. The next delivery \
+         overwrites it. The file may come from another tool, or from a delivery that was lost in a database restore.",
         file.name,
         file.bytes,
         at(file.seen_at)

@@ -49,7 +49,7 @@ impl Alert {
         }
         let overdue = overdue?;
         let why = latest.unread.or(latest.not_understood.into_iter().next());
-        let why = why.or(overdue.then(|| "its time is over, and the check for it is still due".to_owned()))?;
+        let why = why.or(overdue.then(|| "the answer is due, but Waybill has not checked for it yet".to_owned()))?;
         Some(Self::AnswerUnknown(stopped(&bounded(&why, WORDS))))
     }
 
@@ -64,9 +64,14 @@ impl Alert {
     /// Like [`Self::sentence`], without the details.
     pub(super) fn in_short(&self) -> String {
         match self {
-            Self::FileChanged(text) if *text == ANOTHER_FILE => "A different file has its name now.",
+            Self::FileChanged(text) if *text == ANOTHER_FILE => {
+                "The partner's server now has a different file with the same name."
+            }
             Self::FileChanged(_) => "The file is gone, although the partner agreed to keep it for longer.",
-            Self::VanishedOnRead => "The file vanished when we read it back, so their server may count it as fetched.",
+            Self::VanishedOnRead => {
+                "The file disappeared when Waybill downloaded it for verification. The server \
+                 may have counted that as the partner's download."
+            }
             Self::AnswerUnknown(_) => "The partner's answer is not known, and may be a refusal.",
         }
         .to_owned()

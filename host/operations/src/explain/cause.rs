@@ -21,7 +21,9 @@ use crate::words::{shortened, stopped};
 const MOST_WORDS: usize = 20;
 
 /// The advice for a job whose name another of our deliveries has.
-pub(super) const GIVE_ANOTHER_NAME: &str = "Another of our deliveries has this name. Put {key} or a serial number into the name, and create a new job with the same parameters. Then give this one up.";
+pub(super) const GIVE_ANOTHER_NAME: &str = "Another delivery already uses this file name. Add {key} or a serial \
+     number to the name template, and create a new job with the same \
+     parameters. Then give this one up.";
 
 /// Says why a job that is Failed, Rejected or `OutcomeUnknown` was not (surely) delivered, or what the partner has
 /// answered against a delivery. `None` for every other job. `events` are the job's own, oldest first.
@@ -95,14 +97,14 @@ fn answered(answer: &PartnerAnswer) -> Option<Cause> {
         AnswerKind::Received | AnswerKind::Accepted | AnswerKind::PartlyAccepted => return None,
         AnswerKind::Refused => "The partner refused this file",
         AnswerKind::Duplicate => "The partner reported this file as a duplicate",
-        AnswerKind::OtherContent => "The partner accepted other content than we sent",
+        AnswerKind::OtherContent => "The partner accepted content that differs from what we sent",
     };
     Some(Cause::quoting(own, answer.reason.as_deref()))
 }
 
 fn failed(job: &Job, events: &[AttemptEvent]) -> Cause {
     let last = events.iter().rev().find(|event| concludes(event.kind) || event.kind == EventKind::AttemptsExhausted);
-    let Some(last) = last else { return Cause::plain("Its cause is no longer on record.") };
+    let Some(last) = last else { return Cause::plain("The cause is no longer stored.") };
     if text(last, "/evidence_ref").is_some() {
         let who = shortened(last.observed_by.as_deref().unwrap_or("A person"), MOST_WORDS);
         return Cause::quoting(&format!("{who} recorded it as not delivered"), text(last, "/reason"));
@@ -111,17 +113,15 @@ fn failed(job: &Job, events: &[AttemptEvent]) -> Cause {
     match (job.failure_reason, recorded) {
         (Some(FailureReason::AttemptsExhausted), Some(why)) => Cause::error(why, "All its attempts failed."),
         (Some(FailureReason::AttemptsExhausted), None) => {
-            Cause::plain("The worker of its last attempt stopped responding.")
+            Cause::plain("The worker stopped responding during the last attempt.")
         }
         (Some(FailureReason::FinalNameOccupied), Some(cause)) if cause.contains(NAME_IS_OURS) => {
             Cause::plain(&error_text::in_short(cause))
         }
         (Some(FailureReason::FinalNameOccupied), _) => {
-            Cause::plain("Another file already has its name at the partner.")
+            Cause::plain("The partner already has a file with the same name.")
         }
-        (Some(FailureReason::OriginalDelivered), _) => {
-            Cause::plain("An earlier job of its key turned out to have delivered the file.")
-        }
+        (Some(FailureReason::OriginalDelivered), _) => Cause::plain("An earlier job had already delivered the file."),
         (Some(FailureReason::NotDelivered), _) => not_delivered(last, events),
         (Some(FailureReason::BuildFailed) | None, Some(cause)) => Cause::error(cause, PLUGIN_ERROR),
         (Some(FailureReason::BuildFailed) | None, None) => Cause::plain("The file could not be built."),
@@ -141,7 +141,7 @@ fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
             Some(&call.as_deref().map_or(text, error_text::in_full)),
         )),
         Evidence::Publish { answer: Answer::Refused { text, .. }, form: PublishForm::CreateWhole } => {
-            Some(Cause::quoting("The store refused the file", Some(&text)))
+            Some(Cause::quoting("The storage service refused the file", Some(&text)))
         }
         Evidence::Publish { answer: Answer::Unanswered { why }, .. } if quotes_a_reply(&why) => {
             Some(Cause::quoting("The server did not confirm the file", Some(&why)))
@@ -150,7 +150,7 @@ fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
             Some(Cause::quoting("The server refused to give the file its final name", Some(&text)))
         }
         Evidence::Publish { answer: Answer::Unanswered { .. }, .. } => {
-            Some(Cause::plain("The server did not reply when the file was to get its final name."))
+            Some(Cause::plain("The server did not reply to the request that completes the delivery."))
         }
         Evidence::Receipt(receipt) => match (receipt.held_back, receipt.call) {
             (Some(why), _) => Some(Cause::error(&why, "The host did not start the upload.")),
@@ -165,9 +165,9 @@ fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
     });
     told.unwrap_or_else(|| {
         if conclusion(last) == Some(NotDeliveredProof::NoFence.as_str()) {
-            Cause::plain("Its worker stopped responding before the file got its final name.")
+            Cause::plain("The worker stopped responding before it could complete the delivery.")
         } else {
-            Cause::plain("The file never got its final name.")
+            Cause::plain("The last step of the delivery was never completed.")
         }
     })
 }
@@ -176,9 +176,10 @@ fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
 fn unknown(job: &Job, events: &[AttemptEvent]) -> Cause {
     let mut codes = events.iter().rev().filter(|event| Some(event.attempt) == job.attempt).filter_map(conclusion);
     let why = codes.find_map(|code| WhyUnknown::ALL.iter().copied().find(|why| why.as_str() == code));
-    let reason = why.map_or("The delivery was interrupted, and nothing shows yet how it ended.", |why| {
-        conclusion_in_words(Conclusion::Unknown(why))
-    });
+    let reason = why
+        .map_or("The delivery was interrupted, and there is no evidence yet of whether it arrived.", |why| {
+            conclusion_in_words(Conclusion::Unknown(why))
+        });
     let mut documents = events.iter().filter(|event| Some(event.attempt) == job.attempt).filter_map(evidence);
     let reply = documents.find_map(|document| {
         if let Evidence::Publish { answer: Answer::Unanswered { why }, .. } = document { Some(why) } else { None }

@@ -30,10 +30,11 @@ impl ChangedQuery {
         let caution = if self.0.current_use_period {
             ""
         } else {
-            " That query uses no period, so the file would not be limited to one."
+            " The current query does not filter by period, so the file may contain rows from other periods."
         };
         let words = format!(
-            "If the current query is right for its period, approve it.{caution} `waybill partner resume NAME --new-query` does that for all waiting jobs of a schedule."
+            "If the current query is right for this job's period, approve the job.{caution} `waybill partner resume \
+             NAME --new-query` does that for all waiting jobs of a schedule."
         );
         steps.retain(|step| !matches!(step.action, Some(Action::Watch(_) | Action::Approve { .. })));
         steps

@@ -21,9 +21,9 @@ pub(super) fn remarks(job: &Job, conditions: &Conditions) -> impl Iterator<Item 
         conditions
             .small
             .as_ref()
-            .and_then(|small| Some(format!("Its small export was approved by {}.", small.approved_by.as_ref()?))),
+            .and_then(|small| Some(format!("{} approved this unusually small export.", small.approved_by.as_ref()?))),
         holds_up(conditions)
-            .then(|| "Later jobs of its destination wait until its key is delivered or released.".to_owned()),
+            .then(|| "Later jobs for this destination are blocked until this one is delivered or given up.".to_owned()),
         conditions.bars_replacement().filter(|_| job.status.is_replaceable(job.failure_reason)),
     ]
     .into_iter()
@@ -54,10 +54,10 @@ pub(super) fn steps(job: &Job, conditions: &Conditions, mut steps: Vec<Step>) ->
         .filter(|step| conditions.upload.is_some() && matches!(step.action, Some(Action::Create { .. })))
     {
         // A new job that is created without the uploaded file would export the query's rows instead.
-        *step = Step::elsewhere("If the file is still needed, create a new job with it, under a new key.");
+        *step = Step::elsewhere("If the file is still needed, upload it again with a new delivery key.");
     }
     if holds_up(conditions) {
-        let words = "Or let later jobs pass. It can then no longer be replaced. Its serial number, if it has one, goes to the next job, unless a file with it may have arrived.";
+        let words = "Or unblock the later jobs. You cannot retry this one afterward. If it has a serial number, the next job reuses it, unless a file with that number may have arrived.";
         steps.push(Step::new(Action::ReleaseTurn(job.into()), words));
     }
     let in_order = conditions.order.as_ref().and_then(|order| order.ahead.as_ref());
@@ -74,15 +74,16 @@ pub(super) fn steps(job: &Job, conditions: &Conditions, mut steps: Vec<Step>) ->
                 "Approve it only if the partner must get the same content twice. `waybill job preview` shows what is in it."
             }
             Some(kept) if kept.needs_second_person => {
-                "A second person must look at the file and approve it, with their own token or sign-in. Exactly these bytes then leave. \
-                 `waybill job preview` shows what is in it."
+                "A second person must review and approve the file, using their own token or sign-in. It is then \
+                 sent exactly as reviewed. `waybill job preview` shows what is in it."
             }
             Some(_) => {
-                "Look at the file, and approve it if it is right. Exactly these bytes then leave. \
-                 `waybill job preview` shows what is in it."
+                "Review the file, and approve it if it is correct. It is then sent exactly as reviewed. `waybill \
+                 job preview` shows what is in it."
             }
             None => {
-                "If so little is right, approve it. The file is built again, and leaves unless it has become smaller."
+                "If you expect an export this small, approve it. The file is then rebuilt and sent, unless it has \
+                 become even smaller."
             }
         };
         let kept = conditions.file_to_approve();

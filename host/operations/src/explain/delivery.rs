@@ -97,7 +97,7 @@ impl Delivery {
             steps.insert(0, Step::new(Action::Watch(deciding), &format!("Wait for the delivery. {NOT_TWICE}")));
         }
         if self.state == DeliveryState::AwaitsStandingOrder {
-            let instruction = "If the file must not be sent, cancel the delivery. No standing order replaces it then.";
+            let instruction = "If the file must not be sent, cancel the delivery. That also stops automatic retries.";
             steps.push(Step::new(Action::Cancel(deciding), instruction));
         }
         if let Some(newer) = family.newer() {
@@ -111,7 +111,10 @@ impl Delivery {
 
 /// The warning for a person who replaces a delivery that a newer one has followed.
 pub(crate) fn older_over_newer(newer: &NewerDelivery) -> String {
-    format!("{} Replace this one only if the partner is to get the older file after it.", of_a_newer_delivery(newer))
+    format!(
+        "{} Retry this one only if the partner should get the older file after the newer one.",
+        of_a_newer_delivery(newer)
+    )
 }
 
 /// The state of the delivery, judged by one of its jobs.
@@ -132,39 +135,39 @@ fn of_another_job(other: &Job, state: DeliveryState) -> Option<String> {
     let says = match state {
         DeliveryState::Delivered => "delivered the file".to_owned(),
         DeliveryState::UnderWay if other.stop_request.is_some() => "was asked to stop".to_owned(),
-        DeliveryState::UnderWay => format!("is {}, so the delivery goes on", other.status),
+        DeliveryState::UnderWay => format!("is {}, so the delivery is still in progress", other.status),
         DeliveryState::Unknown => "may have delivered the file".to_owned(),
-        DeliveryState::Found => "found the file at the partner".to_owned(),
+        DeliveryState::Found => "found that the partner has the file".to_owned(),
         DeliveryState::AwaitsStandingOrder | DeliveryState::NotDelivered => return None,
     };
-    let role = if other.replaces.is_some() { "The replacement" } else { "The original" };
+    let role = if other.replaces.is_some() { "The retry" } else { "The original" };
     Some(format!("{role} job {} {says}.", other.id))
 }
 
-fn of_the_order(OrderOutlook { standing_order, verdict }: OrderOutlook) -> String {
+fn of_the_order(OrderOutlook { verdict, .. }: OrderOutlook) -> String {
     let why_not = match verdict {
-        OrderVerdict::Due => return format!("The standing order {standing_order} will replace it at its next run."),
+        OrderVerdict::Due => return "It will be retried automatically.".to_owned(),
         OrderVerdict::Held => {
-            return format!(
-                "The standing order {standing_order} is held after a restore or failover. `waybill database accept --dry-run` shows whether it would replace this delivery."
-            );
+            return "Automatic retry is paused after a database restore or failover. `waybill \
+                 database accept --dry-run` shows whether it would retry this delivery."
+                .to_owned();
         }
         OrderVerdict::WaitsForNewer => {
-            return format!(
-                "The standing order {standing_order} waits for a newer delivery, and replaces this one only if that one sends nothing."
-            );
+            return "Automatic retry is waiting for a newer delivery, and retries this one only \
+                 if that one sends nothing."
+                .to_owned();
         }
-        OrderVerdict::FailedBefore => "the job failed before the order was given",
-        OrderVerdict::NotRenewed => "nobody has given it again since the database was restored or failed over",
-        OrderVerdict::Canceled => "a person has canceled the delivery",
+        OrderVerdict::FailedBefore => "the job failed before it was turned on",
+        OrderVerdict::NotRenewed => "it has not been turned on again since the database was restored or failed over",
+        OrderVerdict::Canceled => "someone canceled the delivery",
         OrderVerdict::BuildFailed => "its file could not be built",
-        OrderVerdict::UsedUp => "it was replaced as often as the order allows",
+        OrderVerdict::UsedUp => "the retry limit was reached",
         OrderVerdict::TooLate => "its `not_after` has passed",
-        OrderVerdict::NotReplaceable => "it can no longer be replaced",
-        OrderVerdict::MayHaveArrived => "the partner may have a file under its name",
+        OrderVerdict::NotReplaceable => "the job can no longer be retried",
+        OrderVerdict::MayHaveArrived => "the partner may already have the file",
         OrderVerdict::Overtaken => "an older file must not follow a newer one",
     };
-    format!("The standing order {standing_order} does not replace it, because {why_not}.")
+    format!("Automatic retry does not apply, because {why_not}.")
 }
 
 fn of_a_newer_delivery(newer: &NewerDelivery) -> String {

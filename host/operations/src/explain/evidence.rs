@@ -28,7 +28,10 @@ pub(super) fn of_document(document: Option<&serde_json::Value>, observer: &str) 
     let Some(document) = document else { return format!("{observer} recorded evidence without content.") };
     if let Some(fields) = document.pointer("/api/fields").and_then(|fields| serde_json::from_value(fields.clone()).ok())
     {
-        return format!("The reply to the commit has the {}.", bounded(&api::fields_in_words(&fields), WORDS));
+        return format!(
+            "The API's reply to the commit request contains the {}.",
+            bounded(&api::fields_in_words(&fields), WORDS)
+        );
     }
     match evidence_codes::from_stored(document.clone()) {
         Ok(evidence) => of_evidence(&evidence, observer),
@@ -48,11 +51,14 @@ fn of_evidence(evidence: &Evidence, observer: &str) -> String {
             let old = if old.is_empty() {
                 String::new()
             } else {
-                format!(" Answers that were already there prove nothing: {}.", bounded(&old.join(", "), WORDS))
+                format!(
+                    " These answers existed before the upload and are ignored: {}.",
+                    bounded(&old.join(", "), WORDS)
+                )
             };
             let conceded = contract.iter().flat_map(|contract| contract.concessions());
             conceded.fold(format!("Before sending, {}.{temporary}{old}", seen(look)), |text, one| {
-                format!("{text} It is sent under `{}`, {one}.", one.term)
+                format!("{text} The contract sets `{}`, {one}.", one.term)
             })
         }
         Evidence::Publish { answer: Answer::Acknowledged, form: PublishForm::CreateWhole } => {
@@ -75,7 +81,7 @@ fn of_evidence(evidence: &Evidence, observer: &str) -> String {
             format!("The older answer {} counts only if the partner rewrites it.", old.at)
         }
         Evidence::Observation(receipt) if receipt.look.is_none() => {
-            format!("After the publish, {}", receipt_in_words(receipt))
+            format!("After the file was published, {}", receipt_in_words(receipt))
         }
         Evidence::Observation(receipt) => format!("{observer} checked again: {}", receipt_in_words(receipt)),
         Evidence::RemovalIntended { temporary } => {
@@ -147,7 +153,7 @@ pub(super) fn conclusion_in_words(conclusion: Conclusion) -> &'static str {
     let plainer = [
         (WhyUnknown::NotPromisedWhole, "The size is right, but we could not verify the content."),
         (WhyUnknown::Interrupted, "The delivery was interrupted during its last step."),
-        (WhyUnknown::Fenced, "Its worker stopped responding when the file was about to get its final name."),
+        (WhyUnknown::Fenced, "The worker stopped responding at the last step of the delivery."),
         (WhyUnknown::AcknowledgedButAbsent, "The server confirmed the file, but it is not there now."),
         (
             WhyUnknown::UnansweredAndAbsent,
@@ -165,7 +171,7 @@ fn seen(look: &Listing) -> String {
         }
         Found::Absent => format!("the host found no file at {}", look.at),
         Found::Present(entry) if entry.kind == api::DELIVERY => {
-            format!("the status route says that the partner has {}", bounded(&entry.name, WORDS))
+            format!("the API's status endpoint reports that the partner has {}", bounded(&entry.name, WORDS))
         }
         Found::NotVisible { why }
             if why == evidence_codes::NO_STATUS_ROUTE.text || why == evidence_codes::NO_ID_YET.text =>
@@ -201,8 +207,8 @@ const fn form_name(form: PublishForm) -> &'static str {
         PublishForm::Link => "a hard link to the final name",
         PublishForm::Rename => "a rename that refuses an existing name",
         PublishForm::LocalRename => "a rename that refuses an existing name, in one step",
-        PublishForm::LookThenRename => "a look at the final name, then a rename that would replace a file",
-        PublishForm::LookThenCreate => "a look at the final name, then an upload under it",
+        PublishForm::LookThenRename => "a check that the final name is free, then a rename that could overwrite a file",
+        PublishForm::LookThenCreate => "a check that the final name is free, then an upload to that name",
         PublishForm::ExclusiveCreate => "an exclusive create of the final name",
         PublishForm::CreateWhole => "one request that completes the upload",
         PublishForm::PosixRename | PublishForm::RenameOver => "an agreed overwrite",

@@ -190,24 +190,24 @@ impl Family {
     /// and nothing speaks against sending it now.
     pub async fn risk_of_replacing(&self, pool: &Pool, job: &Job) -> Result<Option<&'static str>, StoreError> {
         Ok(if self.newer().is_some() || self.adopted_file().is_some_and(|file| file.overtaken) {
-            Some("A replacement would put older data in the place of a newer file.")
+            Some("A retry would overwrite a newer file with older data.")
         } else if self.adopted_file().is_some() {
-            Some("A replacement overwrites the adopted file.")
+            Some("A retry overwrites the existing file that was adopted.")
         } else if self.jobs.iter().any(|job| job.status == Status::OutcomeUnknown) {
             Some("The first file may have arrived, and the partner would then have it twice.")
         } else if self.jobs.iter().any(|job| self.may_have_arrived(job) || self.answer(job).is_some()) {
-            Some("If our record is wrong and the first file did arrive, the partner gets it twice.")
+            Some("If the recorded outcome is wrong and the first file did arrive, the partner gets it twice.")
         } else if self.seen_file(job).is_some_and(|seen| seen.kind != SeenKind::Nothing) {
-            Some("A file had its name at the partner when we last checked.")
+            Some("At the last check, the partner had a file with the same name.")
         } else if self.outlook.as_ref().is_some_and(|outlook| outlook.was_canceled) {
-            Some("A person has canceled this delivery.")
+            Some("Someone canceled this delivery.")
         } else {
             // A person's replacement is not bound by `not_after`, so only the original's conditions have that time.
             let conditions = store::job_conditions(pool, self.original(job).id).await?;
             if conditions.resends.is_some() {
                 Some("This is a resend, so the partner got the file before.")
             } else {
-                conditions.too_late().map(|_| "The time by which it had to leave has passed.")
+                conditions.too_late().map(|_| "The latest time allowed for sending it has passed.")
             }
         })
     }

@@ -7,12 +7,12 @@ use waybill_store::{self as store, Pool, StoreError};
 use super::step::{Condition, Step};
 use crate::action::{Action, Outcome};
 
-pub(crate) const STATUS: &str = "It is held back, and may have been delivered: the database was restored or failed over, \
-                                 and may have forgotten what became of it, or of an earlier job with its key. \
-                                 `waybill database recover` settles that by the hosts' journals.";
+pub(crate) const STATUS: &str = "The job is paused for recovery, and may have been delivered. The database was \
+     restored or failed over, so this delivery's history may be incomplete. `waybill \
+     database recover` restores the history from the hosts' journals.";
 
-pub(super) const KEY_IN_DOUBT: &str = "But the database was restored or failed over since, and may have forgotten a \
-                                       replacement that delivered its key.";
+pub(super) const KEY_IN_DOUBT: &str = "However, the database has since been restored or failed over, so a \
+     successful retry may be missing from the history.";
 
 pub(super) fn to_the_partner(job: &Job) -> String {
     format!("\"The delivery {} may have reached you. Can you tell us whether you have it?\"", job.delivery_key)
@@ -20,8 +20,8 @@ pub(super) fn to_the_partner(job: &Job) -> String {
 
 pub(super) fn steps(job: &Job) -> Vec<Step> {
     vec![
-        Step::new(Action::Look(job.into()), "Look for its file at the partner."),
-        Step::elsewhere("Ask the partner whether they have a file for its delivery key."),
+        Step::new(Action::Look(job.into()), "Check the partner's server for the file."),
+        Step::elsewhere("Ask the partner whether they received this delivery."),
         Step::new(
             Action::Reconcile { job: job.into(), attempt: job.attempt, outcome: Outcome::Completed },
             "Record it as delivered.",
@@ -29,7 +29,7 @@ pub(super) fn steps(job: &Job) -> Vec<Step> {
         .when(Condition::PartnerHasFile),
         Step::new(
             Action::AcceptLoss,
-            "If they do not have it, release the job. One that is queued or running is then sent.",
+            "If they do not have it, take the job out of recovery mode. A queued or running job is then sent.",
         ),
     ]
 }
@@ -37,8 +37,8 @@ pub(super) fn steps(job: &Job) -> Vec<Step> {
 /// The steps for a key whose jobs have all ended without a delivery, as far as the restored database knows.
 pub(super) fn steps_of_failed(original: &Job) -> Vec<Step> {
     vec![
-        Step::new(Action::Look(original.into()), "Look for its file at the partner."),
-        Step::elsewhere("Ask the partner whether they have a file for its delivery key."),
+        Step::new(Action::Look(original.into()), "Check the partner's server for the file."),
+        Step::elsewhere("Ask the partner whether they received this delivery."),
         Step::new(
             Action::Reconcile { job: original.into(), attempt: None, outcome: Outcome::Completed },
             "Record it as delivered.",
@@ -46,7 +46,7 @@ pub(super) fn steps_of_failed(original: &Job) -> Vec<Step> {
         .when(Condition::PartnerHasFile),
         Step::new(
             Action::AcceptLoss,
-            "If they do not have it, release the job. It then counts as not delivered again.",
+            "If they do not have it, take the job out of recovery mode. It then counts as not delivered again.",
         ),
     ]
 }

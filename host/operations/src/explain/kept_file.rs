@@ -29,16 +29,21 @@ pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
     let approver = conditions.kept.as_ref().and_then(|kept| kept.approved_by.as_ref());
     let mut remarks = Vec::from_iter(approver.map(|person| format!("{} approved it.", bounded(person, NAME))));
     let issuer = conditions.kept.as_ref().and_then(|kept| kept.token_issued_by.as_ref());
-    remarks.extend(issuer.map(|author| format!("Their token came from the job's author {}.", bounded(author, NAME))));
+    remarks.extend(
+        issuer.map(|author| format!("The approver's token was issued by the job's author, {}.", bounded(author, NAME))),
+    );
     remarks.extend(conditions.reference.iter().map(|word| format!("Its reference is {}.", bounded(word, NAME))));
     remarks.extend(reply_fields(conditions).map(|fields| format!("The partner's API gave it the {fields}.")));
-    remarks
-        .extend(conditions.open_result.map(|id| format!("Its result needs a person: see `waybill answer show {id}`.")));
+    remarks.extend(
+        conditions
+            .open_result
+            .map(|id| format!("The partner's import result needs attention: see `waybill answer show {id}`.")),
+    );
     let uploaded = conditions.upload.as_ref().and_then(|upload| upload.name.as_ref());
-    remarks.extend(uploaded.map(|name| format!("It was uploaded as {}.", bounded(name, NAME))));
+    remarks.extend(uploaded.map(|name| format!("The file given to Waybill was named “{}”.", bounded(name, NAME))));
     remarks.extend(conditions.resends.iter().map(|first| {
         let reason = stopped(&shortened(&first.reason, QUOTED_WORDS));
-        format!("It is a resend of the delivery {}. Reason: {reason}", bounded(&first.delivery_key, NAME))
+        format!("It is a resend of the delivery “{}”. Reason: {reason}", bounded(&first.delivery_key, NAME))
     }));
     remarks.extend(conditions.resent_by.iter().map(|resend| {
         let stands = match resend.status {
@@ -83,14 +88,14 @@ pub(crate) fn differs(job: &Job, family: &Family) -> Option<bool> {
 /// Says whether a replacement's file is the same as the one before it.
 pub(super) fn comparison(job: &Job, family: &Family) -> Option<String> {
     if !differs(job, family)? {
-        return Some("The replacement's file has the same checksum as the earlier one.".to_owned());
+        return Some("The retry's file has the same checksum as the earlier one.".to_owned());
     }
     let rows = |job: &Job| Sending::of(job, family.events(job.id))?.rows;
     let how = match rows(job).zip(rows(earlier_file(job, family)?)) {
-        Some((now, before)) if now != before => format!("it has {}, and that had {before}", counted(now, "row")),
-        _ => "it has another checksum".to_owned(),
+        Some((now, before)) if now != before => format!("it has {} instead of {before}", counted(now, "row")),
+        _ => "the checksum changed".to_owned(),
     };
-    Some(format!("The replacement's file was built anew, and differs from the earlier one: {how}."))
+    Some(format!("The file was rebuilt for the retry, and differs from the earlier one: {how}."))
 }
 
 /// Where the file of a replacement would come from. `None` for a job with an uploaded file that is not kept otherwise.
@@ -133,7 +138,7 @@ pub(super) fn adjust_steps(job: &Job, conditions: &Conditions, steps: &mut Vec<S
     if is_occupied && conditions.set.is_some() && conditions.bars_replacement().is_none() {
         let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
         let instruction =
-            "Once the file that is in the way is gone, send a replacement. The rest of the set then follows.";
+            "Retry once the partner has removed the conflicting file. The rest of the set is then sent too.";
         steps.retain(|step| !matches!(step.action, Some(Action::Replace { .. })));
         steps.insert(
             0,
@@ -145,8 +150,8 @@ pub(super) fn adjust_steps(job: &Job, conditions: &Conditions, steps: &mut Vec<S
         steps.insert(0, Step::new(Action::Resend(job.into()), instruction));
     }
     if job.status == Status::Completed && conditions.kept.as_ref().is_some_and(|kept| !kept.content.removed) {
-        let instruction = "If the partner had the file and has lost it, send the same bytes again. This delivery stays as it is. \
-                           If they have processed it already, they get it twice.";
+        let instruction = "If the partner has lost the file, resend an identical copy. If they have already \
+             processed it, they get it twice.";
         steps.push(Step::new(Action::Resend(job.into()), instruction));
     }
 }

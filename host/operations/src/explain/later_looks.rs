@@ -53,22 +53,20 @@ pub(super) fn sentence(looks: LaterLooks) -> String {
     let so_far = if looks.looks == 0 { String::new() } else { format!(" ({} so far)", counted(looks.looks, "check")) };
     match (looks.next, looks.until) {
         (ComingLook::At(time), None) => {
-            format!("A host checks the partner's server again at {}{so_far}.", at(time))
+            format!("Waybill will check the partner's server again at {}{so_far}.", at(time))
         }
         (ComingLook::At(time), Some(until)) if until <= time => {
-            format!("A host checks the partner's server for the last time at {}{so_far}.", at(time))
+            format!("Waybill will check the partner's server for the last time at {}{so_far}.", at(time))
         }
         (ComingLook::At(time), Some(until)) => format!(
-            "A host checks the partner's server again at {}{so_far}, and watches for an answer until {}.",
+            "Waybill will check the partner's server again at {}{so_far}, and watch for an answer until {}.",
             at(time),
             at(until)
         ),
         (ComingLook::Due, _) => {
-            format!(
-                "A check of the partner's server is due{so_far}: the next free host that serves the destination makes it."
-            )
+            format!("Waybill will check the partner's server as soon as a host is free{so_far}.")
         }
-        (ComingLook::UnderWay, _) => format!("A host is checking the partner's server right now{so_far}."),
+        (ComingLook::UnderWay, _) => format!("Waybill is checking the partner's server now{so_far}."),
         (ComingLook::Never, _) => format!("No further check of the partner's server is planned{so_far}."),
     }
 }

@@ -293,7 +293,7 @@ impl Record {
         let because = status_text::because(self.family.events(self.job.id));
         let mut status = status_text::status(&self.job, because.as_deref(), &self.queue_reason(), &self.partner);
         if let Some(set) = file_set::incomplete(&self.conditions) {
-            status = format!("{} Of the last file: {status}", set.progress());
+            status = format!("{} Last file: {status}", set.progress());
         }
         let standing = self.partner.standing.as_ref().filter(|standing| standing.has_news());
         (standing.map(standing::sentences).into_iter())
@@ -405,9 +405,9 @@ pub(crate) async fn acknowledgment_period(
 
 impl Story {
     pub fn of(record: &Record) -> Self {
-        let (mut story, of_rows) = (file_set::story(record), rows::notes(record));
-        story.status = of_rows.iter().fold(story.status, |text, note| text + " " + note);
-        story.notes.extend(of_rows);
+        let mut story = file_set::story(record);
+        story.status = rows::notes(record, true).iter().fold(story.status, |text, note| text + " " + note);
+        story.notes.extend(rows::notes(record, false));
         pieces::tell_run(record, story)
     }
 

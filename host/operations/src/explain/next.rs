@@ -59,7 +59,7 @@ fn queued(job: &Job, queue: &QueueReason<'_>) -> Vec<Step> {
     let start_now = queue.scheduled.map(|_| {
         Step::new(
             Action::StartNow { job: job.into(), version: job.version },
-            "Start it as soon as the destination's rules allow, without waiting for its time.",
+            "Start it ahead of its start time, as soon as the destination's rules allow.",
         )
     });
     start_now
@@ -109,7 +109,7 @@ fn refused(job: &Job, family: &Family, partner: &PartnerSide, record: Step) -> V
         Some(replace) => steps.push(replace),
         // The record has to be corrected first.
         None if original.id == job.id || original.status.is_replaceable(original.failure_reason) => steps.push(
-            once_more(original, "Deliver it again with a replacement job.")
+            once_more(original, "Retry the delivery.")
                 .when(Condition::PreviousStepDone)
                 .then(Consequence::OverwritesNothing),
         ),
@@ -134,14 +134,15 @@ fn unknown(job: &Job, family: &Family, partner: &PartnerSide) -> Vec<Step> {
             return steps;
         }
         Some(answer) => vec![Step::elsewhere(&format!(
-            "The partner {}: ask what they have under its name. {NOT_TWICE}",
+            "The partner {}: ask them what they received. {NOT_TWICE}",
             answer.kind.verb()
         ))],
         None => match &partner.triggers {
             Some(triggers) => without_trigger(job, family, partner.answer.as_ref(), triggers),
             None => vec![Step::elsewhere(&match partner.awaited.filter(|awaited| !awaited.over) {
                 Some(awaited) => format!(
-                    "Wait: their answer can come until {}, and settles the outcome. After that, ask them whether they have the file. {NOT_TWICE}",
+                    "Wait until {} for the partner's answer, which settles the outcome. If none arrives, ask them \
+                     whether they have the file. {NOT_TWICE}",
                     at(awaited.until)
                 ),
                 None => format!("Ask the partner whether they have the file. {NOT_TWICE}"),
@@ -150,7 +151,7 @@ fn unknown(job: &Job, family: &Family, partner: &PartnerSide) -> Vec<Step> {
     };
     steps.extend(partner.alert.as_ref().map(Alert::step));
     steps.extend(
-        look(job, partner.later_looks, "Have a host check the partner's server now.")
+        look(job, partner.later_looks, "Check the partner's server now.")
             .map(|step| step.then(Consequence::SettledIfProven)),
     );
     // The store refuses to complete a job whose file cannot have arrived. A file that is found then is somebody else's.
@@ -188,27 +189,29 @@ fn without_trigger(job: &Job, family: &Family, answer: Option<&PartnerAnswer>, t
 
 fn completed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) -> Vec<Step> {
     if let Some(PartnerAnswer { kind: AnswerKind::Refused, .. }) = against(partner) {
-        let record =
-            correct(job, Outcome::NotDelivered, "Correct the record to Failed/NotDelivered.").when(Condition::Refused);
+        let record = correct(job, Outcome::NotDelivered, "Change the recorded outcome to Failed/NotDelivered.")
+            .when(Condition::Refused);
         let steps = refused(job, family, partner, record);
         return if corrected { steps.into_iter().take(1).chain([settled_outside()]).collect() } else { steps };
     }
     if job.delivery_authorized_at.is_none() {
         return vec![Step::elsewhere(
-            "Nothing: it was closed as delivered after a restore. If that was wrong, create a new job.",
+            "No action is needed: the job was closed as delivered after a restore. If that was wrong, create a new \
+             job.",
         )];
     }
     if corrected {
         return vec![settled_outside()];
     }
     let first = match (against(partner), partner.awaited) {
-        (Some(answer), _) => format!("The partner {}: ask what they have under its name.", answer.kind.verb()),
+        (Some(answer), _) => format!("The partner {}: ask them what they received.", answer.kind.verb()),
         (None, Some(awaited)) if awaited.over => {
             "Ask the partner for the agreed answer, which has not arrived.".to_owned()
         }
         (None, Some(awaited)) => {
             format!(
-                "Nothing, unless the partner's answer says otherwise. A host checks for it until {}.",
+                "No action is needed unless the partner's answer reports a problem. Waybill checks for that answer \
+                 until {}.",
                 at(awaited.until)
             )
         }
@@ -219,19 +222,21 @@ fn completed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool)
         {
             Some(standing) if standing.is_overdue => "Ask the partner for their decision, which has not arrived.",
             Some(standing) if standing.answer_with_notices.is_some() => {
-                "Read the partner's notice, which `waybill job answers` shows, and then dismiss its answer."
+                "Read the partner's notice, then dismiss the answer that contains it. `waybill job answers` shows \
+                 the notice."
             }
             Some(_) => "Nothing, unless the partner's next answer says otherwise.",
-            None => "Nothing: the job is done.",
+            None => "No action is needed: the job is done.",
         }
         .to_owned(),
     };
     let (condition, instruction) = match partner.awaited {
-        Some(_) => (Condition::PartnerAnswered, "Have a host check for the answer now."),
-        None => (Condition::PartnerMissesFile, "Have a host check now what is under its name."),
+        Some(_) => (Condition::PartnerAnswered, "Check for the answer now."),
+        None => (Condition::PartnerMissesFile, "Check their server for the file now."),
     };
     let look = look(job, partner.later_looks, instruction).map(|step| step.when(condition));
-    let correct = correct(job, Outcome::NotDelivered, "Correct the record.").when(Condition::ShownNotDelivered);
+    let correct =
+        correct(job, Outcome::NotDelivered, "Correct the recorded outcome.").when(Condition::ShownNotDelivered);
     [partner.alert.as_ref().map_or_else(|| Step::elsewhere(&first), Alert::step)]
         .into_iter()
         .chain(look)
@@ -246,7 +251,7 @@ fn failed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) ->
     if let Some(replacement) =
         replacement.filter(|_| partner.answer.is_none() && job.failure_reason != Some(FailureReason::OriginalDelivered))
     {
-        let means = format!("Nothing: its replacement, {}, delivered the file.", replacement.id);
+        let means = format!("No action is needed: the retry job {} delivered the file.", replacement.id);
         return vec![Step::new(Action::Explain(replacement.into()), &means)];
     }
     let contradiction = partner.answer.as_ref().filter(|answer| answer.contradicts_the_record);
@@ -265,12 +270,12 @@ fn failed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) ->
             vec![Step::elsewhere(super::cause::GIVE_ANOTHER_NAME)]
         }
         Some(FailureReason::FinalNameOccupied) => [Step::elsewhere(
-            "Find out with the partner whose file has its name. Do not delete that file: it may be the delivery.",
+            "Ask the partner where the existing file came from. Do not delete that file: it may be this delivery.",
         )]
         .into_iter()
         .chain(adoption::step(job, family))
         .chain(
-            look(job, partner.later_looks, "Have a host check that the name is free.")
+            look(job, partner.later_looks, "Check that the file name is now free.")
                 .map(|step| step.when(Condition::FileRemoved)),
         )
         .collect(),
@@ -278,7 +283,7 @@ fn failed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) ->
             let see = |earlier: &Job| {
                 Step::new(
                     Action::Explain(earlier.into()),
-                    "See the earlier job whose file it may be, and settle its record.",
+                    "Open the earlier job that may have sent the file, and settle its outcome.",
                 )
             };
             let mut steps: Vec<_> = family.arrivals().filter(|earlier| earlier.id != job.id).map(see).collect();
@@ -312,7 +317,7 @@ fn failed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) ->
         steps.push(if corrected {
             settled_outside()
         } else {
-            correct(job, Outcome::Completed, "Correct the record.").when(Condition::ShownDelivered)
+            correct(job, Outcome::Completed, "Correct the recorded outcome.").when(Condition::ShownDelivered)
         });
     }
     steps
@@ -320,14 +325,15 @@ fn failed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) ->
 
 fn contradicted(answer: &PartnerAnswer) -> Step {
     Step::elsewhere(&format!(
-        "The partner {}, which contradicts our record. Clear this up with them before you send anything again.",
+        "The partner {}, which contradicts the recorded outcome. Clear this up with them before you send anything \
+         again.",
         answer.kind.verb()
     ))
 }
 
 fn settled_outside() -> Step {
     Step::elsewhere(
-        "The record was already corrected, which is possible only once. Settle anything further outside Waybill.",
+        "The outcome was already corrected, which is possible only once. Resolve anything further outside Waybill.",
     )
 }
 

@@ -13,13 +13,16 @@ use crate::error::OperationError;
 use crate::message::Message;
 use crate::standing::{AFTER_A_LOSS, has_accepted, has_all_rows_accepted};
 
-const WITHOUT_KEYS: &str = "Correct the refused rows, and send only those in a new job. If the query withholds rows that have left, \
-                            resend them by their keys first. Then give this job up. `waybill job answers` lists what the partner has said of them.";
+const WITHOUT_KEYS: &str = "Correct the refused rows, and send only those in a new job. If the query sends each row \
+     only once, first mark them for resending by key. Then give this job up. `waybill job \
+     answers` shows the partner's reasons.";
 
 /// The steps of a Completed job.
 pub(super) fn steps(job: &Job, partner: &PartnerSide) -> Vec<Step> {
     vec![remedy(job, partner).unwrap_or_else(|| {
-        Step::elsewhere("Nothing. A released row leaves with the next file whose query returns it.")
+        Step::elsewhere(
+            "No action is needed. Rows marked for resending go into the next file, if the query still returns them.",
+        )
     })]
 }
 
@@ -28,33 +31,36 @@ pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
     match &partner.standing {
         Some(standing) if standing.has_rows_to_release => Some(Step::new(
             Action::ReleaseRefusedRows { job: job.into(), destination: job.destination },
-            "Correct the data of the refused rows, which the job's answers list, then retry them. Exactly those leave again, with the \
-             next file whose query returns them. `waybill job answers` lists them with the partner's reasons.",
+            "Correct the refused rows in your database, then retry them. Only those rows are sent again, in the \
+             next file, if the query still returns them. `waybill job answers` lists them with the partner's \
+             reasons.",
         )),
         Some(standing) if standing.is_disputed => Some(Step::elsewhere(
-            "Ask the partner what they have processed, because their answers disagree. Send nothing again until you know. \
-             Then send only what they lack, and give this job up.",
+            "The partner's answers contradict each other. Ask what they processed, and resend nothing until you \
+             know. Then send only what they are missing, and give this job up.",
         )),
         Some(standing) if standing.may_have_left_again => Some(Step::elsewhere(AFTER_A_LOSS)),
         Some(standing) if has_all_rows_accepted(standing) => {
-            Some(Step::elsewhere("Ask the partner what they lack. They have all rows, so send none of them again."))
+            Some(Step::elsewhere("Ask the partner what is missing. They have all the rows, so do not resend any."))
         }
         Some(standing) if standing.counts_disagree && standing.needs_person => Some(Step::elsewhere(
-            "Ask the partner what they have processed, resend the rows that they lack by their keys, and give this job up. If the builder does not write \
-             one record for each row, set `merges_rows = true` under [builder], so that the counts are not compared.",
+            "Ask the partner what they processed, resend the missing rows by key, and give this job up. If the \
+             builder does not write one record per row, set `merges_rows = true` under [builder] so that the counts \
+             are not compared.",
         )),
         Some(standing) if standing.shows_no_acceptance && standing.refused_groups > 0 && standing.needs_person => {
             Some(Step::elsewhere(&format!(
-                "Ask the partner whether they have taken any of it. If they have taken nothing, correct the data and resend all rows: \
-             `waybill row resend --job {} --anyway --reason WHY`. Otherwise send only what they lack, and give this job up.",
+                "Ask the partner whether they processed any of the file. If they processed nothing, correct the \
+                 data and resend all rows: `waybill row resend --job {} --anyway --reason WHY`. Otherwise send only \
+                 what they are missing, and give this job up.",
                 job.id
             )))
         }
         Some(standing) if standing.released_rows > 0 && !standing.needs_person => None,
         Some(standing) if standing.refused_groups == 0 && standing.released_rows >= standing.refused_rows.max(1) => {
             Some(Step::elsewhere(
-                "A later file has taken the refused rows, so the partner may have them by now. Ask them, and resend by their keys only \
-                 those that they still lack. Then give this job up.",
+                "A later file included the refused rows, so the partner may have them by now. Ask them, and resend \
+                 by key only the rows that are still missing. Then give this job up.",
             ))
         }
         Some(_) | None => Some(Step::elsewhere(WITHOUT_KEYS)),
@@ -97,7 +103,7 @@ pub(crate) fn refusal(job: &Job, family: &Family) -> OperationError {
             message.text("Correct the data of the refused rows, then retry them: ").action(action)
         }
         Some(step) => message.text(step.instruction),
-        None => message.text("See what has become of the others: ").action(Action::Explain(job.into())),
+        None => message.text("See the status of the other rows: ").action(Action::Explain(job.into())),
     };
     OperationError::conflict("PartlyAccepted", message)
 }

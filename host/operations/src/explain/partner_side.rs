@@ -121,7 +121,7 @@ impl AnswerKind {
         match self {
             Self::Received => "received it",
             Self::Accepted => "accepted it",
-            Self::PartlyAccepted => "took only a part of it",
+            Self::PartlyAccepted => "accepted only part of it",
             Self::OtherContent => "accepted different content",
             Self::Duplicate => "reported it as a duplicate",
             Self::Refused => "refused it",
@@ -241,17 +241,17 @@ impl PartnerAnswer {
     /// The acknowledgment's file, time and reason, in parentheses.
     pub fn source(&self) -> String {
         let reason = match (&self.reason, self.read_by_plugin) {
-            (Some(reason), true) => format!("; as the plugin reads it: {reason}"),
-            (None, true) => "; as the plugin reads it".to_owned(),
-            (Some(reason), false) => format!("; their reason: {reason}"),
+            (Some(reason), true) => format!("; according to the plugin: {reason}"),
+            (None, true) => "; according to the plugin".to_owned(),
+            (Some(reason), false) => format!("; their message: {reason}"),
             (None, false) => String::new(),
         };
-        format!("({}, seen {}{reason})", self.file, self.seen_at)
+        format!("(answer {}, seen {}{reason})", self.file, self.seen_at)
     }
 
     /// A short form for a table: what the partner said, and whether the record says otherwise.
     pub fn in_few_words(&self) -> String {
-        let against = if self.contradicts_the_record { ", contrary to the record" } else { "" };
+        let against = if self.contradicts_the_record { ", which contradicts the recorded outcome" } else { "" };
         format!("{} {}{against}", self.kind.verb(), self.source())
     }
 }
@@ -282,13 +282,13 @@ impl SeenFile {
     /// A sentence that suits both operators and partners.
     pub fn sentence(self) -> String {
         let file = match self.kind {
-            SeenKind::Ours => "our file was",
-            SeenKind::OfOurSize => "a file of the same size was",
-            SeenKind::Unmeasured => "the partner had something, of a size that they did not show,",
-            SeenKind::Another => "a different file was",
-            SeenKind::Nothing => "there was no file",
+            SeenKind::Ours => "had our file",
+            SeenKind::OfOurSize => "had a file with the same name and size",
+            SeenKind::Unmeasured => "listed a possible match of unknown size",
+            SeenKind::Another => "had a different file with the same name",
+            SeenKind::Nothing => "showed no file with that name",
         };
-        format!("When we checked at {}, {file} under its name.", at(self.seen_at))
+        format!("When we checked at {}, the server {file}.", at(self.seen_at))
     }
 }
 

@@ -20,8 +20,10 @@ const NAME: usize = 200;
 /// Refuses a request that needs a file, if the job is that of a run.
 pub(crate) fn refuse_run(conditions: &Conditions) -> Result<(), OperationError> {
     conditions.pieces.as_ref().map_or(Ok(()), |pieces| {
-        let text =
-            format!("This job is a run, and has no file of its own. Name one of its pieces. {}", summary(pieces));
+        let text = format!(
+            "This job was split into pieces and has no file of its own. Specify one of the pieces. {}",
+            summary(pieces)
+        );
         Err(OperationError::conflict("HasPieces", Message::new(text)))
     })
 }
@@ -32,7 +34,7 @@ fn summary(pieces: &Pieces) -> String {
 
 fn problems(pieces: &Pieces) -> Option<String> {
     let named: Vec<_> = pieces.problems.iter().map(|one| bounded(&one.delivery_key, NAME)).collect();
-    (!named.is_empty()).then(|| format!("A person is needed first for {}.", named.join(", ")))
+    (!named.is_empty()).then(|| format!("Look at these pieces first: {}.", named.join(", ")))
 }
 
 impl Record {
@@ -62,10 +64,10 @@ impl Record {
         let is_incomplete = job.rejection.as_ref().is_some_and(|why| why["code"] == "pieces_incomplete");
         let own = match job.status {
             Status::Queued if pieces.next == Some(RunStep::Build) => {
-                Some("It builds the remaining rows again.".to_owned())
+                Some("The remaining rows will be rebuilt.".to_owned())
             }
             Status::Running => Some("It is building pieces.".to_owned()),
-            Status::Rejected if is_incomplete => Some("The run has ended without the rest.".to_owned()),
+            Status::Rejected if is_incomplete => Some("The run ended before all pieces were built.".to_owned()),
             Status::Failed | Status::Rejected => {
                 cause(job, self.family.events(job.id)).map(|why| format!("The rest could not be built. {why}"))
             }
@@ -74,7 +76,7 @@ impl Record {
         };
         let wait = self.wait().filter(|wait| wait.code != "pieces").map(|wait| wait.sentence.clone());
         let follow = (self.state_with_rows() == Some(FileState::RowsToFollow))
-            .then(|| "The rows that are still owed go into the next run whose query returns them.".to_owned());
+            .then(|| "The rows that are still owed go into the next run, if the query still returns them.".to_owned());
         [own, wait, problems(pieces), follow].into_iter().flatten().collect()
     }
 }
@@ -89,14 +91,15 @@ pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
     }
     let Some(pieces) = &record.conditions.pieces else { return story };
     let (job, key) = (&record.job, bounded(&record.job.delivery_key, NAME));
-    story.headline = format!("{key} goes to {} in pieces: {}.", record.destination_name(), pieces.in_short());
+    story.headline =
+        format!("The delivery “{key}” goes to {} in pieces: {}.", record.destination_name(), pieces.in_short());
     story.status = record.status();
     story.notes = Vec::from_iter((pieces.delivered < pieces.total).then(|| pieces.progress()));
     story.notes.extend(record.notes_of_run(pieces));
     story.notes.extend(record.conditions.deadline_missed.then(|| "It missed its deadline.".to_owned()));
     story.notes.extend(record.rows.iter().flat_map(|rows| rows::owed_by_delivery(&rows.owed)));
     story.notes.push(format!(
-        "The delivered pieces have {}. The keys go from {} to {}.",
+        "The delivered pieces contain {}. The run's delivery keys range from {} to {}.",
         counted(pieces.delivered_rows, "row"),
         piece_key(&key, 1),
         piece_key(&key, pieces.last_number)
@@ -114,11 +117,11 @@ pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
         story.recommended.take_if(|_| !is_owed && job.status != Status::Queued);
     }
     if !job.status.is_terminal() {
-        let cancel = "Cancel the pieces that have not left. Their rows go into the next run.";
+        let cancel = "Cancel the pieces that have not been sent. Their rows go into the next run.";
         story.next.push(Step::new(Action::Cancel(job.into()), cancel).into());
     }
     if let Some(piece) = to_settle {
-        let advice = format!("See what {} needs.", bounded(&piece.delivery_key, NAME));
+        let advice = format!("Open {} to see what to do.", bounded(&piece.delivery_key, NAME));
         let step = Step::new(Action::Explain(JobRef { tenant: job.tenant, id: piece.job }), &advice);
         let (action, command) = (step.action.clone(), step.command());
         story.recommended.get_or_insert(Recommendation {

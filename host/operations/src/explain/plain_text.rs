@@ -25,7 +25,7 @@ impl Story {
             });
         }
         if let Some(recommended) = &self.recommended {
-            lines.push(format!("\nNext: {}", recommended.advice));
+            lines.push(format!("\nNext: {}", with_times_in(&recommended.advice, &zone)));
             lines.extend(recommended.command.iter().map(|command| format!("  {command}")));
         }
         let recommended = self.recommended.as_ref().and_then(|recommended| recommended.command.as_ref());
@@ -50,7 +50,7 @@ impl Story {
             lines.extend(step.command.iter().map(|command| format!("      {command}")));
         }
         lines.extend(
-            self.dismissal.iter().map(|command| format!("  - If it is no longer needed, say so.\n      {command}")),
+            self.dismissal.iter().map(|command| format!("  - If it is no longer needed, give it up.\n      {command}")),
         );
         lines.push("\nTimeline:".to_owned());
         lines.extend(self.timeline.iter().map(|line| format!("  {line}")));

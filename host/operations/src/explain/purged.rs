@@ -10,7 +10,8 @@ use crate::words::state;
 
 pub(crate) fn status(at: Timestamp) -> String {
     format!(
-        "Its scope and history were purged at {at}. Its recorded state stands, and it can no longer be corrected or replaced."
+        "Its parameters and history were purged at {at}. The outcome is final, so the job can no longer be \
+         corrected or retried."
     )
 }
 
@@ -32,7 +33,10 @@ pub(super) fn to_the_partner(job: &Job, delivery: &Delivery) -> String {
 
 pub(super) fn steps(job: &Job, delivery: &Delivery) -> Vec<Step> {
     let other = (delivery.job != job.id).then(|| {
-        Step::new(Action::Explain(JobRef { tenant: job.tenant, id: delivery.job }), "See the other job of its key.")
+        Step::new(
+            Action::Explain(JobRef { tenant: job.tenant, id: delivery.job }),
+            "See the other job for this delivery.",
+        )
     });
     other.into_iter().chain([Step::elsewhere("Look in the purge's export, if one was made.")]).collect()
 }

@@ -134,11 +134,7 @@ impl QueueReason<'_> {
         .into_iter()
         .flatten()
         .collect();
-        if reasons.is_empty() {
-            vec!["No host that serves its destination has taken it yet.".to_owned()]
-        } else {
-            reasons
-        }
+        if reasons.is_empty() { vec!["No host has picked up the job yet.".to_owned()] } else { reasons }
     }
 
     /// Says what blocks the job's destination.
@@ -153,7 +149,7 @@ impl QueueReason<'_> {
         }
         if let Some(attention) = &state.attention {
             return Some(format!(
-                "Its destination {name} has needed attention since {}: {} Once you fixed that: {}",
+                "Its destination {name} has needed attention since {}: {} After you fix that: {}",
                 at(attention.since),
                 stopped(&bounded(&attention.why, WORDS)),
                 resume(job.destination, job.tenant)

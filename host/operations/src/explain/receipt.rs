@@ -147,7 +147,7 @@ impl DeliveryReceipt {
         let answered = answered(answer.as_ref(), standing.as_ref());
         // An answer that completed the job need not have accepted the file, so it is called what it is.
         let proven = last.and_then(proven_by).filter(|proof| proof != ACKNOWLEDGED || answered.is_none());
-        facts.extend(proven.map(|proof| if files.len() > 1 { format!("the last file {proof}") } else { proof }));
+        facts.extend(proven.map(|proof| if files.len() > 1 { format!("{proof} (last file)") } else { proof }));
         facts.extend(answered);
         let facts = if facts.is_empty() { String::new() } else { format!(": {}", facts.join(", ")) };
         let sentence = match &sending {
@@ -162,7 +162,7 @@ impl DeliveryReceipt {
                     day_and_time(sent.at, &record.zone, record.conditions.now)
                 )
             }
-            None => format!("Delivered at a time that is not on record{facts}."),
+            None => format!("Delivered at an unknown time{facts}."),
         };
         let file = sending.as_ref().map(|sent| &sent.file);
         Some(Self {
@@ -231,7 +231,7 @@ impl DeliveryReceipt {
         } else {
             self.files.iter().map(|file| ("File", Some(file.in_words()))).collect()
         };
-        let of_last = if self.files.is_empty() { "" } else { "Of the last file: " };
+        let of_last = if self.files.is_empty() { "" } else { "Last file: " };
         let outcome = [
             ("Rows", rows_of(&self.files).or(self.rows).map(grouped)),
             ("Amount", crate::row_words::sums(&self.sums)),
@@ -297,7 +297,7 @@ fn warnings(record: &Record, job: &Job, events: &[AttemptEvent]) -> Vec<String> 
         record.family.answer(job).as_ref().and_then(against),
         alert.as_ref().map(Alert::in_short),
         awaited.map(Awaited::sentence),
-        may_be_twice.then(|| "It may have been sent more than once under this name.".to_owned()),
+        may_be_twice.then(|| "It may have been sent more than once.".to_owned()),
         kept_file::comparison(job, &record.family).filter(|_| kept_file::differs(job, &record.family) == Some(true)),
         super::file_set::incomplete(&record.conditions)
             .map(|set| format!("Its set is not complete: {}", set.progress())),

@@ -29,9 +29,7 @@ pub fn cancellation(outcome: CancellationOutcome, found: Status) -> String {
             "The job was still queued and is now canceled. It was not sent.".to_owned()
         }
         CancellationOutcome::StopRequested => {
-            "The job is running and was asked to stop. It will not be delivered: it ends as Stopped once its worker, or recovery, \
-             notices the request."
-                .to_owned()
+            "The job is running and was asked to stop. It will not be delivered.".to_owned()
         }
         CancellationOutcome::StopAlreadyRequested => {
             "The job is running and had already been asked to stop. It will not be delivered.".to_owned()
@@ -41,14 +39,15 @@ pub fn cancellation(outcome: CancellationOutcome, found: Status) -> String {
         CancellationOutcome::TooLate => match found {
             Status::Completed => "It is too late: the job is recorded as delivered.".to_owned(),
             Status::OutcomeUnknown => {
-                "It is too late: delivery was authorized, and it is not known yet whether the file arrived.".to_owned()
+                "It is too late: sending had already started, and it is not known yet whether the file arrived."
+                    .to_owned()
             }
-            Status::Queued | Status::Running => "It is too late: a file of its set has been cleared to leave.".to_owned(),
-            Status::Delivering
-            | Status::Canceled
-            | Status::Rejected
-            | Status::Stopped
-            | Status::Failed => "It is too late: delivery was authorized, and the file may reach the partner.".to_owned(),
+            Status::Queued | Status::Running => {
+                "It is too late: sending has already started for a file in this set.".to_owned()
+            }
+            Status::Delivering | Status::Canceled | Status::Rejected | Status::Stopped | Status::Failed => {
+                "It is too late: sending had already started, and the file may reach the partner.".to_owned()
+            }
         },
     }
 }
@@ -62,15 +61,20 @@ pub(super) fn status(job: &Job, because: Option<&str>, queue: &QueueReason<'_>, 
     let answered = |answer: &PartnerAnswer| format!("The partner {} {}", answer.kind.verb(), answer.source());
     match (&partner.answer, partner.awaited) {
         (Some(answer), _) if answer.contradicts_the_record => {
-            format!("{}, which contradicts our record. {recorded}{seen}", answered(answer))
+            format!("{}, which contradicts the recorded outcome. {recorded}{seen}", answered(answer))
         }
         (Some(answer), _) if job.status == Status::OutcomeUnknown && answer.kind.is_against() => {
-            format!("{}. This alone does not settle the outcome: a person must record it.{seen}", answered(answer))
+            format!("{}. The outcome stays unknown until someone settles it.{seen}", answered(answer))
         }
         (Some(answer), _) => format!("{recorded} {}.{seen}", answered(answer)),
         (None, awaited) => {
             let awaited = awaited.map(|awaited| format!(" {}", awaited.sentence())).unwrap_or_default();
             let alert = partner.alert.as_ref().map(|alert| alert.sentence() + " ").unwrap_or_default();
+            let recorded = if matches!(partner.alert, Some(Alert::FileChanged(_))) {
+                recorded.replacen("Recorded as delivered.", "Recorded as delivered, on this earlier evidence:", 1)
+            } else {
+                recorded
+            };
             format!("{alert}{recorded}{awaited}{}", if partner.seen_since { seen } else { String::new() })
         }
     }
@@ -88,28 +92,26 @@ fn recorded(job: &Job, because: Option<&str>, queue: &QueueReason<'_>) -> String
         Status::Delivering if fenced => {
             "The file is being published now and can reach the partner at any moment.".to_owned()
         }
-        Status::Delivering => {
-            "Delivery is in progress. The file is not under its final name yet, but can be at any moment.".to_owned()
-        }
+        Status::Delivering => "Delivery is in progress, and can complete at any moment.".to_owned(),
         Status::Canceled => "Canceled while it was queued. Nothing was sent.".to_owned(),
         Status::Rejected => {
             let said = job.rejection.as_ref().and_then(|rejection| rejection.get("sentence"));
             let said = said.and_then(|text| text.as_str()).unwrap_or("no reason is recorded");
             format!("Rejected before anything was sent: {}", stopped(&bounded(said, WORDS)))
         }
-        Status::Stopped => "Stopped before delivery was authorized. Nothing was sent.".to_owned(),
+        Status::Stopped => "Stopped before the upload started. Nothing was sent.".to_owned(),
         Status::Completed => format!("Recorded as delivered. {}", because.unwrap_or("No reason is recorded.")),
         Status::OutcomeUnknown if fenced && because == Some(WhyUnknown::NotPromisedWhole.sentence()) => {
             "We uploaded the file. It counts as delivered once the partner confirms it, or you do.".to_owned()
         }
         Status::OutcomeUnknown if fenced || because == Some(WhyUnknown::TemporaryTaken.sentence()) => format!(
             "It is not known whether the file was delivered. {}",
-            because.unwrap_or("Its worker stopped responding after it was cleared to publish.")
+            because.unwrap_or("The worker stopped responding at the last step of the delivery.")
         ),
         Status::OutcomeUnknown => format!(
-            "It is not settled yet whether the file was delivered. {} No publish is recorded for this attempt, so it will be settled \
-             as not delivered, unless the database lost commits.",
-            because.unwrap_or("Its worker stopped responding before it was cleared to publish.")
+            "It is not settled yet whether the file was delivered. {} There is no record that this attempt reached \
+             its last step, so it will be settled as not delivered, unless the database lost data.",
+            because.unwrap_or("The worker stopped responding before the last step of the delivery.")
         ),
         Status::Failed => failed(job.failure_reason, job.delivery_authorized_at.is_some(), because),
     }
@@ -124,12 +126,10 @@ fn failed(reason: Option<FailureReason>, authorized: bool, because: Option<&str>
         Some(FailureReason::AttemptsExhausted) => format!("All attempts were used up. Nothing was sent. {because}"),
         Some(FailureReason::NotDelivered) => format!("Recorded as not delivered. {because}"),
         Some(FailureReason::FinalNameOccupied) => {
-            format!("Not published, because its final name was already taken. {because}")
+            format!("Not delivered, because the file name was already in use. {because}")
         }
         Some(FailureReason::OriginalDelivered) => {
-            format!(
-                "This replacement was not published, because the file of an earlier job with its key was found at the partner. {because}"
-            )
+            format!("This retry was not sent, because the partner already had the file from an earlier job. {because}")
         }
         None => format!("Failed without a recorded code. {because}"),
     }
@@ -162,7 +162,7 @@ pub fn because(events: &[AttemptEvent]) -> Option<String> {
 pub(super) fn why_exhausted(event: &AttemptEvent) -> String {
     match super::evidence::text(event, "/why") {
         Some(why) => format!("The last one failed: {}", stopped(&bounded(&error_text::in_full(why), WORDS))),
-        None => "The worker of the last one stopped responding.".to_owned(),
+        None => "The worker stopped responding during the last attempt.".to_owned(),
     }
 }
 
@@ -228,7 +228,7 @@ pub(super) fn to_the_partner(job: &Job, key: Key, partner: &PartnerSide) -> Stri
         | (Own::InProgress | Own::MayHave, Beside::Delivered | Beside::Found)
             if key.publishes > 1 =>
         {
-            "was delivered. We may have sent it more than once under the same name."
+            "was delivered. We may have sent it more than once."
         }
         (Own::OriginalDelivered, _) => "was delivered when we sent it before.",
         (Own::Delivered, _)
@@ -322,7 +322,8 @@ fn answered(own: &Own, key: Key, answer: &PartnerAnswer, seen: Option<SeenFile>)
         (Own::NotDelivered, AnswerKind::Refused) => format!("was not delivered: you refused it {source}."),
         (Own::Delivered | Own::OriginalDelivered | Own::MayHave | Own::NotDelivered, AnswerKind::Duplicate) => {
             format!(
-                "was sent to you, and you reported it as a duplicate {source}. What do you have under that name, and since when?"
+                "was sent to you, and you reported it as a duplicate {source}. What did you receive earlier, and \
+                 when?"
             )
         }
         (Own::Delivered | Own::OriginalDelivered | Own::MayHave | Own::NotDelivered, AnswerKind::OtherContent) => {
@@ -331,7 +332,7 @@ fn answered(own: &Own, key: Key, answer: &PartnerAnswer, seen: Option<SeenFile>)
     };
     let seen = seen.filter(|_| answer.kind == AnswerKind::Refused).map(|seen| format!(" {}", seen.sentence()));
     let again = match key.beside {
-        _ if key.publishes > 1 => " We may have sent it more than once under the same name.",
+        _ if key.publishes > 1 => " We may have sent it more than once.",
         Beside::ToCome => " Another delivery of it is planned.",
         Beside::Nothing | Beside::MayHave | Beside::Found | Beside::Delivered => "",
     };

@@ -153,24 +153,26 @@ impl Consequence {
             Self::EndsNotDelivered => {
                 "The job ends as Failed/NotDelivered. This is final; a mistake can be corrected only once."
             }
-            Self::CorrectedOnce => "This is possible only once, and moves no file.",
-            Self::EndsStopped => "It ends as Stopped once its worker, or recovery, notices the request.",
-            Self::StopsIfInTime => "This works until delivery is authorized; the answer says whether it was in time.",
-            Self::CanceledUnlessClaimed => "If a worker claims it first, the answer says what happened instead.",
-            Self::NewVersion => "Workers then use only the new version.",
+            Self::CorrectedOnce => "You can do this only once. No file is sent or removed.",
+            Self::EndsStopped => "The job stops as soon as Waybill processes the request.",
+            Self::StopsIfInTime => {
+                "This works only until sending starts. The response tells you whether it was in time."
+            }
+            Self::CanceledUnlessClaimed => "If the job starts first, the response tells you what happened instead.",
+            Self::NewVersion => "The job then runs with the new values.",
             Self::JobsTriedAgain => "Its jobs are tried again.",
-            Self::SettledIfProven => "It settles the outcome if it finds proof.",
+            Self::SettledIfProven => "If the check finds proof, the outcome is settled automatically.",
             Self::OverwritesNothing => "It overwrites nothing without the partner's agreement.",
             Self::MayArriveTwice => {
                 "Do this only if a second copy does no harm: if the first file arrived, or still arrives, the partner has it twice."
             }
             Self::TwiceIfRecordWrong => {
-                "If the record is wrong and the first file did arrive, the partner has it twice."
+                "If the recorded outcome is wrong and the first file did arrive, the partner has it twice."
             }
-            Self::SendsKeptFile => "It sends the kept file, with the same bytes.",
-            Self::BuiltAnew => "The file is built anew with today's data, so it may differ from the first.",
+            Self::SendsKeptFile => "The stored copy of the file is sent unchanged.",
+            Self::BuiltAnew => "The file is rebuilt from current data, so it may differ from the original.",
             Self::FirstSending => "The original was never sent.",
-            Self::SameScope => "It also has the same scope: if that caused the failure, the replacement fails too.",
+            Self::SameScope => "The retry uses the same parameters, so if they caused the failure, it fails too.",
         }
     }
 }

@@ -91,7 +91,7 @@ fn created(job: &Job) -> String {
         |agreement| format!(" It may overwrite a file, as agreed in {}", stopped(&bounded(agreement, WORDS))),
     );
     format!(
-        "{by} created the job to replace {original}, with the same delivery key {}. Reason: {reason}{overwrite}",
+        "{by} created this retry of job {original}, with the same delivery key {}. Reason: {reason}{overwrite}",
         job.delivery_key
     )
 }
@@ -182,14 +182,16 @@ fn of_event(event: &AttemptEvent) -> String {
             format!("All attempts were used up, so the job was given up. Nothing was sent. {}", why_exhausted(event))
         }
         EventKind::ResolvedByRecovery if detail.is_some_and(|detail| detail.get("from_journal").is_some()) => {
-            "After a restore, the job returned from a host's journal, which had no outcome.".to_owned()
+            "After a database restore, the job was recovered from a host's journal, which did not contain its \
+             outcome."
+                .to_owned()
         }
         EventKind::ResolvedByRecovery => ended(
             format!("The worker's lease expired during the delivery. Recovery recorded {}.", text("/outcome")),
             &grounds,
         ),
         EventKind::Reconciled => settled(observer, "settled the outcome", &grounds, &text),
-        EventKind::Corrected => settled(observer, "corrected the record", &grounds, &text),
+        EventKind::Corrected => settled(observer, "corrected the outcome", &grounds, &text),
         EventKind::DeliveryEvidence => of_document(detail, observer),
     }
 }
@@ -251,7 +253,7 @@ mod tests {
         let corrected =
             json!({ "from": "Completed", "to": "Failed", "reason": "wrong log.", "evidence_ref": "case 8" });
         let said = of_event(&event(EventKind::Corrected, Some(corrected)));
-        assert_eq!(said, "rosa corrected the record: from Completed to Failed. Reason: wrong log. Evidence: case 8.");
+        assert_eq!(said, "rosa corrected the outcome: from Completed to Failed. Reason: wrong log. Evidence: case 8.");
         let by_host =
             json!({ "outcome": "Failed", "rests_on": "absent_fence", "proof": { "because": "It never published." } });
         let said = of_event(&event(EventKind::Reconciled, Some(by_host)));

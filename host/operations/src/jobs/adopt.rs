@@ -30,8 +30,9 @@ pub async fn adopt(pool: &Pool, target: JobRef, by: &str, reason: &str) -> Resul
     };
     let files = store::adopted_files::blocking_files(pool, job.id).await?;
     let Some(file) = files.into_iter().find(|file| file.job == job.id) else {
-        let why = "The job has no record of a file under its name. Only a job that failed as FinalNameOccupied under a reused \
-                   name has one. If an earlier version of Waybill ran this job, create a new job and adopt the file that it finds.";
+        let why = "This job did not record a conflicting file. Only jobs that failed as FinalNameOccupied under a reused \
+             name do. If an earlier version of Waybill ran this job, create a new job and adopt the file that it \
+             finds.";
         return Err(refused("NothingToAdopt", why));
     };
     if file.adopted_by.is_none() {

@@ -25,7 +25,8 @@ pub struct ApprovalRequest {
 
 /// Returns what follows from the approval, in sentences.
 pub async fn approve(pool: &Pool, job: JobRef, request: &ApprovalRequest) -> Result<String, OperationError> {
-    require_released(pool, &find(pool, job).await?).await?;
+    let found = find(pool, job).await?;
+    require_released(pool, &found).await?;
     let checksum = request.checksum.as_deref().map(checksum).transpose()?;
     let conditions = store::job_conditions(pool, job.id).await?;
     if conditions.file_to_approve().is_some() {
@@ -33,19 +34,25 @@ pub async fn approve(pool: &Pool, job: JobRef, request: &ApprovalRequest) -> Res
     }
     if checksum.is_some() {
         // Whoever names a checksum approves those bytes, and must not approve a file that is still to be built.
-        return Err(not_waiting(job, "The job has no kept file that waits for an approval."));
+        return Err(not_waiting(job, "The job has no stored file that needs approval."));
     }
     if store::scheduled_jobs::bound_queries(pool, job.id).await?.is_some_and(|bound| bound.awaits_approval) {
         if !request.is_operator {
             return Err(lacks_role(request, "Approving a changed query", "operator"));
         }
         if !store::scheduled_jobs::approve_queries(pool, &[job.id]).await?.is_empty() {
-            return Ok("It is built with the query that is in force.".to_owned());
+            return Ok("The file will be built with the current query.".to_owned());
         }
     }
     match store::export_sizes::approve(pool, job.id, &request.by).await? {
-        Some(why) => Ok(format!("{why} It is built again, and leaves unless it has become smaller.")),
-        None => Err(not_waiting(job, "The job does not wait for an approval.")),
+        Some(why) => Ok(format!("{why} The file will be built again, and sent unless it has become smaller.")),
+        None if conditions.kept.is_none() && !found.status.is_terminal() && found.delivery_authorized_at.is_none() => {
+            Err(not_waiting(
+                job,
+                "The job is not waiting for approval. If its file will need one, try again once it is built.",
+            ))
+        }
+        None => Err(not_waiting(job, "The job is not waiting for approval.")),
     }
 }
 
@@ -69,20 +76,20 @@ async fn approve_kept_file(
         Approval::Approved => {
             let what = set.filter(|set| !set.is_member()).map_or("the file", |_| "the files of the set");
             let checksum = checksum.or(conditions.checksum_to_approve).map(String::from).unwrap_or_default();
-            return Ok(format!("Exactly {what} with the checksum {checksum} will leave."));
+            return Ok(format!("Exactly {what} with the checksum {checksum} will be sent."));
         }
         Approval::NotWaiting => match set.filter(|set| set.is_member()).and_then(|set| set.files.last()) {
             Some(own) => not_waiting(JobRef { id: own.job, ..job }, "This file is approved together with its set."),
-            None => not_waiting(job, "The job does not wait for an approval."),
+            None => not_waiting(job, "The job is not waiting for approval."),
         },
         Approval::NotIdentified if !request.is_approver => {
             lacks_role(request, "An approval by a second person", "approver")
         }
         Approval::NotIdentified => forbidden(
             "NotIdentified",
-            "A second person must approve this file, and nothing proves your name: it was typed after --as, or came with a \
-             sign-in link. Have an admin create a token for you, with `waybill token create NAME --role approver`. Sign in to \
-             the console with it, or give it to `waybill login`. A sign-in with your company's account counts too.",
+            "This file needs approval from a second person with a verified identity, which --as and sign-in links \
+             do not provide. Sign in with your company's account or with your own token. An admin can create one \
+             with `waybill token create NAME --role approver`. Use it in the console or with `waybill login`.",
         ),
         Approval::SamePerson => forbidden(
             "SamePerson",
@@ -93,12 +100,13 @@ async fn approve_kept_file(
         ),
         Approval::TokenFromAuthor => forbidden(
             "TokenFromAuthor",
-            "Your token goes back to somebody who has created or edited this job, and the destination has \
-             `independent_approver`. Sign in with your company's account, or ask an admin who creates no jobs for a token.",
+            "This destination requires an `independent_approver`, but your token was issued, directly or \
+             indirectly, by someone who created or edited this job. Sign in with your company's account, or get a \
+             token from an admin who does not create jobs.",
         ),
         Approval::ChecksumMissing => {
             let message = Message::new(
-                "A second person approves particular bytes. Look at the file, and name its checksum with ",
+                "An approval applies to the file's exact content. Review the file, and give its checksum with ",
             );
             OperationError::conflict(
                 "ChecksumMissing",
@@ -106,14 +114,15 @@ async fn approve_kept_file(
             )
         }
         Approval::OtherChecksum => {
-            let text = "What waits has another checksum than the one that you named, so nothing was approved. Look at it again.";
+            let text = "The checksum does not match the file that needs approval, so nothing was approved. Review the \
+                 file again.";
             OperationError::conflict("OtherChecksum", Message::new(text).see(Action::Explain(job)))
         }
     })
 }
 
 fn checksum(typed: &str) -> Result<Sha256, OperationError> {
-    let wrong = |_| OperationError::invalid("the checksum must be a whole SHA-256, which is 64 digits in hex");
+    let wrong = |_| OperationError::invalid("the checksum must be a full SHA-256 of 64 hexadecimal digits");
     Sha256::try_from(typed.trim().to_ascii_lowercase()).map_err(wrong)
 }
 

@@ -71,7 +71,7 @@ pub async fn cancel(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result
     let own = if let Some(pieces) = conditions.pieces {
         delivery.may_be_sent |= pieces.has_begun;
         let effect = if matches!(recorded.found_status, Status::Queued | Status::Running | Status::Failed) {
-            "The pieces that had not left are canceled, and their rows go into the next run."
+            "The unsent pieces are canceled, and their rows go into the next run."
         } else {
             "The run had already ended."
         };
@@ -104,7 +104,7 @@ async fn job_of_set(pool: &Pool, job: JobRef) -> Result<JobRef, OperationError> 
 
 fn of_a_set(set: &FileSet) -> String {
     if !set.has_begun {
-        return format!("None of the {} files of its set reaches the partner.", set.files.len());
+        return format!("None of the {} files of its set will be sent.", set.files.len());
     }
     let rest = match set.missing().map(|file| (file.status, &file.kept.name)) {
         None => String::new(),
@@ -114,7 +114,8 @@ fn of_a_set(set: &FileSet) -> String {
         Some(_) if set.missing().is_some_and(|file| file.kept.awaits_approval) => {
             " The others are not approved, so the set ends here, and the partner has only a part of it.".to_owned()
         }
-        Some(_) if set.has_ended() => " The others will not leave.".to_owned(),
+        Some(_) if set.is_retired => " The partner is retired, so the queued files will not be sent.".to_owned(),
+        Some(_) if set.has_ended() => " The others will not be sent.".to_owned(),
         Some(_) => {
             " The others follow, so that the partner gets a whole set. If one of them fails, the set ends there."
                 .to_owned()
@@ -157,7 +158,7 @@ async fn cancel_delivery(
     answer.out_of_standing_orders = delivery.state != DeliveryState::Delivered
         && (by_order.is_some() || store::standing_order(pool, job.destination).await?.is_some());
     if answer.out_of_standing_orders {
-        remarks.push("The cancellation is recorded, so no standing order will replace this delivery.".to_owned());
+        remarks.push("The cancellation is recorded, so this delivery will not be retried automatically.".to_owned());
     }
     let named = if delivery.job == job.id || delivery.state == DeliveryState::NotDelivered {
         by_order.map(|replacement| replacement.id)
@@ -217,10 +218,9 @@ async fn record(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result<Rec
             OperationError::conflict("RequestIdReused", Message::new(text))
         }
         Cancellation::HistoryUnknown => {
-            let text = "The database was restored or failed over since this job was written, and may have lost what \
-                        became of it. So it is not known whether anything was sent, and nothing was recorded. First \
-                        ask the partner whether they have it. To cancel it then, disable its destination, so that it is \
-                        not sent, and say what was lost: ";
+            let text = "The job was not canceled: the database was restored or failed over, so it is not known whether \
+                 the file was sent. First ask the partner whether they have it. To cancel the job after that, \
+                 disable its destination so that nothing is sent, and accept the data loss: ";
             OperationError::conflict("HistoryUnknown", Message::new(text).action(Action::AcceptLoss))
         }
         Cancellation::Busy => {
@@ -256,7 +256,7 @@ async fn audited<T>(
         Err(_) => "NotKnown",
     };
     if let Err(error) = audit::finish(pool, begun, outcome).await {
-        tracing::warn!(job = %job.id, outcome, %error, "the audit lacks the outcome of this cancellation");
+        tracing::warn!(job = %job.id, outcome, %error, "the outcome of this cancellation could not be written to the audit log");
     }
     result
 }

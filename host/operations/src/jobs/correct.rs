@@ -35,12 +35,12 @@ pub async fn correct(
 pub fn correction_consequence(job: &Job, corrected: CorrectedOutcome) -> String {
     let replaced = match (corrected, job.replaces) {
         (CorrectedOutcome::ToCompleted, None) => {
-            " A replacement that is not cleared to publish yet will not be; one that is cleared continues."
+            " Any retry is stopped, unless it is already authorized to publish its file."
         }
         (CorrectedOutcome::ToCompleted, Some(_)) => {
-            " This replacement then counts as the delivery, and no other one can."
+            " This retry then counts as the one that delivered the file, and no other retry can."
         }
-        (CorrectedOutcome::ToFailed(FailureReason::NotDelivered), None) => " The job can then be replaced.",
+        (CorrectedOutcome::ToFailed(FailureReason::NotDelivered), None) => " The job can then be retried.",
         (CorrectedOutcome::ToFailed(_), _) => "",
     };
     let records = match corrected {
@@ -51,7 +51,7 @@ pub fn correction_consequence(job: &Job, corrected: CorrectedOutcome) -> String 
             )
         }
     };
-    format!("{records}{replaced} It is possible only once per attempt; it moves no file and starts no work.")
+    format!("{records}{replaced} An attempt can be corrected only once. No file is sent or removed.")
 }
 
 async fn refusal(
@@ -70,12 +70,12 @@ async fn refusal(
             } else {
                 message.text(format!(", and its current attempt is not {attempt}"))
             };
-            ("NotAsRecorded", message.text("; nothing was written."))
+            ("NotAsRecorded", message.text("; nothing was changed."))
         }
         (CorrectionRefused::NotAsRecorded(_) | CorrectionRefused::AlreadyCorrected, by) => {
             let said = words::sentence(&CorrectionRefused::AlreadyCorrected.to_string());
             let by = by.as_deref().unwrap_or("by someone");
-            ("AlreadyCorrected", Message::new(format!("{said} It was corrected {by}; nothing was written now.")))
+            ("AlreadyCorrected", Message::new(format!("{said} It was corrected {by}; nothing was changed now.")))
         }
         (CorrectionRefused::NeverAuthorized, _) => ("NeverAuthorized", Message::new(said)),
         (CorrectionRefused::NeverPublished, _) => ("NeverPublished", Message::new(said)),
@@ -84,7 +84,7 @@ async fn refusal(
             let holder = job.replaces.and_then(|original| family.holder(original)).map_or_else(String::new, |holder| {
                 format!(" That one is {}, which is {}.", holder.id, words::state(holder.status, holder.failure_reason))
             });
-            ("SlotTaken", Message::new(format!("{said}{holder} Nothing was written.")))
+            ("SlotTaken", Message::new(format!("{said}{holder} Nothing was changed.")))
         }
     };
     Ok(OperationError::conflict(code, message.see(Action::Explain(job.into()))))

@@ -58,7 +58,7 @@ async fn create_new(
     let terms = terms_of(pool, tenant, &request.destination).await?;
     if terms.needs_file && request.from.upload.is_none() {
         return Err(OperationError::invalid(
-            "this destination gets only finished files; give one with --file, or send it to /v1/files",
+            "this destination does not build files; upload one with --file, or send it to /v1/files",
         ));
     }
     if request.from.upload.is_none() {
@@ -176,7 +176,7 @@ pub(super) async fn terms_of(pool: &Pool, tenant: Uuid, typed: &str) -> Result<s
 
 fn no_destination(tenant: Uuid, typed: &str) -> OperationError {
     let advice = ". If its bundle is new, start a host that has it first, and wait until it reports that the bundle is served. \
-         `waybill doctor` lists the bundles that a host has refused";
+         See `waybill doctor` for the bundles that a host has refused";
     OperationError::not_found("NoSuchDestination", destinations::missing(tenant, typed).text(advice))
 }
 

@@ -56,7 +56,7 @@ pub async fn prepare_decision(
     // A restore may have erased the attempt that delivered a held job. The nil id stands for that attempt.
     let Some(attempt) = request.attempt.or(record.job.attempt).or(record.held.then(Uuid::nil)) else {
         let state = words::state(record.job.status, record.job.failure_reason);
-        let text = format!("The job is {state} and has had no attempt, so there is no outcome to decide about.");
+        let text = format!("The job is {state} and has never started, so there is no outcome to settle.");
         return Err(OperationError::conflict("NoAttempt", Message::new(text)));
     };
     Ok(PendingDecision { record, attempt, decision })

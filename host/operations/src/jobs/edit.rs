@@ -66,13 +66,14 @@ pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(
     let conditions = store::job_conditions(pool, job.id).await?;
     if conditions.cannot_be_built() || conditions.pieces.is_some() {
         let text =
-            "The job sends files that are built already, so it cannot be changed. If they must not leave, cancel it: ";
+            "The job cannot be changed, because its files are already built. If they must not be sent, cancel it: ";
         return Err(OperationError::conflict("NotChanged", Message::new(text).action(Action::Cancel(target))));
     }
     if (destination != job.destination || PERIOD.iter().any(|bound| terms.scope.get(bound) != job.scope.get(bound)))
         && store::scheduled_jobs::is_scheduled(pool, job.id).await?
     {
-        let text = "This job exports one period of a schedule, which would then be in no file; nothing was changed. Keep its destination, period_start and period_end. To send another period, create another job.";
+        let text = "The destination, period_start and period_end of a scheduled job cannot be edited, because its period \
+             would never be exported; nothing was changed. To send another period, create another job.";
         return Err(OperationError::conflict("NotChanged", Message::new(text)));
     }
     if destination != job.destination
@@ -116,7 +117,9 @@ async fn require_fitting_file(pool: &Pool, job: &Job, destination: Uuid) -> Resu
     let files = FileTerms { takes_files: terms.takes_files, most_bytes: terms.output_mib.unsigned_abs() << 20 };
     let why = match store::job_conditions(pool, job.id).await?.upload {
         Some(upload) => files.refusal(upload.bytes).map(|rejection| rejection.sentence),
-        None => terms.needs_file.then(|| "That destination gets only finished files, and the job has none.".to_owned()),
+        None => {
+            terms.needs_file.then(|| "That destination accepts only uploaded files, and this job has none.".to_owned())
+        }
     };
     why.map_or(Ok(()), |why| {
         let text = format!("{why} Nothing was changed. Choose another destination, or cancel the job.");
@@ -130,7 +133,8 @@ fn not_changed(job: &Job, terms: &TermsEdit, status: Status, version: i32) -> Op
     let (text, action) = match status {
         Status::Queued if version != read => (
             format!(
-                "Someone else edited version {read}; version {version} applies now. Nothing was changed. Check it, then edit that version: "
+                "Your edit is based on version {read} of the job, but the current version is {version}. Nothing was \
+                 changed. Review the job, then edit it again: "
             ),
             Action::Show(target),
         ),
@@ -146,7 +150,8 @@ fn not_changed(job: &Job, terms: &TermsEdit, status: Status, version: i32) -> Op
         }
         Status::Running => (
             format!(
-                "A worker has already claimed version {version}; nothing was changed. If it must not be delivered, ask it to stop: "
+                "A worker has already started on version {version}; nothing was changed. If it must not be \
+                 delivered, ask it to stop: "
             ),
             Action::Cancel(target),
         ),

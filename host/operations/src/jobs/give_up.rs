@@ -74,7 +74,8 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
     let conditions = store::job_conditions(pool, job.id).await?;
     let is_refusal = found.job.status == Status::Queued && conditions.file_to_approve().is_some();
     if !(request.is_operator || (is_refusal && request.rows.is_none_or(|rows| rows == RowsDecision::Held))) {
-        let text = "An approver can only refuse a file that awaits an approval, and its rows must be `held`. Anything else needs the role operator.";
+        let text = "An approver can only refuse a file that needs approval, with its rows set to `held`. Anything else \
+             needs the role operator.";
         return Err(OperationError::refused(RefusalKind::Forbidden, "Forbidden", Message::new(text)));
     }
     // A decision about a run covers only the rows that are in none of its pieces.
@@ -97,7 +98,8 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
         && found.job.status != Status::Completed
         && !is_about_refusals(&found, &facts)
     {
-        effect += " The rows in the set's files that did arrive count as sent. If the partner discards a partial set, let them leave again too, with `waybill row resend --job`.";
+        effect += " Rows in the delivered files of this set count as sent. If the partner discards an incomplete set, \
+             send them again with `waybill row resend --job`.";
     }
     if let Some(pieces) = pieces {
         effect = format!(" So far: {}. The rows of the other pieces are still owed.", pieces.in_short());
@@ -113,8 +115,11 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
             ..job
         };
         write_off_refusals(pool, problem, &found, &facts, (by, reason)).await?;
-        let first =
-            if facts.has_only_refusals_left() { "The set stays given up." } else { "Its file stays delivered." };
+        let first = if facts.has_only_refusals_left() {
+            "The set was already given up."
+        } else {
+            "The file remains recorded as delivered."
+        };
         return Ok((given_up, format!("{first}{effect}")));
     }
     decisions::hold_rows_of(pool, job.id, decision.is_some_and(|decision| decision != RowsDecision::Owed)).await?;
@@ -130,11 +135,12 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
     decisions::hold_rows_of(pool, job.id, false).await?;
     let own = store::job_conditions(pool, job.id).await?.set.and_then(|set| set.files.last().map(|file| file.job));
     let release = order::release_turn(pool, own.unwrap_or(job.id), by).await?;
-    let turn = if release.released { format!(" Later jobs go on.{}", serial_after(&release)) } else { String::new() };
+    let turn =
+        if release.released { format!(" Later jobs can continue.{}", serial_after(&release)) } else { String::new() };
     let first = if found.job.status == Status::Completed {
-        "Its file stays delivered."
+        "The file remains recorded as delivered."
     } else {
-        "The delivery is given up, and no file of it leaves any more."
+        "The delivery is given up, and no more of its files will be sent."
     };
     Ok((given_up, format!("{first}{turn}{effect}")))
 }
@@ -148,7 +154,8 @@ async fn write_off_refusals(
     (by, reason): (&str, &str),
 ) -> Result<(), OperationError> {
     if !matches!(found.state_with_rows(), Some(FileState::Contradicted | FileState::RowsRefused)) {
-        let text = "Nothing was changed, because the refusal is not the delivery's open problem yet. Repeat this in a moment, or once the rest of its set has arrived.";
+        let text = "Nothing was changed, because the partner's refusal is not yet listed as this delivery's problem. Try \
+             again in a moment, or once the rest of the set has arrived.";
         return Err(OperationError::try_again("Busy", Message::new(text)));
     }
     for file in facts.files().filter(|file| !file.rows.refused.is_empty()) {
@@ -207,7 +214,7 @@ fn checked_decision(
         (None, None) if is_known && rows == 0 => Ok(None),
         (None, _) => Err(OperationError::conflict(
             "RowsOwed",
-            question(found, facts).text(" Say which with ").input(Input::Rows).text("."),
+            question(found, facts).text(" Choose with ").input(Input::Rows).text("."),
         )),
         (Some(RowsDecision::Owed | RowsDecision::Held), Some(release)) => {
             let text = "Nothing was changed. Refused rows can only be written off, or sent again with: ";
@@ -215,14 +222,16 @@ fn checked_decision(
         }
         (Some(RowsDecision::WrittenOff | RowsDecision::Held), None) if !is_known && rows == 0 => refuse(
             "RowsUnknown",
-            "Nothing was changed. No file was built, so Waybill does not know which rows you mean. Record those that the partner has got in another way with `waybill row skip --keys`, then give the job up with its other rows owed.",
+            "Nothing was changed. No file was built, so Waybill does not know which rows you mean. Record the rows \
+             that the partner received another way with `waybill row skip --keys`, then give up the job with its \
+             other rows owed.",
         ),
         (Some(RowsDecision::Held), None)
             if found.rows.as_ref().is_some_and(|rows| rows.owed.counts.contains_key(&WhyOwed::OnItsWay)) =>
         {
             refuse(
                 "RowsMovedOn",
-                "Nothing was changed. A later file has taken its rows. Give that one up to hold them.",
+                "Nothing was changed. These rows are now in a later file. To put them on hold, give up that file.",
             )
         }
         (Some(_), _) => Ok(decision),
@@ -239,7 +248,9 @@ fn subject(found: &Record, facts: &Delivery) -> String {
 
 fn question(found: &Record, facts: &Delivery) -> Message {
     Message::new(format!(
-        "Nothing was changed. Is the partner still owed {}? Rows that are `owed` go into the next file. Rows that are `written-off` go into none, as when they were paid by hand. Rows that are `held` wait until their values change.{}",
+        "Nothing was changed. Is the partner still owed {}? Use `owed` to send them in the next file, \
+         `written-off` to leave them unsent (for example, if they were paid by hand), or `held` to put them on \
+         hold until their values change.{}",
         subject(found, facts),
         unexplained(found.family.standing(&found.job).as_ref())
     ))
@@ -248,7 +259,9 @@ fn question(found: &Record, facts: &Delivery) -> Message {
 /// What giving up means for refusals that the partner has not named. It is empty, or begins with a blank.
 pub fn unexplained(standing: Option<&Standing>) -> &'static str {
     if standing.is_some_and(|standing| standing.counts_disagree || standing.refused_groups > 0) {
-        " The partner may lack further rows that they have not named. Those stay unexplained: they go into no later file, nothing reminds you of them once the delivery is given up, and the balance counts them as in doubt. Ask the partner, and send what they lack with `waybill row resend`."
+        " The partner may be missing other rows that they did not name. Once the delivery is given up, those rows \
+         are not sent again, you get no reminder, and the balance counts them as unconfirmed. Ask the partner, and \
+         send the missing rows with `waybill row resend`."
     } else {
         ""
     }
@@ -259,16 +272,16 @@ fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -> String {
     let rows = subject(found, facts);
     let mut text = match decision {
         RowsDecision::Owed => return format!(" Still owed, for the next file whose query returns them: {rows}."),
-        RowsDecision::WrittenOff => format!(" Written off, and put into no later file: {rows}."),
+        RowsDecision::WrittenOff => format!(" Written off, and excluded from later files: {rows}."),
         RowsDecision::Held if found.waits_for_a_person() => {
-            format!(" Held until an operator retries the file, or their values change: {rows}.")
+            format!(" On hold until an operator retries the file, or their values change: {rows}.")
         }
         RowsDecision::Held => {
-            format!(" Held until their values change, or a person says that they are owed or written off: {rows}.")
+            format!(" On hold until their values change, or you mark them as owed or written off: {rows}.")
         }
     };
     if owed.counts.contains_key(&WhyOwed::OnItsWay) {
-        text += " Some are in a later file, which may have left already.";
+        text += " Some are in a later file, which may already have been sent.";
     }
     let taken: u64 = found.rows.iter().flat_map(|rows| &rows.queries).map(|one| one.taken).sum();
     if found.job.status != Status::Completed && taken > facts.at_stake().count {
@@ -278,7 +291,7 @@ fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -> String {
         text += &format!(" Still owed, because they were not in its file: {}.", counted(owed.surplus, "row"));
     }
     if !owed.is_known {
-        text += " Its build broke off, so rows that it had not read still go into the next file.";
+        text += " The build was interrupted, so rows that it had not read still go into the next file.";
     }
     text
 }
@@ -304,14 +317,17 @@ async fn end(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result<(), Op
     loop {
         let now = record(pool, job).await?;
         // The files of a set end in any order, and the rows of a file that is still queued cannot be decided.
-        let is_set_open = store::job_conditions(pool, job.id)
-            .await?
-            .set
-            .is_some_and(|set| set.files.iter().any(|file| !file.status.is_terminal()));
+        let set = store::job_conditions(pool, job.id).await?.set;
+        let is_set_open = set.as_ref().is_some_and(|set| set.files.iter().any(|file| !file.status.is_terminal()));
         match now.delivery().state {
             DeliveryState::NotDelivered if !is_set_open => break,
             DeliveryState::Delivered | DeliveryState::Unknown | DeliveryState::Found => {
-                let text = "It was too late: the file has left, or may have. Nothing was decided about its rows.";
+                let text = "It is too late to give up: the file was sent, or may have been. Its rows are unchanged.";
+                return Err(OperationError::conflict("TooLate", Message::new(text).see(Action::Explain(job))));
+            }
+            _ if set.is_some_and(|set| set.continues()) => {
+                let text = "It is too late to give up: the partner has part of this set, so the other files follow. \
+                     The rows are unchanged. You can give the set up if a file fails, or if you retire the partner.";
                 return Err(OperationError::conflict("TooLate", Message::new(text).see(Action::Explain(job))));
             }
             _ if tokio::time::Instant::now() > until => {
@@ -336,7 +352,7 @@ pub fn serial_after(release: &TurnRelease) -> String {
     match release.serial {
         None => String::new(),
         Some(serial) if release.given_back && release.has_periods => {
-            format!(" Its number, {serial}, goes to the next job, unless the counter starts again before that.")
+            format!(" Its serial number, {serial}, goes to the next job, unless the counter restarts first.")
         }
         Some(serial) if release.given_back => format!(" The next job gets its number, {serial}."),
         Some(serial) => format!(

@@ -36,21 +36,22 @@ pub async fn require_released(pool: &Pool, job: &Job) -> Result<(), OperationErr
     if !explain::held::history_unknown(pool, job).await? {
         return Ok(());
     }
-    let text =
-        "The job is held back after a restore or failover, and its key may have been delivered; nothing was changed.";
+    let text = "The job is blocked by recovery mode after a restore or failover, and its file may have been delivered; \
+         nothing was changed.";
     Err(OperationError::conflict("HistoryUnknown", Message::new(text).see(Action::Explain(job.into()))))
 }
 
 pub(super) async fn close(pool: &Pool, pending: &PendingDecision, outcome: Outcome) -> Result<(), OperationError> {
     let job = &pending.record.job;
     if outcome == Outcome::NotDelivered {
-        let text = "The job is held back; nothing was written. If the partner does not have its file, release it: ";
+        let text = "The job is blocked by recovery mode; nothing was changed. If the partner does not have its file, \
+             unblock it: ";
         return Err(OperationError::conflict("HistoryUnknown", Message::new(text).action(Action::AcceptLoss)));
     }
     if try_close(pool, pending).await? {
         return Ok(());
     }
-    let message = Message::new("The job is no longer held back; nothing was written.");
+    let message = Message::new("The job is no longer blocked by recovery mode; nothing was changed.");
     Err(OperationError::try_again("Moved", message.see(Action::Explain(job.into()))))
 }
 
@@ -70,8 +71,8 @@ pub async fn look_for_held(pool: &Pool, bundles: &Bundles, job: &Job) -> Result<
         bundle.manifest.as_ref().zip(bundle.destinations.iter().find(|one| one.id == job.destination))
     });
     let Some((manifest, destination)) = served else {
-        let text =
-            "The job is held back, and no bundle here has its destination. Repeat this on a host that serves it.";
+        let text = "The job is blocked by recovery mode, and its destination's bundle is not on this machine. Try again \
+             on a host that has the bundle.";
         return Err(OperationError::conflict("HistoryUnknown", Message::new(text)));
     };
     let failed = |why: String| {

@@ -45,7 +45,7 @@ fn refusal(now: &explain::Record) -> OperationError {
         (Some(ComingLook::At(_) | ComingLook::Due | ComingLook::Never), _) => {
             return OperationError::try_again(
                 "Moved",
-                Message::new("The job changed in the meantime; nothing was written. Try again."),
+                Message::new("The job changed in the meantime; nothing was changed. Try again."),
             );
         }
         (None, Status::Queued | Status::Running) => {

@@ -42,7 +42,7 @@ pub async fn resolve(
 /// Finds what the text names. Without `within`, a whole id is returned even if no job has it.
 pub async fn named(pool: &Pool, tenant: Uuid, within: Option<&[Uuid]>, typed: &str) -> Result<Named, OperationError> {
     if typed.contains('\0') {
-        return Err(OperationError::invalid("neither an id nor a delivery key has the character NUL"));
+        return Err(OperationError::invalid("an id or delivery key cannot contain a NUL character"));
     }
     let (range, job) = (ids::range(typed).ok(), |id| JobRef { tenant, id });
     let (by_key, by_id): (Vec<_>, Vec<_>) = store::jobs_named(pool, tenant, within, range.as_ref(), typed)
@@ -104,7 +104,8 @@ async fn several(pool: &Pool, tenant: Uuid, why: &str, candidates: &[Uuid]) -> R
     let mut lines = vec![format!("{why}, so nothing was done. Name the job that you mean by its id:")];
     for job in list_by_id(pool, tenant, candidates).await? {
         let role = if job.replaces.is_some() { "a replacement" } else { "the original" };
-        lines.push(format!("  job {} is {role} of {}, and is {}.", job.job, job.delivery_key, job.state));
+        lines
+            .push(format!("  job {} is {role} of the delivery “{}”, and is {}.", job.job, job.delivery_key, job.state));
     }
     let refusal = OperationError::conflict("SeveralJobs", Message::new(lines.join("\n")));
     Ok(refusal.with("jobs", serde_json::to_value(candidates)?))

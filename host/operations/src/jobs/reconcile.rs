@@ -47,16 +47,18 @@ pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome)
 pub const fn reconciliation_consequence(job: &Job, outcome: Outcome) -> &'static str {
     match outcome {
         Outcome::Completed if job.delivery_authorized_at.is_none() => {
-            "records, in your name, that the partner has this job's file, if the job is held back after a restore. It ends as Completed. This is final, and cannot be corrected."
+            "records, in your name, that the partner has this job's file. It works only for a job that is blocked by \
+             recovery mode. \
+             The job ends as Completed. This is final, and cannot be corrected."
         }
         Outcome::Completed => {
-            "records, in your name, that the partner has this attempt's file. The job ends as Completed and cannot be replaced. This is final; a \
-                 mistake can be corrected only once."
+            "records, in your name, that the partner has this attempt's file. The job ends as Completed and cannot \
+             be retried. A mistake can be corrected only once."
         }
         Outcome::NotDelivered => {
-            "records, in your name, that the partner does not have the file, or refused it, and that this attempt can no longer deliver it. The job ends as \
-                 Failed/NotDelivered and can be replaced: if you are wrong, the partner may get the file twice. This is final; a mistake can be \
-                 corrected only once."
+            "records, in your name, that the partner does not have the file, or refused it, and that this attempt \
+             can no longer deliver it. The job ends as Failed/NotDelivered and can be retried: if you are wrong, \
+             the partner may get the file twice. A mistake can be corrected only once."
         }
     }
 }
@@ -71,34 +73,37 @@ fn refusal(
     let (attempt, status) = (pending.attempt, found.status);
     if let Some(by) = settled {
         let text = format!(
-            "This attempt's outcome was already settled {by}, which is possible only once; nothing was written. The job is now {status}. If that is wrong, correct the record."
+            "This attempt's outcome was already settled {by}; nothing was changed. The job is now {status}. If \
+             that is wrong, correct the recorded outcome."
         );
         return OperationError::conflict("AlreadyReconciled", see(text));
     }
     if found.attempt != Some(attempt) {
         let current = found.attempt.map_or_else(|| "none".to_owned(), |attempt| attempt.to_string());
-        let text = format!("The job's current attempt is {current}, not {attempt}; nothing was written.");
+        let text = format!("The job's current attempt is {current}, not {attempt}; nothing was changed.");
         return OperationError::conflict("AnotherAttempt", see(text));
     }
     let (code, text) = match status {
         Status::OutcomeUnknown if !found.publish_intended && outcome == Outcome::Completed => {
-            let text = "This attempt was never cleared to publish, so a file at the partner cannot be from it; nothing \
-                        was written. Only not-delivered is possible.";
+            let text = "This attempt was never authorized to publish, so a file at the partner cannot be from it; nothing \
+                 was changed. It can only be settled as not delivered.";
             ("NeverPublished", text.to_owned())
         }
         Status::OutcomeUnknown => {
             return OperationError::try_again(
                 "Moved",
-                see("The job changed in the meantime; nothing was written.".to_owned()),
+                see("The job changed in the meantime; nothing was changed.".to_owned()),
             );
         }
         Status::Queued | Status::Running | Status::Delivering => (
             "NotEnded",
-            format!("The job is {status} and has not ended yet; nothing was written. Its outcome will be recorded."),
+            format!("The job is {status} and has not ended yet; nothing was changed. Its outcome will be recorded."),
         ),
         Status::Completed | Status::Failed => (
             "NotUnknown",
-            format!("The job is already {status}; nothing was written. If that is wrong, correct the record."),
+            format!(
+                "The job is already {status}; nothing was changed. If that is wrong, correct the recorded outcome."
+            ),
         ),
         Status::Canceled | Status::Rejected | Status::Stopped => (
             "NothingSent",

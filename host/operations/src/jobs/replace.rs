@@ -14,8 +14,8 @@ use crate::message::Message;
 use crate::server_check::cannot_overwrite;
 use crate::{explain, words};
 
-const HELD: &str = "The database was restored or failed over, so the replacement is held back like every job. Release it only \
-                    if the partner does not have this key; see `waybill database show`.";
+const HELD: &str = "The database was restored or failed over, so the new job is blocked by recovery mode. Unblock it only if the \
+     partner does not have this delivery; see `waybill database show`.";
 
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
@@ -85,14 +85,14 @@ pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Resul
     );
     notes.extend(conditions.resent_by.iter().map(|resend| {
         format!(
-            "The file has a resend, {}, which is {}. The partner may have it from there.",
+            "The file was resent as {}, which is {}. The partner may have that copy.",
             resend.delivery_key, resend.status
         )
     }));
     let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
     let note = job
         .replaces
-        .map(|original| format!("{} is itself a replacement, so its original is replaced: {original}.", job.id));
+        .map(|original| format!("{} is itself a retry, so the original job is retried: {original}.", job.id));
     notes.splice(0..0, note.clone());
     create(pool, &job, &family, original, request, notes).await.map_err(|mut error| {
         if let (OperationError::Refused(refusal), Some(note)) = (&mut error, note) {
@@ -105,8 +105,8 @@ pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Resul
 /// Refuses a replacement that would have nothing to send.
 fn require_a_file(conditions: &mut Conditions, build_anew: bool) -> Result<(), OperationError> {
     if build_anew && conditions.cannot_be_built() {
-        let text = "A resend, a piece and the files of a set are always the bytes that were built at first, so they cannot be built anew. \
-                    Nothing was created.";
+        let text = "Resends, pieces and the files of a set always use their original content, so they cannot be rebuilt. \
+             Nothing was created.";
         return Err(OperationError::conflict("NotReplaceable", Message::new(text)));
     }
     conditions.replacement_has_file &= !build_anew;
@@ -138,7 +138,7 @@ async fn create(
     notes.extend(store::delivery_outlook(pool, job.id).await?.newer.as_ref().map(explain::older_over_newer));
     let open_attempts = store::open_attempts(pool, job.tenant, original.id).await?;
     if request.cannot_upload.is_some() && !open_attempts.is_empty() {
-        notes.push(format!("You state that these can no longer upload:\n{}", listed(&open_attempts)));
+        notes.push(format!("You confirm that these attempts can no longer upload:\n{}", listed(&open_attempts)));
     }
     let (id, delivery_key) = (Uuid::now_v7(), job.delivery_key.clone());
     let sentence =
@@ -152,7 +152,7 @@ async fn create(
         } else {
             if request.cannot_upload.is_none() && !open_attempts.is_empty() {
                 notes.push(format!(
-                    "It needs your statement, with --cannot-upload, that these can no longer upload:\n{}",
+                    "You must confirm, with --cannot-upload, that these attempts can no longer upload:\n{}",
                     listed(&open_attempts)
                 ));
             }
@@ -196,8 +196,8 @@ async fn check_it_can_send(
         && let Some(checked) = cannot_overwrite(pool, job.tenant, job.destination).await?
     {
         let text = format!(
-            "The server cannot replace a file in one step (checked {checked}), so nothing can be overwritten there, \
-             whatever was agreed. Nothing was created. Have the partner remove the file, then repeat this without "
+            "The server cannot replace a file atomically (checked {checked}), so Waybill cannot overwrite files \
+             there. Nothing was created. Have the partner remove the file, then repeat this without "
         );
         let message = Message::new(text)
             .input(Input::OverwriteAgreement)
@@ -214,7 +214,7 @@ async fn check_it_can_send(
             seen.sentence()
         ))
         .input(Input::FileRemoved)
-        .text("; or name their agreement to an overwrite with ")
+        .text("; or, if they have agreed to an overwrite, cite that agreement with ")
         .input(Input::OverwriteAgreement)
         .text(".");
         return Err(OperationError::conflict("FileStillThere", message));
@@ -241,12 +241,14 @@ fn consequence(id: Uuid, key: &str, overwrite_agreement: Option<&str>, file_adop
         None if file_adopted => {
             "It overwrites the adopted file, or a file that we have delivered there since.".to_owned()
         }
-        None => "It overwrites nothing: if a file that is not the original's has the final name, it ends as \
-                 Failed/FinalNameOccupied, unless that is our previous file under a reused name."
+        None => "If a different file already has the name, the job leaves that file alone and ends as \
+             Failed/FinalNameOccupied. If the contract reuses file names and that file is our previous delivery, \
+             the job instead waits for the partner to collect it, or overwrites it if the contract allows that."
             .to_owned(),
     };
     format!(
-        "job {id} delivers {key} again. It first checks the partner's server, where that is possible: if the original's file is there, it \
+        "job {id} retries the delivery “{key}”. It first checks the partner's server, where that is possible: if the \
+         original's file is there, it \
          sends nothing and ends as Failed/OriginalDelivered. {overwrites}"
     )
 }
@@ -283,9 +285,9 @@ async fn refusal(
             OperationError::conflict("SlotTaken", message)
         }
         ReplacementRefused::EarlierAttemptsOpen(open) => {
-            let meaning = " WORDS, you state for the record that none of these can still upload its file, and why: its \
-                           host is shut down for good, its credentials were revoked, or the partner has closed its \
-                           upload. If you are wrong, the partner may get the file twice.";
+            let meaning = " WORDS, you confirm that none of these can still upload its file, and say why: its host is \
+                 permanently shut down, its credentials were revoked, or the partner has closed its upload. If you \
+                 are wrong, the partner may get the file twice.";
             let message = said.text(format!(" Nothing was created.\n{}\nWith ", listed(open)));
             OperationError::conflict("EarlierAttemptsOpen", message.input(Input::CannotUpload).text(meaning))
         }
@@ -303,9 +305,9 @@ fn listed(open: &[OpenAttempt]) -> String {
                 |attempt| format!("attempt {attempt} of job {}", open.job),
             );
             let why = if open.publish_intended {
-                "it was cleared to publish, and nothing proves that its publish can no longer take effect"
+                "it was authorized to publish its file, and may still do so"
             } else {
-                "it has not ended, or the database may have lost the record that it was cleared to publish"
+                "it has not ended, or the database may have lost the record that it was authorized to publish"
             };
             format!("  {attempt} ({}): {why}", open.status)
         })

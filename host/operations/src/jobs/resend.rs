@@ -57,7 +57,7 @@ pub async fn prepare_resend(pool: &Pool, job: JobRef, request: ResendRequest) ->
     let name = match request.name {
         Some(_) if whole_set => {
             return Err(OperationError::invalid(
-                "a set has several files, so another name needs the one file that is meant",
+                "this delivery is a set of files; to resend under another name, choose one file",
             ));
         }
         Some(name) => Some(other_name(pool, &job, &name).await?),
@@ -112,13 +112,14 @@ fn require_created(outcome: ResendOutcome, about: JobRef) -> Result<(), Operatio
         ),
         ResendOutcome::NotKept => (
             "NotKept",
-            "The file is not kept, so the same bytes cannot be sent again. Nothing was created. A new job builds the file \
-             anew. If each row is sent once, first run `waybill row resend --job JOB`. To keep future files, set `keep_files` under [destination.rules].",
+            "The file is not stored, so it cannot be resent. Nothing was created. Create a new job to rebuild it. \
+             If each row is sent only once, first run `waybill row resend --job JOB`. To keep future files, set \
+             `keep_files` under [destination.rules].",
         ),
         ResendOutcome::Outdated => (
             "Outdated",
-            "A newer version of a row in this file has been sent, and an older one must not follow it. Nothing was created. \
-             To send the present versions of its rows, use `waybill row resend`.",
+            "This file cannot be resent, because a newer version of one of its rows has been sent since. Nothing \
+             was created. To send the current versions of its rows, use `waybill row resend`.",
         ),
         ResendOutcome::ResendOpen => {
             ("ResendOpen", "An earlier resend of this file is not settled yet. Nothing was created.")
@@ -177,12 +178,11 @@ async fn describe(pool: &Pool, created: JobRef) -> Result<(CreatedResend, String
     let (job, conditions) = (find(pool, created).await?, store::job_conditions(pool, created.id).await?);
     let files: Vec<_> = files_of(job.id, &conditions).into_iter().map(|(_, name)| name).collect();
     let what = match &files[..] {
-        [name] => format!("the same bytes again, as {name}"),
+        [name] => format!("the same file again, as {name}"),
         all => format!("the same {} files again", all.len()),
     };
     let mut sentence = format!(
-        "Job {} sends {what}. The first delivery stays as it is. It overwrites nothing: if the partner still has a file of that \
-         name, it fails.",
+        "Job {} sends {what}. If the partner still has a file of that name, the job fails instead of overwriting it.",
         job.id
     );
     let waits = conditions.file_to_approve().is_some();
@@ -190,7 +190,7 @@ async fn describe(pool: &Pool, created: JobRef) -> Result<(CreatedResend, String
         sentence.push_str(" A second person must approve it first, because the partner gets the file a second time.");
     }
     if store::installation_is_held(pool).await? {
-        sentence.push_str(" The database was restored or failed over, so it is held back like every job.");
+        sentence.push_str(" The database was restored or failed over, so the job is blocked by recovery mode.");
     }
     let resend = CreatedResend {
         job: created,

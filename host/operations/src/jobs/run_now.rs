@@ -27,7 +27,7 @@ use crate::error::OperationError;
 use crate::message::Message;
 use crate::words::at;
 
-const ALL_ROWS: &str = "The file has all rows that the query returns now, also those that an earlier file had.";
+const ALL_ROWS: &str = "The file contains all rows that the query returns now, including rows sent in earlier files.";
 
 #[derive(Debug)]
 pub struct RunNowRequest {
@@ -88,7 +88,8 @@ async fn unscheduled(
     request: RunNowRequest,
 ) -> Result<RunNowAnswer, OperationError> {
     if terms_of(pool, tenant, &request.destination).await?.needs_file {
-        let text = "This destination gets only finished files, so there is nothing to run. Create a job with a file.";
+        let text =
+            "This destination accepts only uploaded files, so there is nothing to run. Create a job with a file.";
         return Err(OperationError::conflict("NothingToBuild", Message::new(text)));
     }
     let terms = store::registered_terms(pool, tenant, destination).await?;
@@ -120,7 +121,7 @@ async fn scheduled(
 ) -> Result<RunNowAnswer, OperationError> {
     if !request.scope.is_empty() {
         return Err(OperationError::invalid(
-            "a schedule's run has that schedule's parameters; for others, create a job",
+            "a scheduled run uses the schedule's parameters; to use others, create a job",
         ));
     }
     let (schedule, position) = (&state.schedule, state.position());
@@ -129,7 +130,7 @@ async fn scheduled(
     if state.held {
         return Err(held());
     } else if let Some(due) = next.filter(|next| *next <= state.now) {
-        let text = format!("The scheduled run of {} is due, and has no job yet. It comes first.", at(due));
+        let text = format!("The scheduled run of {} is due, and goes first. Try again once it has a job.", at(due));
         return Err(OperationError::try_again("RunIsDue", Message::new(text)));
     } else if request.period_start.is_some_and(|shown| shown.0.unix_timestamp() != start.unix_timestamp()) {
         return Err(moved());
@@ -161,7 +162,10 @@ async fn scheduled(
     if request.dry_run {
         return Ok(answer);
     } else if end <= start {
-        return Err(OperationError::try_again("JustRan", Message::new("The schedule had a run in this very second.")));
+        return Err(OperationError::try_again(
+            "JustRan",
+            Message::new("The schedule has just run. Try again in a second."),
+        ));
     }
 
     let key = request.delivery_key.clone().unwrap_or_else(|| schedule.default_key(state.destination, end));
@@ -187,7 +191,8 @@ async fn scheduled(
 fn contents_by_record(rows: &RowRules, parameters: &[String]) -> Option<&'static str> {
     rows.ignores_periods(parameters).then(|| {
         if rows.withholds() {
-            "The file has the rows that the query returns now, except those that have left or are in another file. Later files withhold them in turn."
+            "The file contains the rows that the query returns now, except those already sent or in another file. \
+             Later files will not repeat them."
         } else {
             "The file has all rows that the query returns now. Unless the query uses :delivered_until, other files may have them too."
         }
@@ -198,7 +203,7 @@ fn contents_by_record(rows: &RowRules, parameters: &[String]) -> Option<&'static
 fn contents(uses: [bool; 2], start: OffsetDateTime, next: Option<OffsetDateTime>) -> String {
     let next = |what: &str| next.map(|next| format!(" The scheduled run at {} {what}.", at(next))).unwrap_or_default();
     let start = at(start);
-    let earlier = "Earlier periods are not in it, even if their file was not delivered.";
+    let earlier = "Earlier periods are not included, even if their file was not delivered.";
     match uses {
         [true, true] => {
             format!(
@@ -239,7 +244,8 @@ async fn require_own_name(
         _ => return Ok(()),
     };
     let text = format!(
-        "A file that is sent now would be called {name}, and that name belongs to the run at {}. Each name is used only once. If that run's file was not delivered, replace its job.",
+        "A file sent now would be called {name}, but that name belongs to the run at {}. Each name is used only \
+         once. If that run's file was not delivered, retry its job.",
         at(other)
     );
     Err(OperationError::conflict("NameTaken", Message::new(text)))
@@ -263,6 +269,7 @@ fn moved() -> OperationError {
 }
 
 fn held() -> OperationError {
-    let text = "The schedule waits after a restore, because its rows may have been sent in the time that was lost. Accept the restore and state the schedule's last run first.";
+    let text = "The schedule is paused after a restore, because its rows may have been sent since the backup. First end \
+         recovery mode, and confirm the schedule's last run.";
     OperationError::conflict("Held", Message::new(text))
 }

@@ -67,5 +67,5 @@ fn needs_its_own_decision(outlook: &DeliveryOutlook) -> Option<String> {
     } else {
         outlook.newer.as_ref().map(|_| "a newer delivery has the same file name")?
     };
-    Some(format!("left out, because {why}; `waybill job retry` sends it all the same"))
+    Some(format!("skipped, because {why}; `waybill job retry` sends it anyway"))
 }

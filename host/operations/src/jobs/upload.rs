@@ -40,7 +40,8 @@ pub async fn create_with_file(
         return Err(OperationError::conflict(
             "FilesRefused",
             Message::new(
-                "this destination takes no finished files, because its rules have `files = false` or it gets sets; nothing was created",
+                "this destination does not accept uploaded files, because its rules have `files = false` or it \
+                 receives sets; nothing was created",
             ),
         ));
     }

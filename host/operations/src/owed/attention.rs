@@ -24,43 +24,68 @@ const MOST_OF_A_STATE: u16 = 50;
 /// The kinds of concerns, the most urgent first, each with its heading and what it means.
 pub const CONCERNS: [(&str, &str, &str); 26] = [
     ("unknown_outcomes", DeliveryStatus::OutcomeUnknown.name(), "The partner may or may not have this file."),
-    ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
+    ("unclear_answer", "Unclear answer", "Waybill could not apply this answer to any delivery. It may be a refusal."),
     (
         "answer_needs_person",
-        "Answer needs a person",
-        "Some of it matches no job, or a changed reader has read it differently. It may be a refusal.",
+        "Answer needs review",
+        "Part of the answer matches no job, or was read differently after the reader changed. It may be a refusal.",
     ),
     ("answers_not_fetched", "Answers not fetched", "A refusal may go unseen until this is fixed."),
-    ("answer_overdue", "Answer is overdue", "The partner has not decided on this file within the agreed period."),
-    ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),
+    (
+        "answer_overdue",
+        "Answer is overdue",
+        "The partner has not accepted or refused this file within the agreed time.",
+    ),
+    ("needs_attention", "Needs attention", "Jobs for this destination wait until the cause is fixed."),
     ("disabled_owes", "Disabled", "Nothing is sent or checked until somebody resumes the partner."),
     ("jobs_lost", "Lost in a restore", "Somebody must create these jobs again."),
     ("query_fails", "Query fails", "No file can be built until the query can run."),
-    ("order_blocked", "Holds up others", "Later jobs wait until it is settled, retried or given up."),
-    ("approval", DeliveryStatus::NeedsApproval.name(), "The file is built, and leaves once a person approves it."),
+    ("order_blocked", "Blocks later jobs", "Later jobs wait until it is settled, retried or given up."),
+    ("approval", DeliveryStatus::NeedsApproval.name(), "The file is ready, and will be sent once it is approved."),
     ("small_export", DeliveryStatus::NeedsApproval.name(), "The export is empty, or much smaller than expected."),
-    ("serial_held", "Numbers wait", "After the restore, somebody must state the last one."),
-    ("rows_held", "Rows wait", "Somebody must skip the rows that have left, and confirm the record."),
+    (
+        "serial_held",
+        "Serial number needed",
+        "The database was restored. Recover it first. If this item remains, enter the last serial number.",
+    ),
+    (
+        "rows_held",
+        "Ledger needs review",
+        "The ledger may be missing rows that were already sent. Skip those rows, then confirm the ledger.",
+    ),
     (
         "rows_question",
         "Jobs wait",
-        "The record of rows rests on something that has changed. Somebody must answer a question.",
+        "The source, receiver or row key has changed. Confirm whether the ledger of sent rows still applies.",
     ),
     (
         "rows_missed",
         "Rows owed",
-        "No run would take these rows. Somebody must send them or write them off, after a balance.",
+        "No run will pick up these rows. Run a balance check, then send them or write them off.",
     ),
-    ("rows_without_job", "Rows owed", "They wait for a next file, and no job with their parameters has come."),
-    ("rows_backlog", "Backlog", "It is not shrinking, because max_rows limits each file."),
-    ("rows_limited", "Rows cut off", "The query's LIMIT may keep rows from ever leaving."),
-    ("source_behind", "Source lags", "Newer rows cannot leave until the replica has caught up."),
-    ("balance_failed", "Not balanced", "Rows may be missed unnoticed until a balance succeeds."),
-    ("standing_order_held", "Order waits", "After the restore, somebody must give it again."),
-    ("unknown_file", "Unknown file", "It blocks every delivery until it is adopted or removed."),
-    ("name_taken", "Name is taken", "It has waited for over an hour for the partner to take our previous file."),
+    (
+        "rows_without_job",
+        "Rows owed",
+        "These rows are waiting for a job with matching parameters, and none has been created.",
+    ),
+    ("rows_backlog", "Backlog", "The backlog is not shrinking, because max_rows limits each file."),
+    ("rows_limited", "Rows cut off", "The query's LIMIT may prevent some rows from ever being sent."),
+    ("source_behind", "Source lags", "Newer rows cannot be sent until the database replica catches up."),
+    ("balance_failed", "Not balanced", "Missed rows may go unnoticed until a balance check succeeds."),
+    ("standing_order_held", "Retries paused", "The database was restored. Turn automatic retry on again."),
+    (
+        "unknown_file",
+        "Unknown file",
+        "A file that Waybill does not recognize blocks all deliveries. Have it \
+         removed, or adopt it to allow overwriting.",
+    ),
+    (
+        "name_taken",
+        "Name is taken",
+        "The job has waited over an hour for the partner to collect the previous file with the same name.",
+    ),
     ("retired_owes", "Retired, not finished", "The partner is retired, and something is still owed."),
-    ("schedule_stuck", "Schedule waits", "A run got no job."),
+    ("schedule_stuck", "Schedule waits", "No job was created for a scheduled run."),
 ];
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -147,7 +172,7 @@ fn for_tenant(finding: RecordedFinding, visible: &[DestinationState]) -> Option<
         _ if destinations.is_empty() => None,
         // Their texts can quote the settings of other tenants.
         "bundles" | "hosts_disagree" => {
-            let text = format!("{}: its changed settings are not in force on every host", names.join(", "));
+            let text = format!("{}: the new settings are not active on every host", names.join(", "));
             let advice = "Files may be sent with the earlier settings. Ask an administrator to correct the bundle.";
             Some(RecordedFinding {
                 subject: text.clone(),

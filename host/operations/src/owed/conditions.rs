@@ -96,17 +96,21 @@ fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFa
 
 /// A snooze applies to one text, so none of these has a figure that changes while the violation lasts.
 fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
-    let rows_of = |query: String| format!("owed rows of the query \"{query}\"");
-    let settings = stored.settings_since.map(|since| format!(" A snooze ends when the settings of {since} change."));
+    let rows_of = |query: String| format!("owed rows{}", crate::titles::of_query(&query));
+    let settings = stored.settings_since.map(|since| {
+        format!(
+            " If you snooze this finding, it returns when the destination's settings change (last changed {since})."
+        )
+    });
     let settings = settings.unwrap_or_default();
     let (kind, subject, why) = match violation {
-        Violation::DueWhileDisabled => ("disabled_owes", "its due work".to_owned(), None),
+        Violation::DueWhileDisabled => ("disabled_owes", "pending work".to_owned(), None),
         Violation::ScheduleRemoved { name, first_missed_run } => {
             let why = format!("This schedule was removed, and has missed its run of {}.", at(first_missed_run));
             ("schedule_stuck", name, Some(why))
         }
         Violation::RowsPassedOver { query } => {
-            ("rows_without_job", rows_of(query), Some("A scheduled run has not taken them.".to_owned()))
+            ("rows_without_job", rows_of(query), Some("A scheduled run did not pick up these rows.".to_owned()))
         }
         Violation::RowsWithoutJob { query } => ("rows_without_job", rows_of(query), None),
         Violation::BacklogGrows { query } => ("rows_backlog", rows_of(query), None),
@@ -123,11 +127,12 @@ fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
             ("balance_failed", "delivered rows".to_owned(), Some(why))
         }
         Violation::JobsLost(keys) => {
-            let why = format!("A restore has lost {} before anything was sent.", newest(&keys));
+            let why = format!("A database restore lost these jobs before they sent anything: {}.", newest(&keys));
             ("jobs_lost", "unsent jobs".to_owned(), Some(why))
         }
         Violation::Unanswered(keys) => {
-            let why = format!("The answer to {} is more than a week overdue.", newest(&keys));
+            let why =
+                format!("The partner's answer is more than a week overdue for these deliveries: {}.", newest(&keys));
             ("answer_overdue", "earlier files".to_owned(), Some(why))
         }
         Violation::UnclearAnswers(found) => (
@@ -136,7 +141,7 @@ fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
             Some(format!("The last checks found that {}.", newest(&found))),
         ),
         Violation::BalanceOverdue => {
-            ("balance_failed", "the balance".to_owned(), Some("No host has run it for two days.".to_owned()))
+            ("balance_failed", "the balance".to_owned(), Some("The balance check has not run for two days.".to_owned()))
         }
     };
     Concern {

@@ -16,6 +16,7 @@ use super::states::{FileState, Tally, Verdict, general_cause};
 use crate::error::OperationError;
 use crate::standing::{self, Standings};
 use crate::times::TypedRange;
+use crate::titles::DEFAULT_SCHEDULE;
 use crate::{jobs, words};
 
 /// The most runs of one schedule that a day shows before they have a job. That is one in every quarter of an hour.
@@ -114,10 +115,10 @@ pub async fn read(pool: &Pool, tenants: &[Uuid], query: DayQuery) -> Result<Day,
 
 fn sentence(cause: Cause) -> Option<String> {
     Some(match cause {
-        Cause::NoJob { why } => format!("The run got no job, because {}.", why.unwrap_or_default()),
+        Cause::NoJob { why } => format!("No job was created for this run, because {}.", why.unwrap_or_default()),
         Cause::Skipped { by } => format!("{} skipped this run.", by.unwrap_or_default()),
         Cause::UnreadResult => {
-            "The result of its import is missing or unreadable, so the import may have failed.".to_owned()
+            "The partner's import result is missing or unreadable, so the import may have failed.".to_owned()
         }
         Cause::Dismissed { by, why } => format!("{} dismissed it: {}", by?, why.unwrap_or_default()),
         Cause::Recorded { why } => why?,
@@ -175,9 +176,10 @@ pub(super) fn planned<'a>(
 
 impl PlannedFile<'_> {
     fn row(&self) -> DueFile {
+        let quoted = |name: &str| if name == DEFAULT_SCHEDULE { String::new() } else { format!(" \"{name}\"") };
         let why = match (&self.plan.schedule, self.state) {
-            (Some(name), FileState::Missing) => format!("The schedule {name} has not created its job."),
-            (Some(name), _) => format!("The schedule {name} will create its job."),
+            (Some(name), FileState::Missing) => format!("The schedule{} has not created the job.", quoted(name)),
+            (Some(name), _) => format!("The schedule{} will create the job.", quoted(name)),
             (None, FileState::Missing) => "No job is on record for it.".to_owned(),
             (None, _) => "Another program is expected to create its job.".to_owned(),
         };

@@ -63,25 +63,27 @@ pub async fn dismiss(
     let (outcome, sentence) = match (done.outcome, done.found_state) {
         (DismissalOutcome::Dismissed, Some(FileState::Overdue | FileState::Replacing)) => (
             "Dismissed",
-            "It no longer needs a person. Dismissing cancels nothing, so its file may still be sent. To stop that, use `waybill job give-up`.".to_owned(),
+            "It no longer needs attention, but the file may still be sent. To prevent that, use `waybill job \
+             give-up`."
+                .to_owned(),
         ),
         (DismissalOutcome::Dismissed, Some(FileState::RowsRefused)) => {
-            ("Dismissed", "It no longer needs a person. Dismissing releases no row, and sends nothing.".to_owned())
+            ("Dismissed", "It no longer needs attention. Dismissing does not resend the refused rows.".to_owned())
         }
         (DismissalOutcome::Dismissed, _) => {
-            ("Dismissed", "It no longer needs a person. Nothing was sent or changed at the partner.".to_owned())
+            ("Dismissed", "It no longer needs attention. Nothing was sent or changed at the partner.".to_owned())
         }
         (DismissalOutcome::AnotherIsOpen, _) => (
             "Dismissed",
-            "The dispute about this job is dismissed. Another job of the delivery still needs a person.".to_owned(),
+            "The dispute about this job is dismissed. Another job of the delivery still needs attention.".to_owned(),
         ),
         (DismissalOutcome::NothingToDismiss, _) if key.is_none() => {
             ("NotFound", "The tenant has no such job, and no missing file with this id.".to_owned())
         }
-        (DismissalOutcome::NothingToDismiss, _) => ("NothingToDismiss", "It does not need a person.".to_owned()),
+        (DismissalOutcome::NothingToDismiss, _) => ("NothingToDismiss", "It does not need attention.".to_owned()),
         (DismissalOutcome::RowsOwed, _) => (
             "RowsOwed",
-            "Rows that it found are owed. Say what becomes of them with `waybill job give-up`.".to_owned(),
+            "This job still has owed rows. Decide what happens to them with `waybill job give-up`.".to_owned(),
         ),
         (DismissalOutcome::OutcomeUnknown, _) => (
             "OutcomeUnknown",
@@ -90,7 +92,7 @@ pub async fn dismiss(
         (DismissalOutcome::AnotherJob, _) => (
             "AnotherJob",
             format!(
-                "What needs a person is job {} of the same delivery. Read that one, and dismiss it instead.",
+                "The problem is with job {} of the same delivery. Review and dismiss that job instead.",
                 done.found_job.unwrap_or_default()
             ),
         ),

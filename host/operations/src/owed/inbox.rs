@@ -42,11 +42,14 @@ pub enum About<'a> {
 
 /// A job has one row, even if it is a problem and a concern.
 pub fn items<'a>(needs: &'a Attention, zone: &Zone, now: OffsetDateTime) -> Vec<Item<'a>> {
-    let mut items = Vec::from_iter(needs.stopped.then(|| Item {
-        badge: Badge { word: "Stopped", tone: Tone::Bad },
-        title: "Nothing is delivered".to_owned(),
-        why: "No host with the role worker, or none with the role upkeep, is running.".to_owned(),
-        about: About::Hosts,
+    let mut items = Vec::from_iter(needs.stopped.then(|| {
+        Item {
+            badge: Badge { word: "Stopped", tone: Tone::Bad },
+            title: "Deliveries have stopped".to_owned(),
+            why: "Waybill needs running hosts for both the worker and upkeep roles, and at least one role is missing."
+                .to_owned(),
+            about: About::Hosts,
+        }
     }));
     items.extend(needs.problems.iter().map(|problem| of_problem(problem, zone, now)));
     for concern in &needs.concerns {
@@ -136,7 +139,7 @@ fn of_problem<'a>(problem: &'a Problem, zone: &Zone, now: OffsetDateTime) -> Ite
     let (destination, since) = (&problem.destination_name, problem.since);
     let title = match &problem.delivery_key {
         Some(key) => titles::title(destination, key, problem.created_at.unwrap_or(since).0, zone, now),
-        None => format!("{destination}, file of {}", titles::day(problem.due_at.unwrap_or(since).0, zone, now)),
+        None => format!("{destination}, {}", titles::dated("file", problem.due_at.unwrap_or(since).0, zone, now)),
     };
     let why = match problem.awaited_until {
         Some(Timestamp(until)) if !problem.late => {
@@ -211,7 +214,7 @@ mod tests {
             all.iter().map(|item| format!("{}: {}", item.badge.word, item.title)).collect::<Vec<_>>(),
             [
                 "Needs attention: acme",
-                "Failed: acme, orders of Tuesday",
+                "Failed: acme, Tuesday's orders",
                 "Outcome unknown: acme, lost",
                 "Incomplete: acme, partly",
                 "Needs approval: acme, pay",

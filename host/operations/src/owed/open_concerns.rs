@@ -33,23 +33,23 @@ fn subject_and_cause(concern: &Concern) -> Option<(String, Option<String>)> {
         ("retired_owes", "queued_jobs") => {
             words("queued jobs", Some("they wait until they are given up, or the partner is resumed"))
         }
-        ("retired_owes", "owed_rows") => words("owed rows", Some("no next file will take them")),
-        ("retired_owes", "open_periods") => words("open periods", Some("their runs got no job")),
+        ("retired_owes", "owed_rows") => words("owed rows", Some("no further file is planned for these rows")),
+        ("retired_owes", "open_periods") => words("open periods", Some("no jobs were created for these periods")),
         ("retired_owes", "awaited_answers") => {
             let cause = recorded.unwrap_or("no running host has the bundle");
             words("awaited answers", Some(&format!("a refusal would go unseen, because {cause}")))
         }
-        ("rows_held", "restored") => words("rows that left after the backup", None),
+        ("rows_held", "restored") => words("rows sent after the backup", None),
         ("rows_held", "earlier_files") => words("rows that were sent or written off earlier", None),
-        ("rows_question", "ledger") => words("the record of rows", recorded),
-        ("rows_missed", query) => words(&format!("what a balance or release found in the query \"{query}\""), None),
+        ("rows_question", "ledger") => words("the ledger", recorded),
+        ("rows_missed", query) => words(&format!("missed rows{}", crate::titles::of_query(query)), None),
         ("query_fails", "next_file") => words("its next file", recorded),
         ("rows_limited" | "source_behind", "last_build") => words("its last build", recorded),
         (_, name) if concern.answer.is_some() => {
             let why = match recorded?.split_once(':')? {
                 ("notices", notices) => format!("it has {notices}"),
                 ("notices_and_unmatched_part", notices) => {
-                    format!("it has {notices}, and a part that is tied to no job and may be a refusal")
+                    format!("it has {notices}, and a part that matches no job and may be a refusal")
                 }
                 _ => return None,
             };

@@ -98,7 +98,7 @@ pub const fn detail(state: FileState) -> Option<&'static str> {
 
 pub fn detail_of_job(job: &JobSummary) -> Option<&'static str> {
     let facts = facts_of(job);
-    if facts.is_replaced { Some("Another job has taken its place.") } else { detail(facts.state) }
+    if facts.is_replaced { Some("Another job replaced it.") } else { detail(facts.state) }
 }
 
 /// What stands beside the name of a file's state: its detail, and then its cause.
@@ -127,15 +127,15 @@ pub fn tone_of_day(counts: &BTreeMap<FileState, u32>) -> Tone {
 /// What can be said of a file whose job says nothing more.
 pub(super) const fn general_cause(state: FileState) -> Option<&'static str> {
     match state {
-        FileState::Contradicted => Some("New evidence speaks against its recorded outcome."),
+        FileState::Contradicted => Some("New evidence contradicts the recorded outcome."),
         FileState::RowsRefused => Some("The partner has the file, and refused some of its rows."),
-        FileState::RowsOwed => Some("Rows that it found are owed, and do not leave by themselves."),
-        FileState::RowsToFollow => Some("Rows that it found are owed, and go into a later file."),
-        FileState::RowsSettled => Some("Each of its rows has arrived in another file, or was written off."),
+        FileState::RowsOwed => Some("Some rows are still owed, and will not be sent until you act."),
+        FileState::RowsToFollow => Some("Some rows are still owed, and will go into a later file."),
+        FileState::RowsSettled => Some("All its rows were delivered in other files or written off."),
         FileState::Unknown => Some("The partner may or may not have this file."),
         FileState::Missing => Some("No job was created for it."),
         FileState::Overdue => Some("It was not delivered by its deadline."),
-        FileState::Replacing => Some("A replacement is on its way."),
+        FileState::Replacing => Some("A retry is in progress."),
         FileState::Failed
         | FileState::Rejected
         | FileState::Sending
@@ -205,7 +205,7 @@ impl Tally<'_> {
         let be = |count| if count == 1 { "is" } else { "are" };
         match (all, delivered) {
             (0, _) => return "No file is due.".to_owned(),
-            (1, 1) => return "The one file of this day is delivered.".to_owned(),
+            (1, 1) => return "The only file due is delivered.".to_owned(),
             _ if all == delivered => return format!("All {all} files are delivered."),
             _ => {}
         }
@@ -216,11 +216,11 @@ impl Tally<'_> {
             (wrong - unknown - refused - owing, "", "went wrong".to_owned()),
             (unknown, "", "may have arrived".to_owned()),
             (refused, "", "had rows refused".to_owned()),
-            (owing, "", "left rows owed".to_owned()),
+            (owing, "", "left rows unsent".to_owned()),
             (delivered, "", format!("{} delivered", be(delivered))),
             (to_come, at_least, format!("{} still to come", be(to_come))),
             (self.count(&[FileState::RowsToFollow]), "", "left rows for a later file".to_owned()),
-            (self.count(&[FileState::RowsSettled]), "", "had rows that were settled later".to_owned()),
+            (self.count(&[FileState::RowsSettled]), "", "had rows that were later sent or written off".to_owned()),
             (self.count(&[FileState::NothingToSend]), "", "had nothing to send".to_owned()),
             (self.count(&[FileState::Dismissed]), "", format!("{} given up", be(self.count(&[FileState::Dismissed])))),
             (self.count(&[FileState::Canceled]), "", format!("{} canceled", be(self.count(&[FileState::Canceled])))),

@@ -81,7 +81,7 @@ impl Watcher {
         let why = masks.apply(&self.cause(problem, job.as_ref()).await?);
         if problems::announce(&self.pool, problem, &why, &common_cause(problem.state.0, &why, job.as_ref())).await? {
             let (job, state) = (problem.job.map(tracing::field::display), label(problem.state.0));
-            tracing::warn!(problem = %problem.id, job, state, why, "a file that is owed needs a person (waybill status)");
+            tracing::warn!(problem = %problem.id, job, state, why, "a delivery needs attention (waybill status)");
         }
         Ok(())
     }

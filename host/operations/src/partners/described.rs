@@ -167,7 +167,8 @@ fn answers_in_words(answers: &AnswerTerms) -> String {
     let silence = if answers.accepts_by_silence { "; silence means acceptance" } else { "" };
     let ways: Vec<&str> = answers.ways_to_tie().iter().map(|way| way.code()).collect();
     format!(
-        "{} of up to {most_mib} MiB{signed}, every {every_seconds} s for {period_seconds} s after a delivery; tied by {}{silence}",
+        "{} of up to {most_mib} MiB{signed}, every {every_seconds} s for {period_seconds} s after a delivery; \
+         matched by {}{silence}",
         name.as_str(),
         ways.join(", ")
     )
@@ -213,7 +214,7 @@ pub(crate) fn contract_in_words(contract: &Contract) -> Vec<String> {
         }
     };
     say(contract.publishes_whole, "final names appear only on complete files");
-    say(contract.rename_one_step, "the server renames in one step");
+    say(contract.rename_one_step, "the server renames files atomically");
     say(contract.one_name_space, "temporary and final names are on the same file system");
     say(contract.may_remove_temporaries, "we may remove our own temporary files");
     say(contract.collects, "the partner may take a file as soon as it is published");
@@ -223,7 +224,7 @@ pub(crate) fn contract_in_words(contract: &Contract) -> Vec<String> {
         contract.is_hidden(),
         "the server does not show its files, so the host publishes without seeing whether a name is free",
     );
-    say(contract.any_names, "names may have characters that Windows does not take");
+    say(contract.any_names, "names may contain characters that Windows does not allow");
     say(contract.names_reused, "file names are reused for later deliveries");
     say(contract.exclusive_create, "files may be created directly under their final name, followed by a trigger file");
     if let Some(reference) = &contract.overwrites_last {
@@ -258,7 +259,7 @@ pub(crate) fn contract_in_words(contract: &Contract) -> Vec<String> {
     said.extend(
         contract
             .wait_before_publish
-            .map(|wait| format!("an uploaded file rests for {} s before it is published", wait.as_secs())),
+            .map(|wait| format!("an uploaded file is published after a delay of {} s", wait.as_secs())),
     );
     let fate = |rule| match rule {
         Some(SmallExportRule::Deliver) => "is sent",

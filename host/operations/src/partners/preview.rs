@@ -103,11 +103,11 @@ impl Preview {
         let set = match self.members.len() {
             0 => None,
             _ if self.is_archive => {
-                Some(format!("These files leave together in the archive {} ({}).", self.file.name, self.file.size()))
+                Some(format!("These files are sent together in the archive {} ({}).", self.file.name, self.file.size()))
             }
             1 => None,
-            files if self.is_in_pieces => Some(format!("These {files} pieces each leave by themselves, in any order.")),
-            files => Some(format!("These {files} files leave as one set, in this order.")),
+            files if self.is_in_pieces => Some(format!("These {files} pieces are sent separately, in any order.")),
+            files => Some(format!("These {files} files are sent as one set, in this order.")),
         };
         let wrapped = (self.files().iter().any(|file| file.is_wrapped))
             .then_some("The content is shown as it is before it is compressed, signed or encrypted.");
@@ -118,12 +118,12 @@ impl Preview {
         });
         let withheld = self.withheld_rows.filter(|rows| *rows > 0).map(|rows| {
             format!(
-                "The record of rows withholds {} that the query returns, as it would from a job.",
+                "Like a real job, this preview omits {} that the query returns, such as rows that were already sent.",
                 counted(rows, "row")
             )
         });
         let other_rules = (self.has_other_row_rules)
-            .then_some("This row_key and send are not in force yet, so a job may take other rows.");
+            .then_some("These `row_key` and `send` settings are not active yet, so a job may select different rows.");
         let fixed = [other_rules, self.rows_wait.map(RowsWait::sentence), wrapped, binary];
         run.into_iter().chain(set).chain(withheld).chain(fixed.into_iter().flatten().map(str::to_owned)).collect()
     }
@@ -193,7 +193,7 @@ pub async fn preview(
     if bundle.manifest.members().is_empty()
         && bundle.manifest.builder.builtin().is_some_and(|builtin| builtin.name == "file")
     {
-        let text = "this destination gets only finished files, so there is no file to build";
+        let text = "this destination accepts only uploaded files, so there is no file to build";
         return Err(OperationError::conflict("NothingToBuild", Message::new(text)));
     }
     let (job, version) = (trial.job(destination), destination.version());
@@ -202,7 +202,8 @@ pub async fn preview(
         version.required_parameters.as_deref().unwrap_or_default(),
         &version.typed_parameters,
     )?;
-    let busy = |_| OperationError::try_again("Busy", Message::new("this host is building two previews; try again"));
+    let busy =
+        |_| OperationError::try_again("Busy", Message::new("this host is busy with two other previews; try again"));
     let _turn = AT_ONCE.try_acquire().map_err(busy)?;
 
     // The file has no name in this directory, and is gone when the preview ends.
@@ -230,7 +231,7 @@ pub async fn preview(
     if built.single.is_none() && built.members.is_empty() {
         return Err(OperationError::conflict(
             "NothingToBuild",
-            Message::new("no row is due, so a run would have no piece"),
+            Message::new("no rows are due, so a run would produce no files"),
         ));
     }
     let saved = if built.members.is_empty() { built.single.as_slice() } else { &built.members };

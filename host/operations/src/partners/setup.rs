@@ -95,7 +95,7 @@ pub async fn setup(
     if !is_in_force(pool, manifest, destination).await? {
         return Err(OperationError::conflict(
             "NoBundle",
-            Message::new("the bundle on this host is not the one in force"),
+            Message::new("the bundle on this host is not the active version"),
         ));
     }
     let account = destination.account();

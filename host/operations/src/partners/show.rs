@@ -74,7 +74,7 @@ fn in_words(
         let part = if destinations.iter().all(|(stands, _)| stands.is_refused()) { "" } else { "all destinations in " };
         text = format!("REFUSED: hosts do not serve {part}this version of the bundle.\n{text}");
     } else if destinations.iter().any(|(stands, _)| stands.is_not_in_force()) {
-        text = format!("This version of the bundle is not in force.\n{text}");
+        text = format!("This version of the bundle is not active.\n{text}");
     }
     for (stands, destination) in destinations {
         text += &format!("\n\ndestination {}  {}\n", stands.destination, stands.name);

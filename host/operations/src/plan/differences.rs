@@ -42,12 +42,12 @@ fn of_readers(change: &Change<'_>, plan: &mut DestinationPlan) {
         );
     }
     if before.first().zip(after.first()).is_some_and(|(before, after)| before.digest != after.digest) {
-        let sentence = "The kept answers would be read again, and each difference would need a person.";
+        let sentence = "Stored answers would be read again, and any difference would need review.";
         plan.say(Level::Note, "answers_read_again", sentence.to_owned());
     }
     if !before.is_empty() && after.len() > before.len() {
         let sentence =
-            "The kept answers that no reader could read would be tried again, and their refusals would count.";
+            "Stored answers that were unreadable would be read again, and any refusals in them would take effect.";
         plan.say(Level::Note, "reader_added", sentence.to_owned());
     }
 }

@@ -102,7 +102,9 @@ async fn pass_clashes(pool: &Pool, served: &ServedDestination, state: &mut Sched
         let Some(run) = state.position().coming_runs(&state.schedule).next() else { break };
         let Some(clash) = waybill_upkeep::clash_of(pool, state, served, run).await? else { break };
         let time = day_and_time(run, &state.schedule.zone(), state.now);
-        state.left_out.get_or_insert_with(|| format!("The run on {time} would join the next one, because {clash}."));
+        state
+            .left_out
+            .get_or_insert_with(|| format!("The run on {time} would be merged into the next one, because {clash}."));
         state.since = run;
     }
     Ok(())

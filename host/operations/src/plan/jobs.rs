@@ -72,9 +72,7 @@ impl Fate {
     fn in_words(&self) -> (Level, &'static str, String) {
         let (level, code, words) = match self {
             Self::Rejected(why) => return (Level::Warning, "jobs_rejected", format!("would be rejected. {why}")),
-            Self::LacksParameter => {
-                (Level::Warning, "jobs_fail", "would fail for want of a parameter that the query needs.")
-            }
+            Self::LacksParameter => (Level::Warning, "jobs_fail", "would fail because a query parameter is missing."),
             Self::AwaitsQueryApproval => (
                 Level::Warning,
                 "jobs_wait",
@@ -103,7 +101,7 @@ pub(super) fn compare(change: &Change<'_>, tried: &DryRun, plan: &mut Destinatio
         plan.say_of(count, level, code, format!("{} ({}) {words}", counted(count, "waiting job"), keys.join(", ")));
     }
     if unjudged > 0 {
-        let sentence = format!("The plan has not looked at {}.", counted(unjudged, "other waiting job"));
+        let sentence = format!("The plan did not check {}.", counted(unjudged, "other waiting job"));
         plan.say_of(unjudged, Level::Note, "jobs_not_judged", sentence);
     }
     if known.receiver.as_ref().is_some_and(|old| *old != change.new.destination.receiver(&change.new.bundle.manifest)) {
@@ -113,7 +111,8 @@ pub(super) fn compare(change: &Change<'_>, tried: &DryRun, plan: &mut Destinatio
 
 pub(super) fn of_removal(known: &InForce, plan: &mut DestinationPlan) {
     if known.enabled {
-        let sentence = "No host would serve it, but its files would stay owed. If the partner is gone, run `waybill partner retire` first.";
+        let sentence = "No host would serve this destination, but its files would still be owed. If you no longer send to \
+             this partner, run `waybill partner retire` first.";
         plan.say(Level::Warning, "not_retired", sentence.to_owned());
     }
     if known.rules.get("answers").is_some() {
@@ -124,7 +123,7 @@ pub(super) fn of_removal(known: &InForce, plan: &mut DestinationPlan) {
             count,
             Level::Warning,
             "jobs_wait",
-            format!("{} would wait until it is back.", counted(count, "job")),
+            format!("{} would wait until the destination is added back.", counted(count, "job")),
         );
     }
     of_unknown_outcomes(known, plan);

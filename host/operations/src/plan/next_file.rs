@@ -64,7 +64,7 @@ impl NextFile {
         };
         let compared = match &self.before {
             Some(before) if *before == self.after => ", with the same name and size".to_owned(),
-            Some(before) => format!(", in place of {}", listed(before)),
+            Some(before) => format!(", instead of {}", listed(before)),
             None => String::new(),
         };
         let content = match (self.first_lines_differ, &self.lines) {

@@ -26,7 +26,7 @@ pub(super) fn compare(change: &Change<'_>, tried: &DryRun, plan: &mut Destinatio
     }
     for (name, _) in withholding(change)? {
         if let Some((query, None)) = successor(change, &name) {
-            let sentence = format!("The query {query:?} would no longer withhold the rows that have left.");
+            let sentence = format!("The query {query:?} would no longer exclude rows that were already sent.");
             plan.say(Level::Warning, "rows_not_withheld", sentence);
         }
     }
@@ -63,7 +63,7 @@ pub(super) async fn count(
             plan.say(
                 level,
                 "rows_not_counted",
-                stopped(&format!("The rows that would leave again were not counted: {why}")),
+                stopped(&format!("The rows that would be sent again were not counted: {why}")),
             );
         }
     }
@@ -81,9 +81,9 @@ async fn count_query(
     let (found, query) = (bounded(pool, search).await?, search.query);
     let after_no = "if the answer is no".to_owned();
     let (count, why) = match (new, found.question) {
-        (None, _) => (found.recorded, format!("because the query {query:?} would withhold none")),
+        (None, _) => (found.recorded, format!("because the query {query:?} would no longer exclude sent rows")),
         _ if wait == Some(RowsWait::OtherReceiver) => (found.recorded, after_no),
-        _ if search.from_the_start => (found.recorded, "unless they are skipped before the jobs go on".to_owned()),
+        _ if search.from_the_start => (found.recorded, "unless you skip them before resuming the jobs".to_owned()),
         (Some(_), Some(question)) => {
             plan.say(Level::Warning, "rows_wait", question.sentence().to_owned());
             (bounded(pool, RepeatSearch { from_the_start: true, ..search }).await?.recorded, after_no)
@@ -97,13 +97,14 @@ async fn count_query(
             }
             if let count @ 1.. = respelt(found, present) {
                 let sentence = format!(
-                    "The query {query:?} would return {} under new keys, in place of rows that have left. If these are the same rows, they would leave again.",
+                    "The query {query:?} would return {} under new keys, in place of rows already sent. If these \
+                     are the same rows, they would be sent again.",
                     counted(count, "row")
                 );
                 plan.say_of(count, Level::Warning, "rows_leave_again", sentence);
             }
             let due = |rule: &KeyedQuery, rows: Repeats| if rule.send == SendRule::Changes { rows.changed } else { 0 };
-            let why = format!("because the query {query:?} returns other values than were sent");
+            let why = format!("because the query {query:?} returns values that differ from those sent");
             (due(new, found).saturating_sub(due(search.recorded_as.1, present)), why)
         }
     };
@@ -112,7 +113,7 @@ async fn count_query(
             count,
             Level::Warning,
             "rows_leave_again",
-            format!("{} would leave again, {why}.", counted(count, "row")),
+            format!("{} would be sent again, {why}.", counted(count, "row")),
         );
     }
     Ok(())
@@ -127,7 +128,7 @@ fn respelt(found: Repeats, present: Repeats) -> u64 {
 async fn bounded(pool: &Pool, search: RepeatSearch<'_>) -> Result<Repeats, String> {
     let spool = Spool::open(&std::env::temp_dir()).map_err(|error| error.to_string())?;
     let counted = tokio::time::timeout(COUNTED_WITHIN, Box::pin(search.count(pool, &spool))).await;
-    counted.map_err(|_| format!("the query did not end within {} s", COUNTED_WITHIN.as_secs()))?
+    counted.map_err(|_| format!("the query timed out after {} s", COUNTED_WITHIN.as_secs()))?
 }
 
 fn new_wait(change: &Change<'_>, tried: &DryRun) -> Option<RowsWait> {

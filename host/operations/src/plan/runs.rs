@@ -47,8 +47,8 @@ fn next_run(old: Option<&ScheduleState>, state: &ScheduleState, plan: &mut Desti
     let (before, Some(after)) = (old.and_then(next), next(state)) else { return };
     let (start, said) = (state.position().next_start(&state.schedule), |time| day_and_time(time, &zone, state.now));
     let compared = match before {
-        Some(before) if before == after => ", as now".to_owned(),
-        Some(before) => format!(", in place of {}", said(before)),
+        Some(before) if before == after => " (unchanged)".to_owned(),
+        Some(before) => format!(", instead of {}", said(before)),
         None => String::new(),
     };
     let uses_period = state.parameters.iter().any(|name| name == "period_start");

@@ -61,8 +61,10 @@ impl<'a> Sources<'a> {
         if fault.is_certain && !lacks_address {
             plan.say(Level::Fault, "query_fails", sentence(&fault.why));
         } else {
-            let text =
-                format!("{} With --no-sources, a plan does without the queries' databases.", sentence(&fault.why));
+            let text = format!(
+                "{} Use --no-sources to plan without connecting to the source databases.",
+                sentence(&fault.why)
+            );
             plan.say(Level::Unchecked, "query_unchecked", text);
         }
         false
@@ -80,7 +82,9 @@ impl<'a> Sources<'a> {
             Err(OperationError::Refused(refusal)) => Some(format!("Without the change, {}", in_words(refusal))),
             Err(error) => Some(format!("Without the change, {error}")),
             Ok(None) => change.before.map(|_| {
-                "The bundle in force is not at hand, so the next file is not compared; name its directory with --in-force".to_owned()
+                "The active bundle is not available here, so the next file is not compared; give its directory \
+                 with --in-force"
+                    .to_owned()
             }),
             Ok(Some(_)) => None,
         };
@@ -88,7 +92,8 @@ impl<'a> Sources<'a> {
             plan.say(Level::Note, "file_not_compared", sentence(&why));
         }
         if after.has_other_row_rules && change.before.is_some() {
-            let text = "The record does not follow the new row_key and send yet, so the next file may have other rows than shown.";
+            let text = "The ledger does not use the new `row_key` and `send` settings yet, so the next file's rows may \
+                 differ from those shown.";
             plan.say(Level::Note, "file_may_differ", text.to_owned());
         }
         plan.next_file = Some(NextFile::of(before.ok().flatten().as_ref(), &after, self.request.shows_content));
@@ -112,8 +117,9 @@ fn not_built(refusal: &Refusal, plan: &mut DestinationPlan) {
         (RefusalKind::TryAgain | RefusalKind::Unavailable, _) => (Level::Unchecked, "file_not_built"),
         _ => (Level::Fault, "build_fails"),
     };
-    let start = if level == Level::Fault { "" } else { "The next file was not built. " };
-    plan.say(level, code, format!("{start}{}", sentence(&in_words(refusal))));
+    let start = if level == Level::Fault { "" } else { "The next file could not be previewed. " };
+    let why = sentence(&in_words(refusal)).replace("Nothing was done. Give ", "To preview the file, give ");
+    plan.say(level, code, format!("{start}{why}"));
 }
 
 fn in_words(refusal: &Refusal) -> String {

@@ -13,7 +13,10 @@ const ONE_LINE: usize = 60;
 impl Plan {
     pub fn in_words(&self) -> String {
         if !self.has_changes() {
-            return format!("No changes. These bundles are in force, with {}.", counted(self.unchanged, "destination"));
+            return format!(
+                "No changes. These bundles are already active, with {}.",
+                counted(self.unchanged, "destination")
+            );
         }
         let (mut blocks, mut first_with) = (Vec::new(), HashMap::new());
         for one in &self.destinations {
@@ -23,7 +26,7 @@ impl Plan {
             // Destinations that share a query would each repeat its change.
             let first = first_with.entry(lines.clone()).or_insert_with(|| name.clone());
             if lines.len() > 1 && *first != name {
-                lines = vec![format!("The same keys change as for {first}.")];
+                lines = vec![format!("The same settings change as for {first}.")];
             }
             lines.extend(one.consequences());
             let heading = match one.action {

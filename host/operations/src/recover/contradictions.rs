@@ -18,6 +18,10 @@ pub async fn against_release(
     let arrivals = journaled_arrivals(pool).await?;
     let arrived = arrivals.iter().find(|one| denies_any_loss || keys.contains(&(one.tenant, &one.key)));
     Ok(arrived.map(|one| {
-        format!("a host's journal shows that {} was delivered after the backup. Put it on record with `waybill database recover`.", one.file)
+        format!(
+            "a host's journal shows that {} was delivered after the backup. Restore that delivery with `waybill \
+             database recover`.",
+            one.file
+        )
     }))
 }

@@ -41,7 +41,8 @@ pub async fn recover(
     request: &RecoveryRequest,
 ) -> Result<RecoveryPlan, OperationError> {
     let nothing_lost = || {
-        let text = "No restore holds the jobs back, so nothing was changed. If you have restored the database, first run `waybill database restored`.";
+        let text = "Waybill is not in recovery mode, so nothing was changed. If you have restored the database, first run \
+             `waybill database restored`.";
         OperationError::conflict("NothingLost", Message::new(text))
     };
     let before = Some(store::read_hold(pool).await?).filter(|hold| hold.installation).ok_or_else(nothing_lost)?;
@@ -53,7 +54,8 @@ pub async fn recover(
     let (mut evidence, mut after) = store::recover::recover(pool, request, &files).await?.ok_or_else(nothing_lost)?;
     let code = evidence.code();
     if request.confirm.as_ref().is_some_and(|confirmed| *confirmed != code) {
-        let text = "The plan is no longer the one that you have confirmed, so nothing was changed. Read it again: `waybill database recover`.";
+        let text = "The plan differs from the one that you confirmed, so nothing was changed. Review the new plan: \
+             `waybill database recover`.";
         return Err(OperationError::conflict("PlanChanged", Message::new(text)));
     }
     after.rows.retain(|one| !evidence.awaits_answers.contains(&one.destination));

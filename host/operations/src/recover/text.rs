@@ -5,7 +5,7 @@ use waybill_store::recover::{ForgottenDelivery, HostJournal, JournalState, LostR
 use super::plan::RecoveryPlan;
 use crate::words::{counted, grouped};
 
-pub const DELIVERY_COLUMNS: [&str; 6] = ["Destination", "File", "Number", "Rows", "Published", "Returns as"];
+pub const DELIVERY_COLUMNS: [&str; 6] = ["Destination", "File", "Number", "Rows", "Published", "Restored as"];
 
 pub struct Section {
     pub heading: &'static str,
@@ -16,41 +16,51 @@ impl RecoveryPlan {
     pub fn summary(&self, is_applied: bool) -> String {
         let evidence = &self.evidence;
         let returned =
-            counted(evidence.deliveries.iter().filter(|one| one.status.is_some()).count() as u64, "forgotten file");
+            counted(evidence.deliveries.iter().filter(|one| one.status.is_some()).count() as u64, "delivery record");
         let unknown = evidence.deliveries.iter().filter(|one| one.status.as_deref() == Some("OutcomeUnknown")).count();
         let mut sentences = vec![match (is_applied, evidence.ends_hold) {
-            (false, true) => format!("This plan puts {returned} on record, and ends the hold."),
+            (false, true) => format!("This plan restores {returned} from the hosts' journals, and ends recovery mode."),
             (false, false) => format!(
-                "This plan puts {returned} on record. It does not end the hold, because the evidence is incomplete."
+                "This plan restores {returned} from the hosts' journals. Recovery mode stays on, because the \
+                 evidence is incomplete."
             ),
-            (true, true) => format!("The recovery has put {returned} on record, and has ended the hold."),
+            (true, true) => format!("Restored {returned} from the hosts' journals. Recovery mode has ended."),
             (true, false) => format!(
-                "The recovery has put {returned} on record. All jobs are still held, because the evidence is incomplete. Repeat it if a \
-                 journal turns up. Otherwise ask the partners what else they have got: `waybill database show` lists what waits for that."
+                "Restored {returned} from the hosts' journals. Recovery mode still blocks all jobs, because the \
+                 evidence is incomplete. If you find another journal, run the recovery again. Otherwise ask the \
+                 partners what else they received: `waybill database show` lists what is blocked."
             ),
         }];
         if evidence.written_off_rows > 0 {
-            sentences
-                .push(format!("It restores the write-off or skip of {}.", counted(evidence.written_off_rows, "row")));
+            sentences.push(format!(
+                "The recovery marks {} as written off or skipped again.",
+                counted(evidence.written_off_rows, "row")
+            ));
         }
         if !evidence.lost_requests.is_empty() {
             let (requests, disabled) = (evidence.lost_requests.len() as u64, evidence.disabled.len() as u64);
             let disabled = if disabled > 0 {
-                format!(", and disables {} for that", counted(disabled, "destination"))
+                format!(", so the recovery disables {}", counted(disabled, "destination"))
             } else {
                 String::new()
             };
-            sentences.push(format!("It leaves {} for you to repeat{disabled}.", counted(requests, "lost request")));
+            sentences.push(format!(
+                "The restore undid {} that you need to repeat{disabled}.",
+                counted(requests, "user request")
+            ));
         }
         if unknown > 0 {
             sentences.push(format!(
-                "After the hold, the hosts look for evidence on {}.",
+                "After recovery, the hosts check for evidence to settle {}.",
                 counted(unknown as u64, "unknown outcome")
             ));
         }
         if !evidence.awaits_answers.is_empty() {
             let destinations = counted(evidence.awaits_answers.len() as u64, "destination");
-            sentences.push(format!("At {destinations}, jobs wait until the hosts have read the partner's answers, and each fits a delivery; `waybill doctor` reports what keeps waiting."));
+            sentences.push(format!(
+                "At {destinations}, jobs wait until all of the partner's answers are read and matched to \
+                 deliveries; `waybill doctor` reports what is still waiting."
+            ));
         }
         if evidence.open_periods > 0 {
             sentences.push(format!(
@@ -64,7 +74,12 @@ impl RecoveryPlan {
     /// What a person says by confirming the plan.
     pub fn statement(&self) -> Option<String> {
         let since = self.evidence.known_until;
-        self.evidence.ends_hold.then(|| format!("By confirming, you state that no host has delivered since {since} except those whose journals were read, and that no data directory was set back with the database."))
+        self.evidence.ends_hold.then(|| {
+            format!(
+                "By confirming, you state that only the hosts whose journals were read have delivered files since \
+             {since}, and that no host's data directory was rolled back with the database."
+            )
+        })
     }
 
     /// All that a person must read besides the deliveries. No section is empty.
@@ -79,20 +94,21 @@ impl RecoveryPlan {
         let unsent = self.will_be_sent.iter().map(|held| format!("{} at {}", held.delivery_key, held.destination_name));
         let sections = [
             ("Hosts:", hosts),
-            ("These were published too, and no journal has them:", evidence.unjournaled.clone()),
-            ("The partners have these new files, and no journal has them:", evidence.unknown_files.clone()),
-            ("These files cannot return to the record:", obstacles.collect()),
+            ("These files were also published, but are not in any journal:", evidence.unjournaled.clone()),
+            ("These new files are in the partners' folders, but not in any journal:", evidence.unknown_files.clone()),
+            ("The records of these files cannot be restored:", obstacles.collect()),
             ("These folders were not compared with the journals:", self.unread_folders.clone()),
             (
                 "These requests are lost. After the recovery, repeat those that you still want:",
                 evidence.lost_requests.iter().map(request_line).collect(),
             ),
             (
-                "These destinations are disabled. Repeat their requests, and then, unless one was to disable or retire it, run `waybill partner resume NAME --reason WHY`:",
+                "These destinations are disabled. Repeat their lost requests. Then, for each that should be \
+                 active, run `waybill partner resume NAME --reason WHY`:",
                 evidence.disabled.clone(),
             ),
-            ("No journal has a publish of these open jobs, so they go on:", unsent.collect()),
-            ("These still need a person:", self.keep_waiting.clone()),
+            ("No journal shows that these open jobs were sent, so they will continue:", unsent.collect()),
+            ("These still need attention:", self.keep_waiting.clone()),
         ];
         sections
             .into_iter()
@@ -105,10 +121,12 @@ impl RecoveryPlan {
 pub fn delivery_cells(delivery: &ForgottenDelivery) -> [String; 6] {
     let state = match delivery.status.as_deref() {
         Some("Completed") => "Delivered",
-        Some("OutcomeUnknown") if delivery.is_in_folder => "Outcome unknown; the name is in their folder",
+        Some("OutcomeUnknown") if delivery.is_in_folder => {
+            "Outcome unknown; the partner's folder has a file of this name"
+        }
         Some("OutcomeUnknown") => "Outcome unknown",
         Some(other) => other,
-        None => "It cannot return",
+        None => "Cannot be restored",
     };
     [
         delivery.destination_name.clone(),
@@ -121,7 +139,7 @@ pub fn delivery_cells(delivery: &ForgottenDelivery) -> [String; 6] {
 }
 
 fn host_line(host: &HostJournal) -> String {
-    let (files, seen) = (counted(host.publishes, "forgotten file"), host.seen_at);
+    let (files, seen) = (counted(host.publishes, "delivery record"), host.seen_at);
     let state = match host.state {
         JournalState::Read => format!("Its journal was read, and has {files}."),
         JournalState::HasGap => {
@@ -141,7 +159,7 @@ fn host_line(host: &HostJournal) -> String {
 fn request_line(request: &LostRequest) -> String {
     let what = match request.action.as_str() {
         "job.create" | "job.send_file" | "job.resend" | "destination.run_now" => {
-            "a new job, which never left".to_owned()
+            "a new job that was never sent".to_owned()
         }
         "job.reconcile" | "job.correct" => "job settle".to_owned(),
         "destination.pause" => "partner disable".to_owned(),

@@ -19,6 +19,7 @@ use super::records::{records_in_force, unanswered};
 use crate::error::OperationError;
 use crate::message::Message;
 use crate::row_words::{self, money};
+use crate::titles::DEFAULT_QUERY;
 use crate::words::{bounded, counted, grouped};
 
 const DEFAULT_REACH: Duration = Duration::from_hours(90 * 24);
@@ -50,12 +51,13 @@ impl BalancedRows {
             ),
             (
                 WhyOwed::Unsure,
-                "Ask the partner about the rows that are not checked. Send those that they lack with `waybill row resend`, then write the others off.",
+                "Ask the partner about the rows that were possibly already sent. Send the missing ones with \
+                 `waybill row resend`, then write off the rest.",
             ),
         ];
         let mut lines = vec![self.counts_in_words()];
         lines.extend(self.queries.iter().flat_map(changed_amounts));
-        let doubt = "The changed rows need a person. `waybill doctor` says how to accept them.";
+        let doubt = "Review the changed rows. See `waybill doctor` for how to accept them.";
         lines.extend(self.has_keys_in_doubt.then(|| doubt.to_owned()));
         lines.extend(row_words::owed(&self.owed));
         lines.extend(self.needs_person.then(|| "`waybill row owed` lists them.".to_owned()));
@@ -71,7 +73,7 @@ fn changed_amounts(balanced: &BalancedQuery) -> impl Iterator<Item = String> {
     let lines = changed.rows.iter().map(|row| {
         let now = row.now.as_ref().map_or_else(|| "no amount".to_owned(), |now| money(now, &row.currency));
         format!(
-            "  {} was sent as {}, and the source now has {now}.",
+            "  The row with the key {} was sent with the amount {}, and the source now has {now}.",
             bounded(&row.key.join(", "), 200),
             money(&row.sent, &row.sent_currency)
         )
@@ -83,12 +85,13 @@ fn changed_amounts(balanced: &BalancedQuery) -> impl Iterator<Item = String> {
 fn query_in_words(balanced: &BalancedQuery) -> String {
     let BalanceFigures { subject, horizon, shares, notes } = figures(balanced);
     let in_words = |share: &BalanceShare| {
-        let amounts = if share.amounts.is_empty() { String::new() } else { format!(" ({})", share.amounts) };
+        let amounts = if share.amounts.is_empty() { String::new() } else { format!(" (total {})", share.amounts) };
         format!("{} {}{amounts}", grouped(share.rows), row_words::standing(share.standing))
     };
-    let back_to = horizon.map(|horizon| format!(", back to {horizon}")).unwrap_or_default();
+    let query = if subject == DEFAULT_QUERY { String::new() } else { format!(" (query: {subject})") };
+    let back_to = horizon.map(|horizon| format!(" since {horizon}")).unwrap_or_default();
     let counts = shares.iter().map(in_words).collect::<Vec<_>>().join(", ");
-    let counts = (!shares.is_empty()).then(|| format!("Rows of the query {subject}{back_to}: {counts}."));
+    let counts = (!shares.is_empty()).then(|| format!("Balance{back_to}{query}: {counts}."));
     counts.into_iter().chain(notes).collect::<Vec<_>>().join(" ")
 }
 
@@ -115,12 +118,14 @@ fn figures(balanced: &BalancedQuery) -> BalanceFigures {
     }
     if changed > 0 {
         sentences.push(format!(
-            "The source now has other values for {} that will not be sent again. Resend a row only if its key was reused, because the partner gets its whole amount.",
+            "Your database now has different values for {} that will not be sent again. Resend a row only if its \
+             key was reused for a new record, because the partner gets the full amount again.",
             counted(changed, "row")
         ));
     }
-    sentences
-        .extend(balanced.not_checked.iter().map(|why| format!("Not checked in the query {}: {why}", balanced.query)));
+    sentences.extend(
+        balanced.not_checked.iter().map(|why| format!("The query \"{}\" was not fully checked: {why}", balanced.query)),
+    );
     BalanceFigures { subject: subject.join(", "), horizon: balanced.horizon, shares, notes: sentences }
 }
 

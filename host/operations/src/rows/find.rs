@@ -121,7 +121,7 @@ pub async fn find(
         && !digests.is_empty()
         && store::rows::decisions::unknown(pool, &digests).await?.len() < digests.len()
     {
-        let text = "The row is owed, and no file has carried it. `waybill row owed` says why.";
+        let text = "The row is owed, and has not been in any file yet. `waybill row owed` says why.";
         return Err(OperationError::not_found("NoSuchRow", Message::new(text)));
     }
     if found.is_empty() { Err(not_found(&all, !fitting.is_empty())) } else { Ok(found) }
@@ -131,14 +131,15 @@ fn not_found(records: &[Record], has_fitted: bool) -> OperationError {
     let row_keys: BTreeSet<_> = records.iter().map(|record| format!("({})", record.row_key.join(", "))).collect();
     let row_keys = words::bounded(&Vec::from_iter(row_keys).join(" or "), 300);
     let (code, text) = if records.is_empty() {
-        ("NoRowKey", "No such query has a row_key, so there is no record of rows to look in.".to_owned())
+        ("NoRowKey", "No matching query has a row_key, so there is no ledger to search.".to_owned())
     } else if has_fitted {
         let text = format!(
-            "The record has no such row. {SPELLING} Keys are made of {row_keys}. The record lacks rows that left before the query had its row_key, and those that were purged."
+            "The ledger has no such row. {SPELLING} The key columns are {row_keys}. The ledger does not include purged \
+             rows, or rows sent before the query had a row_key."
         );
         ("NoSuchRow", text)
     } else {
-        ("NoSuchRow", format!("The record has no such row. Give one value for each column of the key: {row_keys}."))
+        ("NoSuchRow", format!("The ledger has no such row. Give one value for each column of the key: {row_keys}."))
     };
     OperationError::not_found(code, Message::new(text))
 }
@@ -174,13 +175,13 @@ fn told(
     let arrived_twice = has_arrived_twice(entries);
     sentences.extend(answer.job.and_then(|job| verdict_in_words(verdicts.get(&job)?)));
     if arrived_twice {
-        sentences.push("It has arrived twice, and nobody had asked for that. Tell the partner.".to_owned());
+        sentences.push("It was unintentionally delivered twice. Tell the partner.".to_owned());
     } else if deliveries > 1 {
         sentences.push(format!("It was delivered {} in all.", counted(deliveries as u64, "time")));
     }
     sentences.extend((main + 1 < history.len()).then(|| format!("Since then: {}", latest.sentence)));
     sentences.extend(record.is_retired.then(|| {
-        "This record is no longer in use, because the row_key, the source or the receiver has changed.".to_owned()
+        "This ledger is no longer in use, because the row_key, the source or the receiver has changed.".to_owned()
     }));
     for event in &mut history {
         let Some(verdict) = event.job.and_then(|job| verdicts.get(&job)) else { continue };
@@ -210,12 +211,13 @@ fn verdict_in_words(verdict: &VerdictOfRow) -> Option<String> {
         AnswerResult::Accepted if verdict.has_notice => "accepted it with a notice",
         AnswerResult::Received if verdict.has_notice => "has not decided on it, and has sent a notice",
         AnswerResult::Received | AnswerResult::PartlyAccepted => {
-            "has the file, and has not said what became of this row"
+            "has the file, but has not accepted or refused this row"
         }
         AnswerResult::Accepted => "accepted it",
         AnswerResult::Refused => "refused it",
     };
-    let code = verdict.code.as_ref().map(|code| format!(" ({})", words::bounded(code, 100))).unwrap_or_default();
+    let code = verdict.code.as_ref().filter(|code| says.strip_suffix(" it") != Some(code.as_str()));
+    let code = code.map(|code| format!(" ({})", words::bounded(code, 100))).unwrap_or_default();
     Some(format!("The partner {says}{code}."))
 }
 
@@ -234,8 +236,8 @@ fn has_arrived_twice(entries: &[&RowEntry]) -> bool {
 
 fn carried(carrier: &Carrier) -> RowEvent {
     let file = match &carrier.file {
-        Some(name) => format!("the file {name} of the delivery {}", carrier.delivery_key),
-        None => format!("the file of the delivery {}", carrier.delivery_key),
+        Some(name) => format!("the file {name} of the delivery “{}”", carrier.delivery_key),
+        None => format!("the file of the delivery “{}”", carrier.delivery_key),
     };
     let (state, sentence) = match (carrier.status.as_str(), carrier.fate) {
         ("Completed", _) if carrier.is_resend => (RowState::Delivered, format!("It was resent in {file}.")),
@@ -244,11 +246,10 @@ fn carried(carrier: &Carrier) -> RowEvent {
             (RowState::Unknown, format!("It is in {file}, and it is not known whether that has arrived."))
         }
         ("Delivering", _) => (RowState::Waiting, format!("It is in {file}, which is being delivered.")),
-        (_, Fate::Pending) => (RowState::Waiting, format!("It waits in {file}, which has not left yet.")),
-        (_, Fate::Returned) => (
-            RowState::Returned,
-            format!("It was in {file}, which did not deliver it, and became free for a later file."),
-        ),
+        (_, Fate::Pending) => (RowState::Waiting, format!("It is in {file}, which has not been sent yet.")),
+        (_, Fate::Returned) => {
+            (RowState::Returned, format!("It was in {file}, but was not delivered, so a later file could include it."))
+        }
     };
     RowEvent {
         state,
@@ -271,7 +272,7 @@ fn decided(state: RowState, decision: &RowDecision) -> RowEvent {
     let sentence = if state == RowState::Skipped {
         format!("It was skipped by {by}, and so counts as sent or written off: “{reason}”.")
     } else {
-        format!("It was released by {by}, to leave again: “{reason}”.")
+        format!("It was marked for resending by {by}: “{reason}”.")
     };
     let (by, reason) = (Some(by.clone()), Some(reason.clone()));
     RowEvent {

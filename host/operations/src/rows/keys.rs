@@ -17,8 +17,7 @@ const SEPARATORS: [u8; 4] = *b",;\t|";
 /// No key has this character, so a whole line is one value.
 const NO_SEPARATOR: u8 = 0;
 
-pub(crate) const SPELLING: &str =
-    "A key is spelt exactly as the query returns it, with the same case and leading zeros.";
+pub(crate) const SPELLING: &str = "Enter keys exactly as the query returns them, with the same case and leading zeros.";
 
 /// The values of a key, in the order of `row_key`.
 pub(super) type Key = Vec<String>;
@@ -117,7 +116,8 @@ pub(super) fn in_file(row_key: &[String], text: &str) -> Result<Vec<Key>, Operat
     if !has_header && row_key.len() == 1 && SEPARATORS.into_iter().any(is_table) {
         let line = crate::words::bounded(text.trim_start().lines().next().unwrap_or_default(), 80);
         return Err(refuse(format!(
-            "has several columns, and its first line (“{line}”) does not name the key's column; begin it with a header that calls that column {}",
+            "has several columns, and its first line (“{line}”) does not name the key's column; add a header line \
+             that calls that column {}",
             row_key.join(", ")
         )));
     }

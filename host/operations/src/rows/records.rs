@@ -79,9 +79,10 @@ pub async fn confirm(
                 ));
             }
             if is_yes {
-                "Rows that have left before stay withheld."
+                "Rows that were already sent will not be sent again."
             } else {
-                "Every row that is not on record for this receiver and this source leaves, if the query returns it."
+                "Every row that the query returns will be sent, unless the ledger for this receiver and source \
+                 already contains it."
             }
             .to_owned()
         }
@@ -92,7 +93,8 @@ pub async fn confirm(
             let unrecorded = decisions::unrecorded_deliveries(pool, destination).await?;
             if !unrecorded.is_empty() && !request.anyway {
                 let text = format!(
-                    "Nothing was recorded. These deliveries have arrived, and the record lacks their rows: {}. Add those with `waybill row skip --keys`. If they may arrive twice, repeat this with ",
+                    "Nothing was recorded. The rows of these completed deliveries are missing from the ledger: {}. \
+                     Add them with `waybill row skip --keys`. If sending them twice is acceptable, repeat this with ",
                     unrecorded.join(", ")
                 );
                 return Err(OperationError::conflict(
@@ -103,15 +105,15 @@ pub async fn confirm(
             if !decisions::confirm(pool, destination).await? {
                 return Err(held());
             }
-            "Every row that the record lacks leaves with the next file, if the query returns it.".to_owned()
+            "The next file will contain every row that the query returns and that is not in the ledger.".to_owned()
         }
     };
     if wait == Some(RowsWait::Restored) && in_force.iter().any(|record| record.send == SendRule::Changes) {
-        said += " Under `send = \"changes\"`, every row that the query returns leaves once more, so that the partner has the source's version.";
+        said += " With `send = \"changes\"`, every row that the query returns is sent once more, so that the \
+             partner has its current values.";
     }
-    let next = records::wait_of(pool, destination)
-        .await?
-        .map_or("Jobs no longer wait for the record of rows.", RowsWait::sentence);
+    let next =
+        records::wait_of(pool, destination).await?.map_or("The ledger is no longer blocking jobs.", RowsWait::sentence);
     Ok(wait.map(|_| format!("{said} {next}")))
 }
 
@@ -129,7 +131,8 @@ pub(super) async fn unanswered(
 }
 
 pub(super) fn held() -> OperationError {
-    let text = "The database was restored, and nobody has accepted the loss yet. Nothing was recorded. Begin with `waybill database recover`. If a journal is missing, repeat this after `waybill database accept`.";
+    let text = "Nothing was recorded, because Waybill is in recovery mode after a database restore. Run `waybill \
+         database recover` first. If a journal is missing, repeat this after `waybill database accept`.";
     OperationError::conflict("HistoryUnknown", Message::new(text))
 }
 
@@ -139,6 +142,7 @@ pub async fn await_journal(pool: &Pool) -> Result<&'static str, OperationError> 
     Ok(if is_safe {
         ""
     } else {
-        " No running host has copied this to its journal yet. Until one does, a restore would forget it."
+        " No running host has copied this change to its journal yet. Until one does, a database restore would lose \
+         it."
     })
 }

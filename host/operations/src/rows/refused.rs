@@ -36,20 +36,20 @@ pub(super) async fn release(
     }
     let why =
         if left_out.is_empty() { "No answer names a refused row of this job.".to_owned() } else { left_out.join(" ") };
-    let message = Message::new(format!("Nothing was released. {why}")).see(Action::Explain(job));
+    let message = Message::new(format!("No rows were marked for resending. {why}")).see(Action::Explain(job));
     Err(OperationError::conflict("NothingToRelease", message))
 }
 
 fn not_released(done: &RefusedRows) -> Vec<String> {
     let of_file = match done.outcome {
         ReleaseOutcome::WhollyRefused => Some(
-            "The partner refused a whole file, and not single rows of it. Release all its rows, by naming only the job.",
+            "The partner refused the whole file, not individual rows. To resend all its rows, specify only the job.",
         ),
         ReleaseOutcome::Disputed => {
             Some("The partner has both refused and accepted a file. Ask them what they have processed.")
         }
         ReleaseOutcome::ReadDifferently => {
-            Some("A changed reader has read an answer differently. Review and dismiss that answer first.")
+            Some("An answer was read differently after the reader changed. Review and dismiss that answer first.")
         }
         ReleaseOutcome::NumberedDifferently => Some(
             "The setting row_numbers has changed since this file was built, so the partner's numbers may point to the wrong rows. Find the refused rows in the file, resend them by their keys, and give this job up.",
@@ -57,13 +57,14 @@ fn not_released(done: &RefusedRows) -> Vec<String> {
         ReleaseOutcome::NotCompleted => Some("A file with refused rows is not recorded as delivered."),
         ReleaseOutcome::BeforeLoss => Some(AFTER_A_LOSS),
         ReleaseOutcome::SendsAll => Some(
-            "The query has send = \"all\", so the next file has every row that it returns, also the accepted ones.",
+            "The query has send = \"all\", so the next file contains every row that it returns, including accepted \
+             ones.",
         ),
         ReleaseOutcome::Released | ReleaseOutcome::NothingToRelease => None,
     };
     let of_rows = [
-        (done.released_before, "had been released before"),
-        (done.disputed, "stayed withheld, because the partner has also accepted the same key; ask them"),
+        (done.released_before, "had already been marked for resending"),
+        (done.disputed, "will not be resent, because the partner also accepted the same key; ask them which is right"),
         (done.not_on_record, "could not be found in the file by the key that the partner quotes"),
     ];
     let of_rows = of_rows.into_iter().filter(|(rows, _)| *rows > 0);
@@ -79,8 +80,9 @@ pub(super) async fn require_no_other_copy(pool: &Pool, job: JobRef) -> Result<()
         Family::read(pool, &job).await?.answer(&job).is_some_and(|answer| answer.kind == AnswerKind::Refused);
     let Some(copy) = unrefused_copy(pool, &job, &conditions).await?.filter(|_| is_refused) else { return Ok(()) };
     let text = format!(
-        "Nothing was released. The same file went to the partner as {copy}, which they have not refused, so they could get its rows \
-         twice. If they confirm that they have taken no copy, add "
+        "No rows were marked for resending. The same file went to the partner in the delivery “{copy}”, which they \
+         have not \
+         refused, so they could get its rows twice. If they confirm that they processed neither copy, add "
     );
     Err(OperationError::conflict("OtherCopy", Message::new(text).input(Input::Anyway).text(".")))
 }
@@ -97,7 +99,7 @@ pub(super) async fn require_nothing_accepted(
     if let Some(advice) = standings.of(job.id).as_ref().and_then(advice_on_differences) {
         return Err(OperationError::conflict(
             "ReadDifferently",
-            Message::new(format!("Nothing was released. {advice}")),
+            Message::new(format!("No rows were marked for resending. {advice}")),
         ));
     }
     let Some(standing) =
@@ -111,19 +113,20 @@ pub(super) async fn require_nothing_accepted(
     }
     if !standing.has_rows_to_release {
         let insist = if counts_none {
-            " If the partner confirms that they have taken nothing, add `--anyway` (in the API, `anyway`)."
+            " If the partner confirms that they processed nothing, add `--anyway` (in the API, `anyway`)."
         } else {
             ""
         };
         let text = format!(
-            "Nothing was released. The partner {} a part of this file, and would get those rows twice. Name the rows that they lack by their keys.{insist}",
+            "No rows were marked for resending. The partner {} a part of this file, and would get those rows twice. \
+             Specify the missing rows by key.{insist}",
             has_accepted(standing)
         );
         return Err(OperationError::conflict("PartlyAccepted", Message::new(text)));
     }
     let text = format!(
-        "Nothing was released. The partner {} a part of this file, and would get those rows twice. Name rows by \
-                their keys, or release only the refused ones: ",
+        "No rows were marked for resending. The partner {} a part of this file, and would get those rows twice. \
+         Specify rows by key, or resend only the refused ones: ",
         has_accepted(standing)
     );
     let message = Message::new(text).action(Action::ReleaseRefusedRows { job, destination });

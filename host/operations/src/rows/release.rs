@@ -58,11 +58,11 @@ impl ReleasedRows {
     pub fn in_words(&self) -> String {
         let rows = counted(self.released, "row");
         let mut sentences = vec![if self.dry_run {
-            format!("This would release {rows}. Nothing was changed.")
+            format!("This would mark {rows} for resending. Nothing was changed.")
         } else {
-            format!("Released {rows}.")
+            format!("Marked {rows} for resending.")
         }];
-        sentences.push("A released row is owed, and leaves with the next file whose query returns it.".to_owned());
+        sentences.push("Marked rows go into the next file, if the query still returns them.".to_owned());
         if !self.unknown_deliveries.is_empty() {
             sentences.push(format!(
                 "Some are in a delivery whose outcome is unknown ({}). If it has arrived, the partner gets them twice.",
@@ -83,7 +83,9 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
     let names_no_keys = request.keys.is_empty() && request.key_file.is_none();
     if request.only_refused {
         let Some(id) = job.filter(|_| names_no_keys && query.is_none()) else {
-            return Err(OperationError::invalid("name refused rows by their job alone, without keys or a query"));
+            return Err(OperationError::invalid(
+                "to resend refused rows, specify only the job, without keys or a query",
+            ));
         };
         records_in_force(pool, tenant, destination, None).await?;
         let decision = request.decision.as_ref().map(|(by, reason)| (by.as_str(), reason.as_str()));
@@ -128,18 +130,21 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
             plan.push((record.id, withheld));
         }
         _ => {
-            return Err(OperationError::invalid(
-                "name the rows either by their keys, or by the job whose file has them",
-            ));
+            return Err(OperationError::invalid("specify either the row keys or the job that sent the rows"));
         }
     }
     answer.released = plan.iter().map(|(_, digests)| digests.len() as u64).sum();
     if answer.released == 0 {
         let why = match job {
-            Some(_) => "No row is withheld because of this job. Its file had none or did not arrive, or they were released already.".to_owned(),
+            Some(_) => "No rows count as sent by this job. Its file was empty or did not arrive, or its rows are \
+                 already marked."
+                .to_owned(),
             None => not_withheld(&answer.not_withheld),
         };
-        return Err(OperationError::not_found("NoSuchRow", Message::new(format!("Nothing was released. {why}"))));
+        return Err(OperationError::not_found(
+            "NoSuchRow",
+            Message::new(format!("No rows were marked for resending. {why}")),
+        ));
     }
     for id in files {
         refused::require_nothing_accepted(pool, JobRef { tenant, id }, destination, request.anyway).await?;
@@ -199,7 +204,8 @@ async fn withheld(
 
 fn not_left(tenant: Uuid, carrier: &Carrier) -> OperationError {
     let text = format!(
-        "Nothing was released, because a row is in the file of the delivery {}, which can still leave. Cancel that job instead, and its rows go into the next file. Or wait until it has ended.",
+        "No rows were marked for resending, because one is in the delivery “{}”, which may still be sent. Wait for \
+         that job to end, or cancel it so that its rows go into the next file.",
         carrier.delivery_key
     );
     let message = Message::new(text).see(Action::Explain(JobRef { tenant, id: carrier.job }));
@@ -207,5 +213,5 @@ fn not_left(tenant: Uuid, carrier: &Carrier) -> OperationError {
 }
 
 fn not_withheld(keys: &[Key]) -> String {
-    format!("Not on record as sent: {}. {SPELLING}", keys::quoted(keys))
+    format!("Not in the ledger as sent: {}. {SPELLING}", keys::quoted(keys))
 }

@@ -20,6 +20,7 @@ use crate::error::{OperationError, RefusalKind};
 use crate::job_parameters::require_parameters;
 use crate::message::Message;
 use crate::partners::{Trial, TrialRequest};
+use crate::titles::of_query;
 use crate::words::{counted, grouped};
 
 pub struct SkipRequest {
@@ -79,24 +80,31 @@ impl SkippedRows {
     }
 
     pub fn in_words(&self) -> String {
-        let rows = format!("{} of the query {} as sent", counted(self.skipped, "row"), self.query);
+        let query = of_query(&self.query);
+        let rows = format!("{}{query} as sent", counted(self.skipped, "row"));
         let mut sentences = vec![if self.dry_run {
             format!("This would record {rows}. Nothing was changed.")
         } else {
             format!("Recorded {rows}.")
         }];
         if self.already_sent > 0 {
-            sentences.push(format!("The record had {} already. A skip does not change those: if the partner has refused one, a retry still sends it, unless you write it off with `waybill job give-up`.", counted(self.already_sent, "other row")));
+            sentences.push(format!(
+                "The ledger already contained {}. Skipping does not change those: if the partner \
+                 refused one, a retry still sends it, unless you write it off with `waybill job \
+                 give-up`.",
+                counted(self.already_sent, "other row")
+            ));
         }
         if self.unsettled > 0 {
             sentences.push(format!(
-                "Files that are not settled have {} of the skipped rows. A skip stops such a file if it has not left, and the skipped rows count as sent even if it never arrives.",
+                "Pending or unconfirmed files contain {} of the skipped rows. Any such file that has not been sent \
+                 is stopped, and the skipped rows count as sent even if it never arrives.",
                 grouped(self.unsettled)
             ));
         }
         if !self.unknown_keys.is_empty() {
             sentences.push(format!(
-                "Neither the query nor the ledger has {}. Those are recorded too. {SPELLING}",
+                "These keys are in neither the query's result nor the ledger, but are recorded anyway: {}. {SPELLING}",
                 quoted(&self.unknown_keys)
             ));
         }
@@ -108,9 +116,13 @@ impl SkippedRows {
         }
         match self.send {
             SendRule::Changes if self.not_returned.is_some() => sentences.push(
-                "A row counts as sent with the values that it has now. Leave out those that have changed since they left.".to_owned(),
+                "Rows are recorded as sent with their current values. Do not skip rows that have changed since they \
+                 were sent."
+                    .to_owned(),
             ),
-            SendRule::All => sentences.push("The query has `send = \"all\"`, so its rows leave all the same.".to_owned()),
+            SendRule::All => {
+                sentences.push("The query has `send = \"all\"`, so skipped rows are still sent.".to_owned());
+            }
             SendRule::Once | SendRule::Changes => {}
         }
         if !self.scope.is_empty() {
@@ -158,7 +170,9 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
         && decision.is_some()
         && !waybill_store::installation_is_held(pool).await?
     {
-        let text = "Nothing was recorded. Without keys, a skip also takes the rows that have become due since the last file, and those would never leave. Name the rows that the partner has with `--keys`. If they have every row that the query returns, say so with `--all`.";
+        let text = "Nothing was recorded. Without keys, this would also skip rows that became due since the last file, and \
+             those would never be sent. List the rows that the partner has with `--keys`. If they have every \
+             row that the query returns, use `--all`.";
         return Err(OperationError::conflict("KeysNeeded", Message::new(text)));
     }
     let (dry_run, has_keys) = (decision.is_none(), only.is_some());
@@ -197,7 +211,8 @@ fn not_skipped(error: SkipError, within: Duration) -> OperationError {
         }
         SkipError::Late => {
             let why = format!(
-                "the rows were not read within {}. Choose parameters that select fewer rows. A command that works at the database has more time than one that uses the API",
+                "the rows were not read within {}. Choose parameters that select fewer rows. The timeout is longer \
+                 when the command connects directly to the database instead of the API",
                 humantime::format_duration(within)
             );
             OperationError::try_again("QueryNotAsked", message(&why))

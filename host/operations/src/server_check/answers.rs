@@ -36,7 +36,7 @@ async fn folder(session: &Session, pattern: &AnswerPattern) -> Finding {
             let count = counted(files.len() as u64, "file");
             (
                 FindingStatus::Agrees,
-                format!("the folder can be listed, and has {more}{count} like {}", pattern.as_str()),
+                format!("the folder can be listed, and has {more}{count} matching {}", pattern.as_str()),
             )
         }
         Err(error) if error.is_refusal() => (
@@ -61,7 +61,7 @@ fn keys_of_reader(destination: &Destination, terms: &AnswerTerms) -> Vec<Finding
     let mut findings = Vec::new();
     for (about, rule, keys) in [
         ("decryption key", "the partner can encrypt answers to", decryption),
-        ("signed_by", "answers count if they are signed by", senders),
+        ("signed_by", "answers must be signed by", senders),
     ] {
         let (stands, sentence) = match keys {
             None => continue,

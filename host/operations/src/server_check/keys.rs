@@ -52,7 +52,8 @@ pub(super) fn finding(destination: &Destination) -> Option<Finding> {
             }
             if let Some(others) = signer.map(|signer| &signer.other_keys).filter(|others| !others.is_empty()) {
                 sentence += &format!(
-                    "; the signing key's file holds {} keys, and the first usable one signs (not {}): remove the old key when the partner has the new one",
+                    "; the signing key file contains {} keys, and the first usable one is used (not {}): remove \
+                     the old key when the partner has the new one",
                     others.len() + 1,
                     others.join(", ")
                 );

@@ -14,7 +14,10 @@ pub fn findings(examined: Vec<(Described, Option<Origin>)>, rows: &RowRules) -> 
         all.push(wrong_key(&described, rows).unwrap_or_else(|| finding(described)));
         let Some(origin) = origin else { continue };
         let limit = origin.limit.filter(|_| withholds).map(|limit| {
-            format!("Rows that have left count against its LIMIT {limit}, so others may never leave. Use `max_rows` in its place.")
+            format!(
+                "Rows already sent count toward the query's LIMIT {limit}, so new rows may never be sent. Use \
+                 `max_rows` instead."
+            )
         });
         for warning in waybill_rows::lag_in_words(&origin).into_iter().chain(origin.doubts).chain(limit) {
             all.push(Finding {
@@ -81,7 +84,7 @@ fn next(error: &SourceError) -> &'static str {
         }
         SourceError::UnsupportedType { .. } => "cast the column to text in the query's `sql` in destinations.toml",
         SourceError::Refused { .. } | SourceError::Forbidden { .. } => {
-            "correct the query's `sql` in destinations.toml, or grant its login access to what it reads"
+            "correct the query's `sql` in destinations.toml, or grant its database role access to what it reads"
         }
         SourceError::UnknownQuery { .. }
         | SourceError::NoTenant

@@ -65,7 +65,9 @@ pub fn in_words(report: &CheckReport, destination: &Destination, manifest: &Mani
                 destination.id, destination.tenant
             ),
             count => format!(
-                "Contradicts: the contract promises more than the server does, in {}. Have the partner fix this, or correct partner.toml. Then check again. To hold its jobs until then: waybill partner disable {} --tenant {} --reason WHY --as YOU",
+                "Contradicts: the contract promises more than the server does, on {}. Have the partner fix this, or \
+                 correct partner.toml. Then check again. To hold its jobs until then: waybill partner disable {} \
+                 --tenant {} --reason WHY --as YOU",
                 counted(count as u64, "point"),
                 destination.id, destination.tenant
             ),

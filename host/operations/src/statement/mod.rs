@@ -57,7 +57,7 @@ pub async fn read(
     };
     let (now, state) = (store::clock(pool).await?, store::destination_state(pool, destination).await?);
     let (first, time) = month_of(month, &zone, now).ok_or_else(|| {
-        OperationError::invalid(format!("{:?} is no month; write 2026-12, or last", month.unwrap_or_default()))
+        OperationError::invalid(format!("{:?} is not a valid month; use 2026-12 or last", month.unwrap_or_default()))
     })?;
     let is_over = time.end <= now;
     let files =
@@ -134,21 +134,42 @@ fn notes(files: &StatedFiles, is_over: bool) -> Vec<String> {
     [
         (!is_over).then(|| "The month is not over yet.".to_owned()),
         files.may_lack_files.then(|| {
-            "The database was restored or failed over in this month or later. Files of the lost time are missing here.".to_owned()
+            "The database was restored or failed over during or after this month. Files sent in the lost period are \
+             missing here."
+                .to_owned()
         }),
-        note(&|one| one.arrival == StatedArrival::Unknown, "It is not known whether {} arrived. That is not counted as delivered."),
-        note(&|one| one.arrival == StatedArrival::Resent, "In {}, a file was sent once more. That is not counted as delivered again."),
-        note(&|one| one.may_be_twice, "In {}, both a file and its replacement may have arrived. They are counted once."),
-        note(&|one| one.is_disputed && !one.totals.is_refused, "Evidence speaks against the recorded outcome of {}."),
-        note(&|one| one.totals.is_forgotten, "A restore has forgotten the files of {}. Their rows and sums are missing, and their time is that of their job's creation."),
-        note(&|one| one.totals.has_purged_sums, "The rows of {} were purged under keep_rows, so their amounts are missing from the sums."),
-        note(&|one| one.totals.figures.rows.is_none() && !one.totals.is_forgotten, "The rows of {} are not counted, because a finished file or a list has no count."),
+        note(
+            &|one| one.arrival == StatedArrival::Unknown,
+            "It is not known whether {} arrived. That is not counted as delivered.",
+        ),
+        note(
+            &|one| one.arrival == StatedArrival::Resent,
+            "In {}, a file was resent. Resent copies are not counted again.",
+        ),
+        note(
+            &|one| one.may_be_twice,
+            "In {}, both the original file and its retry may have arrived. They are counted once.",
+        ),
+        note(&|one| one.is_disputed && !one.totals.is_refused, "Evidence contradicts the recorded outcome of {}."),
+        note(
+            &|one| one.totals.is_forgotten,
+            "The file details of {} were lost in a database restore. Rows and \
+             amounts are missing, and the time shown is when the job was created.",
+        ),
+        note(
+            &|one| one.totals.has_purged_sums,
+            "The rows of {} were purged under keep_rows, so their amounts are missing from the sums.",
+        ),
+        note(
+            &|one| one.totals.figures.rows.is_none() && !one.totals.is_forgotten,
+            "The rows of {} are not counted, because uploaded files and file lists have no row count.",
+        ),
         note(&lacks_sums, "In {}, rows have no recorded amount, and so are missing from the sums."),
         (!has_answers && !files.deliveries.is_empty())
-            .then(|| "No answer of the partner counts accepted or refused rows.".to_owned()),
-        note(&is_undecided, "In {}, rows are neither accepted nor refused by an answer."),
+            .then(|| "No recorded answer has counts of accepted or refused rows.".to_owned()),
+        note(&is_undecided, "In {}, some rows have no recorded acceptance or refusal."),
         any(|one| one.totals.figures.refused_rows > Some(0))
-            .then(|| "A refused row that leaves again in another file counts as sent each time.".to_owned()),
+            .then(|| "A refused row that is resent in another file counts as sent each time.".to_owned()),
     ]
     .into_iter()
     .flatten()

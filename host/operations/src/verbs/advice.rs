@@ -55,7 +55,7 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
         }
         _ if advises_end_in_set && !record.has_files_beneath() => {}
         Ok(_) if !advises_retry && is_about_beneath && !is_read_differently => {
-            let advice = "Fix the cause, then retry it. That sends what was refused or not delivered in any of its files, and nothing else.";
+            let advice = "Fix the cause, then retry the delivery. That sends what was refused or not delivered in any of its files, and nothing else.";
             story.recommended = Some(Recommendation::new(&record, advice, Some(Action::Retry(job))));
             story.way_out = Some(give_up.clone());
         }
@@ -63,7 +63,8 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
             story.next.retain(|step| !step.action.as_ref().is_some_and(is_retry));
             let advice = match why {
                 Obstacle::Delivered => {
-                    "No refused row can be sent again safely. Ask the partner what they lack, resend those rows by their keys, and give this job up."
+                    "The refused rows cannot be retried safely. Ask the partner which rows are missing, resend \
+                     those by key, and give up this job."
                 }
                 _ => wording::obstacle(why),
             };
@@ -83,7 +84,9 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
         let advice = if is_unknown {
             "First settle whether the last file of its set has arrived."
         } else {
-            "Rows were refused in several files of this incomplete set. To send them again, resume the partner and retry each file. To write them off, give up the whole set, and do so again once none of its unsent rows is owed."
+            "Rows were refused in several files of this incomplete set. To send them again, resume the partner and \
+             retry each file. To write them off, give up the whole set twice: first for its unsent rows and, once \
+             none of those is owed, for the refused rows."
         };
         story.recommended = Some(Recommendation::new(&record, advice, is_unknown.then_some(Action::Explain(ended))));
     }

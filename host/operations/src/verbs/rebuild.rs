@@ -21,11 +21,12 @@ pub async fn key_for_approval(pool: &Pool, job: &Job) -> Result<String, Operatio
         key = job.id.simple().to_string().chars().rev().collect();
     }
     if let Err(OperationError::Refused(_)) = jobs::check_key(pool, job.tenant, &destination, &key).await {
-        let text = "The partner takes only keys of its own pattern, so nothing was created. Give this job up with its rows owed, and create a job with a new key.";
+        let text = "This partner's delivery keys must match a pattern, so no job was created. Give up this job with its \
+             rows owed, and create a job with a new key.";
         return Err(OperationError::conflict("NotReplaceable", Message::new(text)));
     }
     let Some(earlier) = store::jobs_named(pool, job.tenant, None, None, &key).await?.pop() else { return Ok(key) };
-    let text = format!("It was already retried as {}, so nothing was created.", words::bounded(&key, 200));
+    let text = format!("The delivery was already retried as {}, so nothing was created.", words::bounded(&key, 200));
     let message = Message::new(text).see(Action::Explain(JobRef { tenant: job.tenant, id: earlier.id }));
     Err(OperationError::conflict("SlotTaken", message))
 }

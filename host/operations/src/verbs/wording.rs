@@ -11,7 +11,7 @@ use crate::words::{bounded, counted, grouped};
 
 const MOST_LINES: usize = 10;
 
-/// For example `4 rows (40.00 EUR)`.
+/// For example `4 rows (total 40.00 EUR)`.
 pub fn rows(rows: &Rows) -> String {
     counted(rows.count, "row") + &sums(rows)
 }
@@ -26,7 +26,7 @@ pub fn sums(rows: &Rows) -> String {
     });
     let priced: u64 = rows.sums.iter().map(|sum| sum.rows).sum();
     let share = if priced < rows.count { format!(" in {} of them", grouped(priced)) } else { String::new() };
-    format!(" ({}{share})", terms.collect::<Vec<_>>().join(" + "))
+    format!(" (total {}{share})", terms.collect::<Vec<_>>().join(" + "))
 }
 
 /// A line for each step, and then what follows from all of them.
@@ -34,15 +34,12 @@ pub fn lines(plan: &Plan) -> Vec<String> {
     let mut lines: Vec<_> =
         plan.steps.iter().take(MOST_LINES).map(|one| format!("{}: {}", bounded(&one.name, 200), step(one))).collect();
     if let more @ 1.. = plan.steps.len().saturating_sub(MOST_LINES) {
-        lines.push(format!("The list leaves out {}.", counted(more as u64, "further step")));
+        lines.push(format!("Not shown: {}.", counted(more as u64, "more step")));
     }
     if plan.steps.iter().filter(|step| !step.rows.is_empty()).count() > 1 && !plan.has(Effect::ResetLedger) {
         let totals = [("to be sent", &plan.sent), ("written off", &plan.written_off), ("on hold", &plan.held)];
         lines.extend(
-            totals
-                .iter()
-                .filter(|(_, all)| !all.is_empty())
-                .map(|(fate, all)| format!("In all, {fate}: {}.", rows(all))),
+            totals.iter().filter(|(_, all)| !all.is_empty()).map(|(fate, all)| format!("Total {fate}: {}.", rows(all))),
         );
     }
     if !plan.still_owed.is_empty() {
@@ -53,8 +50,12 @@ pub fn lines(plan: &Plan) -> Vec<String> {
         lines.push(format!("This file already has {}.", counted(plan.earlier_copies, "resend")));
     }
     let left_out = plan.left_out.iter().take(MOST_LINES);
-    lines.extend(left_out.map(|one| format!("{} is left out. {}", bounded(&one.name, 200), obstacle(one.why))));
-    lines.extend(plan.has_more.then(|| "The run has further pieces. Repeat this for them.".to_owned()));
+    lines.extend(left_out.map(|one| format!("{} is skipped. {}", bounded(&one.name, 200), obstacle(one.why))));
+    lines.extend(
+        plan.has_more.then(|| {
+            "The run has more pieces than one request can handle. Repeat the request for the rest.".to_owned()
+        }),
+    );
     lines
 }
 
@@ -66,65 +67,87 @@ fn step(step: &Step) -> String {
         Effect::SendKeptFile => format!("The stored file is sent{with}."),
         Effect::BuildAgain | Effect::BuildForApproval => {
             let end = if step.effect == Effect::BuildAgain { "sent" } else { "waits for a new approval" };
-            let known = if step.rows.is_empty() { String::new() } else { format!(" Its last build had {all} that the partner still lacks.") };
-            format!(
-                "The file is built again from today's data, and {end}.{known} It gets every row that is due by then."
-            )
+            let known = if step.rows.is_empty() {
+                String::new()
+            } else {
+                format!(" The last build had {all} that the partner is still missing.")
+            };
+            format!("The file is built again from current data, with every row that is due by then, and {end}.{known}")
         }
         Effect::SendRowsOfRefusedFile | Effect::SendRefusedRows => {
-            format!("The next file gets its {refused}, as the source has them then.")
+            format!(
+                "The {refused} will go into the next file with current values. A row that the query no longer selects cannot be sent, and will need attention."
+            )
         }
         Effect::SendCopy => format!("The partner gets another copy{with}."),
-        Effect::RecordDelivered => format!("It counts as delivered{with}."),
-        Effect::RecordNotDelivered => format!("It counts as not delivered{with}."),
-        Effect::GiveUp if step.rows.is_empty() => "It is given up.".to_owned(),
-        Effect::GiveUp => format!("It is given up, and the next file gets its {all}."),
-        Effect::WriteOff => format!("It is given up, with a write-off of {all}."),
-        Effect::Hold => format!("It is given up, with {all} on hold."),
-        Effect::CloseProblem => "Its problem is closed, and nothing is sent.".to_owned(),
+        Effect::RecordDelivered => format!("The file is recorded as delivered{with}."),
+        Effect::RecordNotDelivered => format!("The file is recorded as not delivered{with}."),
+        Effect::GiveUp if step.rows.is_empty() => "The delivery is given up.".to_owned(),
+        Effect::GiveUp => format!("The delivery is given up, and its {all} will go into the next file."),
+        Effect::WriteOff => format!("The delivery is given up, with {all} written off."),
+        Effect::Hold => format!("The delivery is given up, with {all} on hold."),
+        Effect::CloseProblem => "The problem is closed, and nothing is sent.".to_owned(),
         Effect::LetOthersPass => {
-            "Later jobs pass it. The partner may have its file, so it needs a person until you settle its outcome."
+            "Later jobs are unblocked. The partner may have this file, so it needs attention until you settle its \
+             outcome."
                 .to_owned()
         }
-        Effect::Check => "Its server and queries are checked again first.".to_owned(),
-        Effect::Resume => "It is resumed.".to_owned(),
-        Effect::Enable => "It is enabled.".to_owned(),
-        Effect::KeepLedger => "It keeps its ledger, so no row is sent again.".to_owned(),
+        Effect::Check => "The server and queries are checked again first.".to_owned(),
+        Effect::Resume => "The destination is resumed.".to_owned(),
+        Effect::Enable => "The destination is enabled.".to_owned(),
+        Effect::KeepLedger => "The ledger is kept, so no row is sent again.".to_owned(),
         Effect::ResetLedger if step.rows.is_empty() => "The answer is no.".to_owned(),
         Effect::ResetLedger => {
-            format!("If the answer is no, the ledger forgets {all} that it has sent. Those that the query returns are sent again.")
+            format!(
+                "Answering no clears {all} already sent from the ledger. Any that the query still returns are sent \
+                 again."
+            )
         }
         Effect::ForgetWriteOffs => {
-            format!("It also forgets {all} that people have written off, skipped or put on hold.")
+            format!("This also clears {all} marked as written off, skipped or on hold.")
         }
-        Effect::ConfirmLedger => "Its ledger counts as complete, and every row that it lacks is sent. `waybill partner preview NAME` shows those rows.".to_owned(),
-        Effect::RecordLastRun => "Its schedule makes up for the runs after that time.".to_owned(),
-        Effect::ApproveQuery => "Its queued jobs use the changed query.".to_owned(),
+        Effect::ConfirmLedger => {
+            "The ledger is confirmed as complete, so every row that is not in it will be sent. `waybill partner \
+             preview NAME` shows those rows."
+                .to_owned()
+        }
+        Effect::RecordLastRun => "The schedule catches up on the runs after the time that you gave.".to_owned(),
+        Effect::ApproveQuery => "Queued jobs will use the changed query.".to_owned(),
     }
 }
 
 pub const fn obstacle(why: Obstacle) -> &'static str {
     match why {
         Obstacle::Retired => {
-            "The partner is retired, so no file can follow. Settle this with them in another way and give it up, or resume the partner."
+            "The partner is retired, so no more files can be sent. Resume the partner, or resolve this with them \
+             directly and give up the delivery."
         }
         Obstacle::OutcomeUnknown => "The partner may have this file. Settle its outcome first.",
         Obstacle::UnknownAndBlocking => {
-            "The partner may have this file. Settle its outcome first. To let later jobs pass meanwhile, add --anyway. This one can then never be sent again."
+            "The partner may have this file. Settle its outcome first. To unblock later jobs without settling it, \
+             add --anyway. This file can then never be sent again."
         }
-        Obstacle::Delivered => "The file is recorded as delivered, and no refused row of it is left to decide about.",
-        Obstacle::UnderWay => "The delivery is still under way.",
+        Obstacle::Delivered => "The file is recorded as delivered, and has no refused rows that need a decision.",
+        Obstacle::UnderWay => "The delivery is still in progress.",
         Obstacle::NotReplaceable => "This job cannot be retried.",
         Obstacle::BeforeLoss => AFTER_A_LOSS,
         Obstacle::NameUsed => {
-            "Another file with these rows would need the same name, which is used up. Tell the partner in another way, and write the rows off. If they accept a second file, add {key} to the name, and retry."
+            "A new file with these rows would have the same name, which cannot be reused. Give the partner the \
+             rows another way, and write them off. Or, if they accept a second file, add {key} to the file name \
+             and retry."
         }
         Obstacle::RefusedSiblings => {
-            "The partner has also refused rows in other files of this set. Retry those files first, or give up the whole set. If it is incomplete, that decides about its unsent rows first, and about the refused ones once no other is owed."
+            "The partner also refused rows in other files of this set. Retry those files first, or give up the \
+             whole set. Giving up an incomplete set applies to its unsent rows first; repeat it for the refused \
+             rows once no others are owed."
         }
-        Obstacle::RowsUndecided => "Say with --rows whether the rows of its pieces are owed, written-off or held.",
-        Obstacle::AlreadyRecorded => "That is recorded already.",
-        Obstacle::OppositeRecorded => "The opposite is recorded. Read why, and add --anyway if the record is wrong.",
+        Obstacle::RowsUndecided => {
+            "Choose what happens to the rows of these pieces: set --rows to owed, written-off or held."
+        }
+        Obstacle::AlreadyRecorded => "That outcome is already recorded.",
+        Obstacle::OppositeRecorded => {
+            "The opposite outcome is recorded. Review the evidence, and add --anyway if the recorded outcome is wrong."
+        }
     }
 }
 

@@ -78,11 +78,14 @@ impl Bundle {
                 let began = Instant::now();
                 let read = self.run_reader(index, destination, name, report.content, output.clone(), time_left).await;
                 let is_answer = read.map_err(|error| match (error, report.name) {
-                    (AnswerError::Unreadable(why), Some(file)) if is_part_of_a_workbook(&file) => AnswerError::Unreadable(format!(
-                        "it is a workbook, which was unpacked like an archive; remove `unpack` under [answers] in partner.toml. Of its file {file:?}, {why}"
-                    )),
+                    (AnswerError::Unreadable(why), Some(file)) if is_part_of_a_workbook(&file) => {
+                        AnswerError::Unreadable(format!(
+                            "it is a workbook, which was unpacked like an archive; remove `unpack` under [answers] in \
+                             partner.toml. In its file {file:?}, {why}"
+                        ))
+                    }
                     (AnswerError::Unreadable(why), Some(file)) => AnswerError::Unreadable(format!(
-                        "nothing in the archive counts, because of its file {file:?}: {why}"
+                        "the whole archive is ignored, because of its file {file:?}: {why}"
                     )),
                     (error, _) => error,
                 })?;
@@ -149,7 +152,7 @@ impl Bundle {
             }
             Ok((state, FileKind::Other)) if state.reading.as_ref().is_none_or(Reading::is_empty) => return Ok(false),
             Ok((_, FileKind::Other)) => {
-                "the reader reported findings, and then that the file is no answer; correct the reader".to_owned()
+                "the reader reported findings, and then that the file is not an answer; correct the reader".to_owned()
             }
             Err(CallError::Host { what, .. }) => return Err(AnswerError::Host(what)),
             Err(CallError::TimedOut { .. }) if record.waited() > timeout / 2 => {
@@ -179,7 +182,8 @@ async fn report_unread(
     let unread = coverage.first_unread(content).await.map_err(|error| AnswerError::Host(error.to_string()))?;
     let Some(at) = unread else { return Ok(()) };
     let reason = format!(
-        "The reader did not read on from here, and the answer has {} bytes. Fix the reader, so that it reads to the end or reports its trailer.",
+        "The reader stopped reading here, but the answer has {} bytes. Fix the reader, so that it reads to the end or \
+         reports its trailer.",
         content.bytes()
     );
     let sent = findings.send(vec![Finding::unclear(format!("byte {at}"), Some(reason))]).await;

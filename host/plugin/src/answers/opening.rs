@@ -134,9 +134,7 @@ impl Layers {
             }
             file = content;
         }
-        Err(unreadable(
-            "it has more than three OpenPGP messages inside each other; ask the partner to sign and encrypt it once",
-        ))
+        Err(unreadable("it has more than three nested OpenPGP messages; ask the partner to sign and encrypt it once"))
     }
 
     fn hand_over(&self, opened: &Opened, name: Option<String>, mut content: SpoolFile) -> Result<(), AnswerError> {

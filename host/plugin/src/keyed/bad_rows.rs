@@ -71,9 +71,10 @@ impl<T, F: Future<Output = Result<T, CallError>>, B: Fn(VecDeque<Range<u64>>) ->
                 Ok(built)
             }
             Some(Err(other)) if !may_be_a_row(&other) => Err(other),
-            _ if holds && !found.is_complete => {
-                Err(error.about(&format!("no row is held, because more than {most} of {count} are bad, or finding them took too long; the first fault")))
-            }
+            _ if holds && !found.is_complete => Err(error.about(&format!(
+                "invalid rows were not skipped, because more than {most} of {count} are invalid, or finding them took \
+                 too long; the first error"
+            ))),
             _ => Err(error),
         }
     }

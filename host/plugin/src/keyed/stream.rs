@@ -70,7 +70,7 @@ impl Filtering {
         spool: Spool,
     ) -> Result<Box<dyn Rows>, SourceError> {
         if std::mem::replace(&mut self.progress().is_opened, true) {
-            return Err(self.refuse("it was opened twice, and its rows can be taken only once"));
+            return Err(self.refuse("it was opened twice, and its rows can be read only once"));
         }
         self.progress().has_own_start = has_own_start;
         let digester = self.digester(rows.as_ref())?;
@@ -219,7 +219,7 @@ impl Batches for FilteredRows {
             let batches = self.chunks.recv().await.ok_or_else(|| SourceError::BrokenOff {
                 query: self.filtering.name.clone(),
                 row: self.filtering.progress().read.into(),
-                why: "the rows stopped coming before their end".to_owned(),
+                why: "the query's result ended unexpectedly".to_owned(),
             })??;
             (self.has_ended, self.batches) = (batches.is_empty(), batches.into_iter());
         }

@@ -70,7 +70,7 @@ async fn check_one(bundle: &mut Bundle, index: usize, texts: &DocumentTexts) -> 
         bundle
             .prepared_mut()
             .warnings
-            .push(format!("{file} does not declare its settings, so a misspelt one goes unnoticed"));
+            .push(format!("{file} does not declare its settings, so a misspelled one goes unnoticed"));
     }
     if let Some(reader) = bundle.prepared_mut().readers.get_mut(index) {
         reader.meanings = Arc::new(meanings);

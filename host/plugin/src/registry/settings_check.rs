@@ -156,15 +156,20 @@ impl Bundle {
         let (declared, manifest) = (&self.prepared.declarations, &self.manifest);
         let of_members = self.prepared.member_builders.iter().filter(|(file, _)| **file != manifest.builder.file);
         [(Part::Builder, &declared.builder), (Part::Destination, &declared.destination)]
-        .into_iter()
-        .filter(|(part, _)| manifest.has(*part))
-        .map(|(part, declared)| (file(self, part), declared))
-        .chain(of_members.map(|(file, builder)| (file.as_str(), &builder.declarations.builder)))
-        .filter(|(_, declared)| declared.is_none())
-        .map(|(file, _)| format!("{file} does not declare its settings, so a misspelt one goes unnoticed; list them in `declare` (in Rust, `settings`)"))
-        .chain(self.prepared.warnings.iter().cloned())
-        .chain(self.destinations.iter().filter_map(|one| check_name(self, one).ok()?).collect::<BTreeSet<_>>())
-        .collect()
+            .into_iter()
+            .filter(|(part, _)| manifest.has(*part))
+            .map(|(part, declared)| (file(self, part), declared))
+            .chain(of_members.map(|(file, builder)| (file.as_str(), &builder.declarations.builder)))
+            .filter(|(_, declared)| declared.is_none())
+            .map(|(file, _)| {
+                format!(
+                    "{file} does not declare its settings, so a misspelled one goes unnoticed; list them in `declare` \
+                     (in Rust, `settings`)"
+                )
+            })
+            .chain(self.prepared.warnings.iter().cloned())
+            .chain(self.destinations.iter().filter_map(|one| check_name(self, one).ok()?).collect::<BTreeSet<_>>())
+            .collect()
     }
 }
 

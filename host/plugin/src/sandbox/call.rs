@@ -133,7 +133,7 @@ where
 pub(crate) fn timed_out(source_wait: &SourceWait, timeout: Duration, limit: &'static str) -> CallError {
     match source_wait.silence(timeout) {
         Some(silence) => CallError::host(format!(
-            "the query's database had sent nothing for {} s when `{limit}` was used up",
+            "the query's database had sent nothing for {} s when `{limit}` expired",
             silence.as_secs()
         )),
         None => CallError::TimedOut { seconds: timeout.as_secs(), limit },

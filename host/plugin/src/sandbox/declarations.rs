@@ -64,8 +64,8 @@ impl Declarations {
         let synonym =
             SYNONYMS.iter().find(|(theirs, ours)| *theirs == name && names.contains(ours)).map(|(_, ours)| *ours);
         Some(match synonym.or(nearest(&name.to_lowercase(), &names)) {
-            Some(meant) => format!("nothing reads the setting {name:?}; did you mean `{meant}`?"),
-            None => format!("nothing reads the setting {name:?}; this bundle's settings are {}", names.join(", ")),
+            Some(meant) => format!("no plugin uses the setting {name:?}; did you mean `{meant}`?"),
+            None => format!("no plugin uses the setting {name:?}; this bundle's settings are {}", names.join(", ")),
         })
     }
 

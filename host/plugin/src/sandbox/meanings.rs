@@ -26,17 +26,25 @@ impl Meanings {
             let word = code.trim().to_uppercase();
             if word == EVERY_OTHER_WORD && result == AnswerResult::Accepted {
                 return Err(
-                    "the reader takes every unknown word (\"*\") for an acceptance; it must list the words one by one"
+                    "the reader treats every unknown result code (\"*\") as an acceptance; it must list the codes one \
+                     by one"
                         .to_owned(),
                 );
             }
             if all.insert(word, result).is_some_and(|other| other != result) {
-                return Err(format!("the reader gives the word {:?} two meanings; correct the reader", bounded(&code)));
+                return Err(format!(
+                    "the reader gives the result code {:?} two meanings; correct the reader",
+                    bounded(&code)
+                ));
             }
         }
         all.extend(of_manifest.clone());
         if all.is_empty() {
-            return Err("the reader knows none of the partner's words for results, so it could read no answer; list them under [answers], as in `accepted = [\"OK\"]` and `refused = [\"ERROR\"]`".to_owned());
+            return Err(
+                "the reader knows none of the partner's result codes, so it cannot read any answer; list them under \
+                 [answers], as in `accepted = [\"OK\"]` and `refused = [\"ERROR\"]`"
+                    .to_owned(),
+            );
         }
         Ok(Self { all, of_manifest: of_manifest.clone(), ..Self::default() })
     }

@@ -81,7 +81,7 @@ pub fn build_set<'a>(
 ) -> BoxFuture<'a, Result<BuiltSet, CallError>> {
     Box::pin(async move {
         if destination.inputs.file.is_some() {
-            return Err(invalid("a set is built from queries, so its job cannot have a finished file"));
+            return Err(invalid("a set is built from queries, so its job cannot have an uploaded file"));
         }
         let stop = stop.child_token();
         // Encryption runs on its own thread, which must end too if the time is up.
@@ -165,7 +165,8 @@ impl<'a> SetBuild<'a> {
         }
         match self.names.insert(fold_name(&name), member.name.as_str()) {
             Some(other) => Err(invalid(format!(
-                "its name {shown} is also that of the member {other}, if letter case is ignored; make their names differ"
+                "its name {shown} is the same as that of the member {other}, if letter case is ignored; make their \
+                 names differ"
             ))),
             None => Ok(name),
         }

@@ -141,7 +141,8 @@ async fn groups(query: &SpooledQuery, columns: &[String], column: &str) -> Resul
             } else if let Some(first) = first_rows.insert(fold_name(value), row) {
                 return fault(&if groups.iter().any(|(other, _)| other == value) {
                     format!(
-                        "is that of row {first}, and other values lie between them; begin the query's ORDER BY with {column}"
+                        "is the same as in row {first}, but rows with other values come in between; start the query's \
+                         ORDER BY with {column}"
                     )
                 } else {
                     format!(
@@ -163,7 +164,7 @@ fn unfit_for_a_name(value: &str) -> Option<String> {
     } else if value.len() > MOST_VALUE_BYTES {
         Some(format!("has more than {MOST_VALUE_BYTES} bytes"))
     } else if value.starts_with('.') || value.trim() != value {
-        Some("begins with a dot, or has a blank at one end".to_owned())
+        Some("starts with a dot, or starts or ends with a space".to_owned())
     } else {
         check_delivery_key(value).err()
     }

@@ -39,7 +39,7 @@ impl SampleRunner<'_> {
                 return Ok(Some(Check::good("long answer", format!("{expected} findings in {} bytes", long.len()))));
             }
             Read::Findings(found) => format!("there are only {} of {expected} findings", found.len()),
-            Read::NoAnswer => "the reader says that it is no answer".to_owned(),
+            Read::NoAnswer => "the reader says that it is not an answer".to_owned(),
             Read::Unreadable { why, .. } | Read::Crashed(why) => why,
         };
         Ok(Some(Check::warning(format!(

@@ -147,7 +147,7 @@ impl Partner {
         }
         let failure = |status| Reply {
             headers: vec![("location".to_owned(), request.target.clone())],
-            ..Reply::new(status, "a fault of the rehearsal")
+            ..Reply::new(status, "a simulated fault")
         };
         match mishap {
             None => Some(effect(log)),

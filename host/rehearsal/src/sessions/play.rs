@@ -185,7 +185,7 @@ fn sentence(difference: &ReplayDifference) -> String {
             format!("request {number} differs from the recorded one: it was {recorded}, now it is {asked}")
         }
         (Some(recorded), None) => format!("the recorded request {number} was not made: {recorded}"),
-        (None, Some(asked)) => format!("request {number} is not in the record: {asked}"),
+        (None, Some(asked)) => format!("request {number} is not in the recording: {asked}"),
         (None, None) => format!("request {number} differs"),
     };
     format!("{what}; if the change is intended, record the session again")

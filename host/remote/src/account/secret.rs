@@ -31,7 +31,7 @@ impl SecretRef {
         }
         Err(ConnectError::SecretMissing {
             secret: self.clone(),
-            why: "a key has no spaces or line breaks, but this has; put only the key there".to_owned(),
+            why: "it contains spaces or line breaks; put only the key there".to_owned(),
         })
     }
 

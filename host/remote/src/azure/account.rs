@@ -52,10 +52,10 @@ impl Settings for WrittenContainer {
         let refuse = |key: &str, what: &str| Err(SettingFault::new(key, format!("`{key}` {what}")));
         let account = required_text("account", self.account.as_deref())?;
         if !is_name(&account, 3..=24) || account.contains('-') {
-            return refuse("account", "must be just the storage account's name: 3 to 24 small letters and digits");
+            return refuse("account", "must be just the storage account's name: 3 to 24 lowercase letters and digits");
         }
         if !is_name(&self.container, 3..=63) {
-            return refuse("container", "must be just the container's name: 3 to 63 small letters, digits and `-`");
+            return refuse("container", "must be just the container's name: 3 to 63 lowercase letters, digits and `-`");
         }
         let prefix = self.prefix.strip_suffix('/').unwrap_or(&self.prefix);
         if !prefix.is_empty() && check_name(prefix).is_err() {

@@ -58,7 +58,7 @@ impl AzureApi {
             ),
             Credential::SasToken(_) => {
                 let end =
-                    credential.expires_at().map_or_else(String::new, |at| format!(", which ends on {}", at.date()));
+                    credential.expires_at().map_or_else(String::new, |at| format!(", which expires on {}", at.date()));
                 format!(
                     "it rejects the SAS token (in {place}{end}): {reply}; ask the partner for a new token for this container, and whether their firewall admits this machine"
                 )

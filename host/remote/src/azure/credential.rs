@@ -31,11 +31,12 @@ impl Credential {
         let (credential, why) = match self {
             Self::AccountKey(_) => (
                 AzureAccessKey::try_new(&text).ok().map(AzureCredential::AccessKey),
-                "it is no account key; put only the key there, as Azure shows it, and no connection string",
+                "it is not an account key; put only the key there, as Azure shows it, and no connection string",
             ),
             Self::SasToken(_) => (
                 sas_fields(&text).map(AzureCredential::SASToken),
-                "it is no SAS token; put the token or its URL there, with `sv=` and `sig=`, and no connection string",
+                "it is not a SAS token; put the token or its URL there, with `sv=` and `sig=`, and no connection \
+                 string",
             ),
         };
         credential.ok_or_else(|| ConnectError::SecretMissing { secret: self.secret().clone(), why: why.to_owned() })

@@ -99,16 +99,17 @@ fn publish_finding(inputs: &FindingInputs<'_>, form: Option<PublishForm>) -> Fin
         Some(PublishForm::LookThenCreate) => {
             agrees("publish", "the host checks that the name is free, then writes the file under it")
         }
-        Some(_) if !inputs.proof.size_after_close.shown => {
-            not_shown("publish", "the server confirmed a free name and refused an existing one, but showed neither")
-        }
+        Some(_) if !inputs.proof.size_after_close.shown => not_shown(
+            "publish",
+            "the server accepted a new file name and refused an existing one, but listed neither file",
+        ),
         Some(PublishForm::Link) => agrees(
             "publish",
-            "files get their final name by a hard link, which refused an existing name and left that file unchanged",
+            "files get their final name by a hard link; a test showed that it does not overwrite an existing file",
         ),
         Some(PublishForm::Rename | PublishForm::LocalRename) => agrees(
             "publish",
-            "files get their final name by RENAME, which refused an existing name and left both files unchanged",
+            "files get their final name by RENAME; a test showed that it does not overwrite an existing file",
         ),
         Some(PublishForm::ExclusiveCreate) => agrees(
             "publish",
@@ -126,7 +127,7 @@ fn publish_finding(inputs: &FindingInputs<'_>, form: Option<PublishForm>) -> Fin
         Some(PublishForm::PosixRename | PublishForm::RenameOver) | None => contradicts(
             "publish",
             format!(
-                "this server has no way to publish a file without risking an existing one: {}",
+                "this server has no way to publish a file without the risk of overwriting an existing one: {}",
                 why_no_form(inputs)
             ),
             publish_remedy(inputs),
@@ -173,15 +174,16 @@ fn publishing(inputs: &FindingInputs<'_>) -> Vec<Finding> {
                 "OpenSSH's RENAME is a hard link followed by a removal: for a moment both names exist, and if the removal fails, the final name is removed again",
                 "remove `rename_one_step` from the contract",
             ),
-            Some(PublishForm::LocalRename) => agrees("rename_one_step", "a directory renames in one step"),
-            Some(PublishForm::Rename | PublishForm::LookThenRename) => not_shown("rename_one_step", "they say that a RENAME takes one step, which we cannot test"),
+            Some(PublishForm::LocalRename) => agrees("rename_one_step", "renames in a directory are atomic"),
+            Some(PublishForm::Rename | PublishForm::LookThenRename) => not_shown("rename_one_step",
+                "the contract says that RENAME is atomic, which Waybill cannot test"),
             _ => not_shown("rename_one_step", "it is not needed: RENAME is not used to publish here"),
         });
     }
     if contract.whole_at_close.is_some() && !proof.has_reliable_create() {
         found.push(contradicts(
             "whole_at_close",
-            "most FTP servers take an upload that was cut for a finished one, so the partner could get half a file",
+            "most FTP servers treat an interrupted upload as complete, so the partner could get half a file",
             "remove `whole_at_close` from the contract, and ask the partner for permission to rename",
         ));
     }
@@ -213,12 +215,12 @@ fn publish_remedy(FindingInputs { proof, contract, .. }: &FindingInputs<'_>) -> 
         return "files vanish as they appear, so the partner may now have scratch files of ours: agree on a staging folder, and set `temporary` under [names]".to_owned();
     }
     if proof.size_after_close.shown && proof.rename_moves.was_refused_unless(Refusal::Unsupported) {
-        ways.push("ask whether they hold new files to scan them (`wait_before_publish_seconds`)".to_owned());
+        ways.push("ask whether the partner locks new files to scan them (`wait_before_publish_seconds`)".to_owned());
     }
     let (terms, facts): (Vec<_>, Vec<_>) = missing_terms(proof, contract).into_iter().unzip();
     if !terms.is_empty() {
         ways.push(format!(
-            "if the partner confirms that {}, say where in `{}`",
+            "if the partner confirms that {}, cite that agreement in `{}`",
             facts.join(", and that "),
             terms.join("` and `")
         ));
@@ -240,7 +242,7 @@ fn publish_remedy(FindingInputs { proof, contract, .. }: &FindingInputs<'_>) -> 
 fn why_no_form(inputs: &FindingInputs<'_>) -> String {
     let proof = inputs.proof;
     if !proof.size_after_close.shown {
-        return "a file is not shown complete after it was written and closed".to_owned();
+        return "a file does not appear complete after it was written and closed".to_owned();
     }
     if inputs.contract.publish_by.is_some() {
         return "the method that `publish_by` names is not safe here".to_owned();
@@ -292,11 +294,12 @@ fn temporaries(inputs: &FindingInputs<'_>) -> Vec<Finding> {
     if contract.one_name_space {
         let moves = proof.link_creates.shown || proof.rename_moves.shown;
         found.push(if inputs.one_folder && moves {
-            agrees("one_name_space", "temporary and final names are in the same folder, where a file could be given a second name")
+            agrees("one_name_space",
+                "temporary and final names are in the same folder, where a file could be renamed or linked")
         } else if moves {
             not_shown("one_name_space", "temporary and final names are in different folders; nothing was tested in the folder for final names, because the partner may act on any file there")
         } else {
-            not_shown("one_name_space", "there was no way to give a file a second name")
+            not_shown("one_name_space", "a file could be neither renamed nor linked")
         });
     }
     let left = &proof.left_behind;
@@ -324,19 +327,24 @@ fn visibility(inputs: &FindingInputs<'_>, seen: &ServerVisibility) -> Vec<Findin
     let hidden_elsewhere = contract.is_hidden() && !inputs.one_folder;
     let mut found = Vec::new();
     found.push(match (seen.shows.shown, contract.is_hidden()) {
-        (true, false) if !seen.tells_size => contradicts("looking", "the server does not report the size of a file, so no upload can be shown to be whole", "ask the partner for permission to ask for sizes (over FTPS, with SIZE or MLST)"),
-(true, false) => agrees("looking", "a file that we wrote is shown under its name"),
-        (false, true) => agrees("listing_hidden", "a file that we wrote is not shown"),
+        (true, false) if !seen.tells_size => contradicts(
+            "looking",
+            "the server does not report the size of a file, so no upload can be verified as complete",
+            "ask the partner for permission to read file sizes (over FTPS, with SIZE or MLST)",
+        ),
+        (true, false) => agrees("looking", "an uploaded file is visible on the server"),
+        (false, true) => agrees("listing_hidden", "an uploaded file is not visible on the server"),
         (true, true) if hidden_elsewhere => not_shown(
             "listing_hidden",
-            "files are shown where temporary names lie; that the folder of the final names is hidden rests on the partner's word",
+            "files are visible in the temporary folder; the contract says that the final folder is hidden, which was \
+             not tested",
         ),
         (true, true) => {
             noted("listing_hidden", "the server shows our files, so the contract does not need `listing_hidden`")
         }
         (false, false) => contradicts(
             "looking",
-            format!("a file that we wrote is not shown under its name ({})", seen.shows.seen),
+            format!("an uploaded file is not visible on the server ({})", seen.shows.seen),
             if inputs.proof.has_reliable_create() {
                 "ask the partner for permission to list files, or agree on `drop_box`, which includes `listing_hidden`"
             } else {
@@ -377,7 +385,7 @@ fn visibility(inputs: &FindingInputs<'_>, seen: &ServerVisibility) -> Vec<Findin
         found.push(if seen.tells_time {
             not_shown(
                 "time_proves_overwrite",
-                "they say that an overwrite makes a file's modification time newer, which we cannot test",
+                "the contract says that an overwrite makes a file's modification time newer, which Waybill cannot test",
             )
         } else {
             contradicts(
@@ -393,7 +401,9 @@ fn visibility(inputs: &FindingInputs<'_>, seen: &ServerVisibility) -> Vec<Findin
         || contract.name_and_size_identify;
     found.push(match (seen.reads_back.shown, other_evidence) {
         (true, _) if hidden_elsewhere => not_shown("reading back", "files can be read back in the folder of the temporary names; nothing was tried in the hidden folder of the final names"),
-        (true, _) if contract.collects => noted("reading back", "our files can be read back, but a partner that `collects` may take a file at any moment, so one is read only where the server's answer does not prove the delivery"),
+        (true, _) if contract.collects => noted("reading back", "our files can be read back, but a partner that \
+            `collects` may collect a file at any moment, so a file is read only if the server's reply does not prove \
+            the delivery"),
         (true, _) if !inputs.one_folder => not_shown("reading back", "files can be read back in the folder of the temporary names; if the server removes a file from the folder of the final names once it is read, set `read_back_mib = 0`"),
         (true, _) => agrees("reading back", "our files can be read back, so the checksum proves a delivery up to the size of `read_back_mib`"),
         (false, false) if seen.reading_takes_files() && contract.collects => noted("reading back", format!("our files cannot be read back ({}), so a delivery is proven by `collects` instead", seen.reads_back.seen)),
@@ -402,7 +412,8 @@ fn visibility(inputs: &FindingInputs<'_>, seen: &ServerVisibility) -> Vec<Findin
             format!("our files cannot be read back ({}), and the contract has nothing else that proves a delivery", seen.reads_back.seen),
             "agree on an acknowledgment, `publishes_whole` or `name_and_size_identify`",
         ),
-        (false, true) => noted("reading back", format!("our files cannot be read back ({}), so a delivery is proven by what the contract says instead", seen.reads_back.seen)),
+        (false, true) => noted("reading back", format!("our files cannot be read back ({}), so Waybill relies \
+             on the other proof of delivery in the contract", seen.reads_back.seen)),
         (false, false) => contradicts(
             "reading back",
             format!("our files cannot be read back ({}), and the contract has nothing else that proves a delivery", seen.reads_back.seen),
@@ -419,20 +430,27 @@ fn assurances(contract: &Contract) -> Vec<Finding> {
     if let Some(keeps) = contract.keeps {
         found.push(not_shown(
             "keeps_seconds",
-            format!("they say that files stay for {}, which we cannot test", in_words(keeps)),
+            format!("the contract says that files stay for {}, which Waybill cannot test", in_words(keeps)),
         ));
     }
     if contract.collects {
-        found.push(not_shown("collects", "they say that they may take files at once, which we cannot test"));
+        found.push(not_shown(
+            "collects",
+            "the contract says that the partner may collect files immediately, which Waybill cannot test",
+        ));
     }
     if contract.auxiliary.iter().any(|file| file.removed_within().is_some()) {
-        let sentence = "they say that they remove a trigger only once they have taken its file, which we cannot test";
+        let sentence = "the contract says that the partner removes a trigger file only after collecting the data \
+            file, which Waybill cannot test";
         found.push(not_shown("removed_within_seconds", sentence));
     }
     if let Some(settle) = contract.settle {
         found.push(not_shown(
             "settle_seconds",
-            format!("they say that their server shows a change within {}, which we cannot test", in_words(settle)),
+            format!(
+                "the contract says that the server shows a change within {}, which Waybill cannot test",
+                in_words(settle)
+            ),
         ));
     }
     found

@@ -71,9 +71,9 @@ pub fn choose_form_in(
 
 /// The contract terms that can make an otherwise unsafe server usable, each with what the partner confirms by it.
 pub const OPENING_TERMS: [(&str, &str); 3] = [
-    ("sole_writer", "only we write these names"),
-    ("whole_at_close", "they get a file only once we have closed it"),
-    ("drop_box", "the folder shows nothing, and their server's yes counts as delivery"),
+    ("sole_writer", "nobody else writes files with these names"),
+    ("whole_at_close", "they see a file only after its upload is complete"),
+    ("drop_box", "the folder cannot be listed, and their server's confirmation counts as delivery"),
 ];
 
 /// The fewest of [`OPENING_TERMS`] that would allow a form of publishing on this server.

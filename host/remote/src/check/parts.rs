@@ -39,13 +39,14 @@ pub async fn check_parts(
         }
         Ok(false) => {
             let next = format!(
-                "if the partner confirms that only we write these names, say where in `sole_writer`; or {smaller}"
+                "if the partner confirms that nobody else writes files with these names, cite that agreement in \
+                 `sole_writer`; or {smaller}"
             );
             (Contradicts, replaces.to_owned(), Some(next))
         }
         Err(RemoteError::Refused { text, .. }) => {
             let next = format!("ask the partner to allow uploads in parts, or {smaller}");
-            (Contradicts, format!("the store refused a scratch file for the trial of parts: {text}"), Some(next))
+            (Contradicts, format!("the store refused a scratch file in the multipart upload test: {text}"), Some(next))
         }
         Err(error) => return Err(error),
     };

@@ -328,11 +328,11 @@ impl Trial<'_> {
     ) -> Result<TrialResult, RemoteError> {
         for (name, content) in files {
             if !self.has_content(name, content).await? {
-                return Ok(TrialResult::new(false, reply, "a file is not what it was"));
+                return Ok(TrialResult::new(false, reply, "a file has changed"));
             }
         }
         let refused = reply.as_ref().is_err_and(RemoteError::is_refusal);
-        Ok(TrialResult::new(refused, reply, "the files are what they were"))
+        Ok(TrialResult::new(refused, reply, "the files are unchanged"))
     }
 
     /// True if the file has this content. Where it cannot be read, its size decides.

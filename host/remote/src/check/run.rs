@@ -226,7 +226,10 @@ async fn list(session: &Session, folder: &str, needed: Needed) -> Result<TrialRe
     let seen = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&seen);
     match session.list(folder, "", 1, move |_| counter.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_ENTRIES).await {
-        Ok(_) => Ok(trial_result(true, format!("{} entries", seen.load(Ordering::Relaxed).min(MAX_ENTRIES)))),
+        Ok(_) => {
+            let count = seen.load(Ordering::Relaxed).min(MAX_ENTRIES);
+            Ok(trial_result(true, format!("{count} {}", if count == 1 { "entry" } else { "entries" })))
+        }
         Err(error) if needed == Needed::Part && error.is_refusal() && seen.load(Ordering::Relaxed) > 0 => {
             Ok(trial_result(true, error.to_string()))
         }

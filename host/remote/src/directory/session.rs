@@ -150,8 +150,10 @@ impl Transport for Session {
 
     /// Renames in one step, and replaces an existing target.
     async fn posix_rename(&self, from: &str, to: &str) -> Result<(), RemoteError> {
-        self.two_names("a rename over", from, to, |[(source, from), (target, to)]| renameat(source, from, target, to))
-            .await
+        self.two_names("an overwriting rename", from, to, |[(source, from), (target, to)]| {
+            renameat(source, from, target, to)
+        })
+        .await
     }
 
     async fn free_bytes(&self) -> Result<Option<u64>, RemoteError> {

@@ -44,7 +44,7 @@ impl Control {
     pub(super) async fn reply(&mut self) -> io::Result<Reply> {
         let first = self.line().await?;
         let Some((code, mut is_last, text)) = with_code(&first) else {
-            return Err(malformed(&format!("{:?} is no reply of an FTP server", excerpt(&first))));
+            return Err(malformed(&format!("{:?} is not a valid FTP reply", excerpt(&first))));
         };
         let mut lines = vec![text.to_owned()];
         while !is_last {

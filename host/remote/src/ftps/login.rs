@@ -173,7 +173,7 @@ impl Steps<'_> {
         };
         match self.bounded(what, control.reply()).await? {
             Ok(reply) if reply.code == 220 => Ok(reply),
-            Ok(reply) => Err(self.unreachable(format!("it greets with {reply}"))),
+            Ok(reply) => Err(self.unreachable(format!("its greeting is {reply}"))),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(self.protocol(format!(
                 "{error}; correct `ftps_host` or `port` in destinations.toml. For an SFTP server, set `host` instead"
             ))),

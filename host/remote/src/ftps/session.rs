@@ -228,7 +228,7 @@ impl Transport for Session {
 fn checked(name: &str) -> Result<String, RemoteError> {
     waybill_rules::job::names::check_name(name).map_err(|error| RemoteError::Invalid { why: error.to_string() })?;
     if !is_sendable(name) {
-        return Err(RemoteError::Invalid { why: format!("FTP cannot send {name:?}, because it ends with a blank") });
+        return Err(RemoteError::Invalid { why: format!("FTP cannot send {name:?}, because it ends with a space") });
     }
     Ok(name.to_owned())
 }

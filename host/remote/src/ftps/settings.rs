@@ -69,7 +69,8 @@ impl WrittenFtps {
             return Err(SettingFault::new("ca_file", format!("keep either `ca_file` or `{KEY}`")));
         }
         if written.is_empty() {
-            let what = format!("`{KEY}` is empty; add a fingerprint, or remove the key to trust the authorities");
+            let what =
+                format!("`{KEY}` is empty; add a fingerprint, or remove the key to trust the certificate authorities");
             return Err(SettingFault::new(KEY, what));
         }
         let checked = written.iter().enumerate().map(|(index, pin)| {

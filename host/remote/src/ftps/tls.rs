@@ -25,7 +25,8 @@ use crate::transport::verifier::AuthorityVerifier;
 /// A server that hands out more tickets than this gains nothing by it.
 const MOST_TICKETS: usize = 8;
 
-pub(super) const DEMANDS_CERTIFICATE: &str = "it demands a client certificate, which is not supported over FTPS; ask for a login with only a password, or for an account over SFTP";
+pub(super) const DEMANDS_CERTIFICATE: &str = "it requires a client certificate, which is not supported over FTPS; \
+    ask for a login with only a password, or for an account over SFTP";
 
 pub(super) type Versions = &'static [&'static SupportedProtocolVersion];
 pub(super) static ONLY_TLS_1_2: Versions = &[&rustls::version::TLS12];
@@ -100,7 +101,7 @@ impl LoginTls {
                 "it presented a certificate that is not pinned; if the partner confirms it, add \"{pin}\" to `pinned_certificates` in destinations.toml"
             )),
             rustls::Error::InvalidCertificate(_) if server.pins.is_empty() => Some(format!(
-                "{}. Or, if the partner confirms this very certificate, set `pinned_certificates = [\"{pin}\"]`",
+                "{}. Or, if the partner confirms this exact certificate, set `pinned_certificates = [\"{pin}\"]`",
                 self.trust.remedy(error, &server.host)?
             )),
 // The ciphers were agreed on, or it would have shown no certificate.

@@ -73,7 +73,7 @@ impl Client {
             (None, Some(error)) => self
                 .timer
                 .state
-                .fail_unknown(format!("the upload was cut ({error}), and the server {ANSWERED} {reply}")),
+                .fail_unknown(format!("the upload was interrupted ({error}), and the server {ANSWERED} {reply}")),
             _ => self.failure("the upload", path, reply),
         }
     }
@@ -93,7 +93,7 @@ impl Client {
         if let Err(error) = self.ask("RETR", path, BEGUN).await {
             // A server might apply the offset to the next upload.
             if offset > 0 && error.is_refusal() && self.ask("REST", "0", &[350]).await.is_err() {
-                self.timer.state.fail("the server did not forget the offset of a refused download");
+                self.timer.state.fail("the server did not reset the offset of a refused download");
             }
             return Err(error);
         }
@@ -117,7 +117,7 @@ impl Client {
         if is_confirmed || self.ask("SIZE", path, &[213]).await?.text() == end.to_string() {
             return Ok(());
         }
-        Err(self.timer.state.fail_unknown(format!("the download was cut after {end} bytes")))
+        Err(self.timer.state.fail_unknown(format!("the download was interrupted after {end} bytes")))
     }
 
     /// Passes each line of a folder's listing on to `take`. Returns how many there were.
@@ -164,7 +164,9 @@ impl Client {
         }
         // Pure-FTPd lists 10,000 entries by default.
         if reply.mentions("truncated") {
-            let why = format!("{reply} (the server does not list so large a folder whole; have old files moved away)");
+            let why = format!(
+                "{reply} (the server truncates directory listings of this size; ask the partner to archive old files)"
+            );
             return Err(RemoteError::refused(Refusal::Other, why));
         }
         Ok(count)

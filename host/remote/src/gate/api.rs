@@ -105,7 +105,9 @@ impl Gate {
             | GateStep::Refused
             | GateStep::Unanswered
             | GateStep::Withheld
-            | GateStep::Lost => "the commit is sent only once per attempt, and no request but a look follows it",
+            | GateStep::Lost => {
+                "the commit is sent only once per attempt, and only requests under [api.look] may follow it"
+            }
         };
         Err(RemoteError::forbidden(why))
     }
@@ -134,9 +136,10 @@ fn check_chunked(ApiWrite { terms, request, chunk, .. }: ApiWrite<'_>, takes_chu
     } else if !takes_chunk && chunk.is_some() {
         "this route takes no chunk; send the file to the stage that has `chunk_bytes`"
     } else if terms.commits_last_chunk() && request.body.iter().any(|piece| *piece != BodyPiece::File) {
-        "bytes beside the file could complete this upload early; send each chunk alone, and write other bodies as `body` in partner.toml"
+        "extra bytes around the file's content could complete this upload early; send each chunk alone, and write \
+         other bodies as `body` in partner.toml"
     } else if request.arguments.iter().any(|(name, _)| is_kept(name)) {
-        "in an upload in chunks, the host fills the fields under `keep`; give no argument for them"
+        "in a chunked upload, the host fills the fields under `keep`; give no argument for them"
     } else {
         return Ok(());
     };

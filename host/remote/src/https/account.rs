@@ -96,7 +96,7 @@ impl Url {
         let path_at = text.match_indices('/').map(|(at, _)| at).find(|at| *at >= after_scheme);
         let (origin, path) = text.split_at(path_at.unwrap_or(text.len()));
         if origin.contains('@') {
-            return Err("has an account in it; use `user` and password_file or password_env");
+            return Err("contains credentials; use `user` and password_file or password_env");
         }
         let origin = StoreAddress::parse(origin).map_err(
             |_| "must be https://HOST, with a port and a path if needed; `http://` is allowed only on this machine",

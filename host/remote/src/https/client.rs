@@ -121,7 +121,7 @@ impl Client {
             .header(HOST, self.url.origin.authority())
             .header(USER_AGENT, concat!("waybill/", env!("CARGO_PKG_VERSION")))
             .body(body)
-            .map_err(|error| NoReply::Misconfigured(format!("no request can be made of the route: {error}")))?;
+            .map_err(|error| NoReply::Misconfigured(format!("the route does not form a valid request: {error}")))?;
         request.headers_mut().extend(headers);
         if has_length {
             request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(bytes));
@@ -159,7 +159,8 @@ fn interruption(error: &hyper::Error) -> NoReply {
         Some(rustls::Error::AlertReceived(
             alert @ (BadCertificate | CertificateExpired | CertificateRequired | CertificateUnknown | UnknownCA),
         )) => NoReply::Misconfigured(format!(
-            "it demands a client certificate that it trusts ({alert:?}); set or correct `client_certificate_file` and `client_key_file` in destinations.toml"
+            "it requires a client certificate that it trusts ({alert:?}); set or correct `client_certificate_file` \
+             and `client_key_file` in destinations.toml"
         )),
         _ => NoReply::Interrupted(format!("{error}{}", cause.map(|cause| format!(": {cause}")).unwrap_or_default())),
     }
@@ -212,9 +213,9 @@ fn tls_config(account: &ApiAccount) -> Result<ClientConfig, ConnectError> {
         chain.ok_or_else(|| unusable("it has no readable certificate; put ours there, as PEM text".to_owned()))?;
     let key = PrivateKeyDer::from_pem_slice(secret.read()?.as_bytes()).map_err(|_| ConnectError::SecretMissing {
         secret: secret.clone(),
-        why: "it is no private key in PEM text without a passphrase".to_owned(),
+        why: "it is not a PEM private key without a passphrase".to_owned(),
     })?;
     builder
         .with_client_auth_cert(chain, key)
-        .map_err(|error| unusable(format!("the {secret} does not fit it ({error})")))
+        .map_err(|error| unusable(format!("the {secret} does not match it ({error})")))
 }

@@ -251,9 +251,9 @@ impl Issuer {
         signature.add_to(&mut call)?;
         let at = &self.settings.url;
         let mut reply = self.client.send(call).await.map_err(|failure| match failure {
-            NoReply::Misconfigured(why) => NoReply::Misconfigured(format!("no token could be got from {at}: {why}")),
+            NoReply::Misconfigured(why) => NoReply::Misconfigured(format!("could not get a token from {at}: {why}")),
             NoReply::Unreachable(why) | NoReply::Interrupted(why) => {
-                NoReply::Unreachable(format!("no token could be got from {at}: {why}"))
+                NoReply::Unreachable(format!("could not get a token from {at}: {why}"))
             }
         })?;
         signature.remove_from(&mut reply);

@@ -13,10 +13,11 @@ use crate::transport::limits::SessionLimits;
 /// Returns the client for the address in the call's target, and leaves that target empty.
 pub(super) fn client(account: &ApiAccount, limits: SessionLimits, call: &mut Call) -> Result<Client, String> {
     let url = Url::parse(&std::mem::take(&mut call.target))
-        .map_err(|_| "the API's presigned address is no plain https:// URL; correct `keep` in partner.toml")?;
+        .map_err(|_| "the API's presigned address is not a plain https:// URL; correct `keep` in partner.toml")?;
     if !account.presigned_origins.contains(&url.origin) {
         return Err(format!(
-            "the API has named an address at {}; if that server is the partner's, add it to `presigned_origins` in destinations.toml",
+            "the API returned a URL on another server, {}; if that server is the partner's, add it to \
+             `presigned_origins` in destinations.toml",
             url.origin
         ));
     }

@@ -276,7 +276,7 @@ impl Transport for Session {
             Meaning::Absent => Found::Absent,
             Meaning::Refused | Meaning::Nothing => Found::Unknown {
                 why: format!(
-                    "{} {GOT} {}, and that reply proves nothing by [api.status]",
+                    "{} {GOT} {}, which is not a conclusive reply under [api.status]",
                     route.request,
                     reply.status_in_words()
                 ),

@@ -207,7 +207,7 @@ impl WrittenApi {
         for (name, value) in &self.oauth_headers {
             check_header("oauth_headers", name)?;
             let what = if name.eq_ignore_ascii_case("authorization") {
-                "the host makes the header Authorization of `oauth_client` and its secret; remove it here"
+                "the host builds the Authorization header from `oauth_client` and its secret; remove it here"
             } else if !value.is_ascii() || value.contains(char::is_control) {
                 "each value of `oauth_headers` must be one line of ASCII"
             } else {

@@ -48,7 +48,7 @@ impl Credentials {
             Self::Role(provider) => {
                 provider.get_credential().await.map_err(|error| match super::failure::request_failure(&error) {
                     Some(RequestFailure::NotSent(why)) => {
-                        RequestFailure::NotSent(format!("the role's credentials did not come: {why}"))
+                        RequestFailure::NotSent(format!("the role's credentials could not be fetched: {why}"))
                     }
                     Some(why) => RequestFailure::Misconfigured(format!("the role's credentials were refused: {why}")),
                     None => RequestFailure::Misconfigured(
@@ -111,7 +111,7 @@ impl ProviderClient {
         let (authority, path) = uri
             .authority()
             .zip(uri.path_and_query())
-            .ok_or_else(|| RequestFailure::Misconfigured("its provider's address is no URL".to_owned()))?;
+            .ok_or_else(|| RequestFailure::Misconfigured("its provider's address is not a URL".to_owned()))?;
         let trust = (uri.scheme_str() == Some("https"))
             .then(|| TlsTrust::load(None, "store"))
             .transpose()

@@ -65,7 +65,7 @@ impl UploadInParts<'_> {
     /// The error is [`RemoteError::Unknown`] only if the parts may have been joined.
     pub(super) async fn run(&self) -> Result<(), RemoteError> {
         let id = self.api.begin_upload(self.path).await;
-        let id = id.map_err(|error| never_joined("the upload in parts could not begin", error))?;
+        let id = id.map_err(|error| never_joined("the multipart upload could not start", error))?;
         let upload = Upload { path: self.path, id: &id };
         let result = match self.put_parts(upload).await {
             Ok(list) => self.api.join_parts(upload, &list).await.map_err(failure_to_join),

@@ -265,7 +265,7 @@ impl Transport for Session {
                 RecordedReply::Read(RecordedBytes::Text(text)) => Ok(text.into_bytes()),
                 RecordedReply::Read(RecordedBytes::Base64(text)) => data_encoding::BASE64
                     .decode(text.as_bytes())
-                    .map_err(|error| RemoteError::Unknown { why: format!("the record is broken: {error}") }),
+                    .map_err(|error| RemoteError::Unknown { why: format!("the recorded session is damaged: {error}") }),
                 RecordedReply::Read(RecordedBytes::Built) => self.read_built_file(offset, most).await,
                 other => Err(other.into_error()),
             };
@@ -276,13 +276,14 @@ impl Transport for Session {
             Err(_) => false,
         };
         self.record_result(&read, |bytes, _| match bytes {
-                _ if built => Ok(RecordedReply::Read(RecordedBytes::Built)),
-                bytes if bytes.len() <= MAX_RECORDED_BYTES => Ok(RecordedReply::Read(RecordedBytes::of(bytes))),
-                bytes => Err(format!(
-                    "{} bytes were read of {name:?}, and a record keeps at most {MAX_RECORDED_BYTES} of a file that is not ours",
-                    bytes.len()
-                )),
-            });
+            _ if built => Ok(RecordedReply::Read(RecordedBytes::Built)),
+            bytes if bytes.len() <= MAX_RECORDED_BYTES => Ok(RecordedReply::Read(RecordedBytes::of(bytes))),
+            bytes => Err(format!(
+                "{} bytes were read of {name:?}, and a recording keeps at most {MAX_RECORDED_BYTES} of a file that is \
+                 not ours",
+                bytes.len()
+            )),
+        });
         read
     }
 
@@ -380,7 +381,7 @@ impl Session {
         let state = self.state();
         let step = state.asked.checked_sub(1).and_then(|at| state.steps.get(at));
         step.map(|step| step.answer.clone())
-            .ok_or_else(|| RemoteError::Unknown { why: "the record ends here".to_owned() })
+            .ok_or_else(|| RemoteError::Unknown { why: "the recording ends here".to_owned() })
     }
 
     fn record_result<T>(

@@ -185,7 +185,7 @@ pub fn first_invalid_step(steps: &[RecordedStep]) -> Option<(usize, &'static str
         }
         sent |= step.sends_built_file();
         if step.mentions_built_file() && !sent {
-            return Some((at, "it speaks of the built file, which no request before it has sent"));
+            return Some((at, "it refers to the built file, which no earlier request has sent"));
         }
         if let RecordedReply::Read(RecordedBytes::Base64(text)) = &step.answer
             && data_encoding::BASE64.decode(text.as_bytes()).is_err()
@@ -231,7 +231,7 @@ impl RecordedReply {
         match self {
             Self::Refused { code, text, .. } => RemoteError::Refused { code, text },
             Self::NotSent { why } => RemoteError::NotSent { why },
-            other => RemoteError::Unknown { why: format!("the record answers a request with {other:?}") },
+            other => RemoteError::Unknown { why: format!("the recording answers a request with {other:?}") },
         }
     }
 }

@@ -66,7 +66,7 @@ pub(super) fn offered(old: &[String]) -> Preferred {
 /// The error text for a server that offers only the algorithms `theirs`.
 pub(super) fn advice(theirs: &[String]) -> String {
     let next = OLD_ALGORITHMS.into_iter().find(|name| theirs.iter().any(|its| its == name)).map_or_else(
-        || "Waybill has none of them; ask the partner to enable another".to_owned(),
+        || "Waybill supports none of them; ask the partner to enable another".to_owned(),
         |name| format!("ask the partner for a current one, or add \"{name}\" to `old_algorithms` in destinations.toml"),
     );
     format!("we have no algorithm in common: it offers {}; {next}", theirs.join(", "))

@@ -159,7 +159,7 @@ impl ConnectContext<'_> {
                     Some(ChannelMsg::Success) => return Ok(()),
                     Some(ChannelMsg::Failure | ChannelMsg::Close) => {
                         return Err(self.protocol(
-                            "the server refused the SFTP subsystem; have the partner resume SFTP for this user",
+                            "the server refused the SFTP subsystem; have the partner enable SFTP for this user",
                         ));
                     }
                     None => return Err(self.unreachable("the connection ended before SFTP began".to_owned())),

@@ -46,7 +46,7 @@ impl Credentials {
 async fn next_key(options: &SshOptions) -> Option<Arc<PrivateKey>> {
     let secret = options.next_key.as_ref()?;
     let key = async { private_key(secret, secret.read()?, options).await }.await;
-    key.inspect_err(|error| tracing::warn!(%error, "the next login key is left out")).ok().map(Arc::new)
+    key.inspect_err(|error| tracing::warn!(%error, "the next login key is ignored")).ok().map(Arc::new)
 }
 
 pub(super) async fn private_key(

@@ -218,7 +218,7 @@ impl Login<'_> {
                     let asked = excerpt(more.iter().fold(instructions, |all, one| all + " " + &one.prompt).as_bytes());
                     let advice = match (more, &answered) {
                         ([_], None) => "if it does, set `password_method = \"keyboard-interactive\"`; otherwise",
-                        (_, None) => "it is given only to a single question, so",
+                        (_, None) => "the password is sent only if there is a single prompt, so",
                         (_, Some(_)) => "change an expired password with `sftp`, or",
                     };
                     return Err(context.protocol(format!("its login asks {asked:?}, which the password does not answer; {advice} ask the partner for a login by key")));
@@ -226,7 +226,7 @@ impl Login<'_> {
             };
             step = context.within(LOGIN_REPLY, handle.authenticate_keyboard_interactive_respond(answers)).await?;
         }
-        Err(context.protocol("its login's questions do not end; ask the partner for a login by key"))
+        Err(context.protocol("it keeps sending login prompts; ask the partner for a login by key"))
     }
 
     /// Advice for the error message, if the server offers a method for the password that was not tried.

@@ -142,7 +142,7 @@ fn parse(line: &str) -> Result<Pin, &'static str> {
         return Err("is in the format of RFC 4716, which `ssh-keygen -i -f FILE` converts");
     }
     if line.contains(['\r', '\n']) {
-        return Err("has several lines; give each key a text of its own in the list");
+        return Err("has several lines; give each key its own string in the list");
     }
     // `ssh-keygen -l` prints the key's size, its fingerprint and a comment.
     let line = match line.split_whitespace().collect::<Vec<_>>().as_slice() {

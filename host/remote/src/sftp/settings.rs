@@ -154,7 +154,7 @@ impl WrittenLogin {
             return refuse("user", "a passphrase or a certificate needs its key: set key_file or key_env");
         }
         if key.is_none() && options.next_key.is_some() {
-            return refuse("user", "a next key follows a current one: set key_file or key_env too");
+            return refuse("user", "a next key requires a current key: set key_file or key_env too");
         }
         if self.password_method.is_some() && options.password.is_none() {
             return refuse("password_method", "`password_method` needs a password: set password_file or password_env");

@@ -131,7 +131,7 @@ impl ApiReply {
     /// Fails unless the whole body has arrived.
     pub(crate) fn whole(self) -> Result<Self, RemoteError> {
         if self.is_cut {
-            let why = format!("the reply {} was cut, or is longer than 1 MiB", self.status_in_words());
+            let why = format!("the reply {} was truncated, or is longer than 1 MiB", self.status_in_words());
             return Err(RemoteError::Unknown { why });
         }
         Ok(self)
@@ -243,7 +243,8 @@ fn in_url(placeholder: &str, value: &str) -> Result<String, RemoteError> {
         "name" => Ok(value.split('/').map(escaped).collect::<Vec<_>>().join("/")),
         "sha256_base64" => Ok(escaped(value)),
         _ if matches!(value, "" | "." | "..") || value.contains(['/', '\\']) => Err(RemoteError::forbidden(format!(
-            "the argument {placeholder:?} could lead to another route, because it is empty, a dot or two, or has a slash"
+            "the argument {placeholder:?} could lead to another route, because it is empty, `.` or `..`, or has a \
+             slash"
         ))),
         _ => Ok(escaped(value)),
     }

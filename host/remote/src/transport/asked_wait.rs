@@ -70,7 +70,7 @@ mod tests {
     #[test]
     fn an_asked_wait_is_no_reason_to_check_the_network() {
         let error = crate::ConnectError::Unreachable { server: "shop".into(), why: ASKED_TO_WAIT.into() };
-        assert_eq!(error.to_string(), "shop is left alone for now: it has asked us to wait");
+        assert_eq!(error.to_string(), "shop is not being contacted for now: it has asked us to wait");
     }
 
     #[test]

@@ -151,7 +151,7 @@ pub(crate) trait Transport: Lifecycle {
 
     /// Sends one request to an API. Every status is a reply, and an error means that there was none.
     async fn call(&self, _call: Call) -> Result<ApiReply, RemoteError> {
-        Err(not_offered(Support::Lacking("this destination is no API")))
+        Err(not_offered(Support::Lacking("this destination is not an API")))
     }
 
     /// Signs a request to an API without sending it, so that a failure shows before the publish fence.

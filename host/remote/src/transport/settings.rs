@@ -113,7 +113,7 @@ pub(crate) fn host_name(key: &str, value: Option<&str>) -> Result<String, Settin
         _ if host.contains('/') => "a path: move it to `directory`",
         _ if host.matches(':').count() == 1 || host.contains("]:") => "a port: move it to `port`",
         _ if host.contains('[') => "brackets: write the address without them",
-        _ if host.contains(' ') => "a blank: remove it",
+        _ if host.contains(' ') => "a space: remove it",
         _ => {
             let look_alike = host.chars().find_map(waybill_rules::text::look_alike);
             return look_alike.map_or(Ok(host), |what| Err(SettingFault::new(key, format!("`{key}` has {what}"))));

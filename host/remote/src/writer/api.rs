@@ -140,7 +140,7 @@ impl Writer {
 
     fn routes(&self) -> Result<Arc<ApiTerms>, RemoteError> {
         let routes = self.inner.parts.session.transport.routes().cloned();
-        routes.ok_or_else(|| RemoteError::forbidden("this destination is no API: use `send` and `publish`"))
+        routes.ok_or_else(|| RemoteError::forbidden("this destination is not an API: use `send` and `publish`"))
     }
 }
 
@@ -309,8 +309,8 @@ fn answer(route: &PartnerRoute, reply: &ApiReply) -> Answer {
                 why: format!("{request} {GOT} {status}, but its {field:?} is none of `delivered_values`"),
             }
         }
-        (Meaning::Absent | Meaning::Nothing, _) => {
-            Answer::Unanswered { why: format!("{request} {GOT} {status}, which proves nothing by [api.commit]") }
-        }
+        (Meaning::Absent | Meaning::Nothing, _) => Answer::Unanswered {
+            why: format!("{request} {GOT} {status}, which is not a conclusive reply under [api.commit]"),
+        },
     }
 }

@@ -48,7 +48,7 @@ impl Inner {
             Found::Present(Entry { bytes: None, .. }) => {
                 unseen("the server does not report the stored size".to_owned())
             }
-            Found::Absent => unseen("after the close the server shows no file".to_owned()),
+            Found::Absent => unseen("the server shows no file after the upload".to_owned()),
             Found::NotVisible { why } | Found::Unknown { why } => {
                 unseen(format!("the size cannot be read back: {why}"))
             }

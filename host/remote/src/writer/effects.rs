@@ -32,5 +32,5 @@ pub(super) fn recorded_reply(requested: &Result<(), RemoteError>) -> Option<Answ
 }
 
 pub(super) fn wrong_size(shown: u64, bytes: u64) -> RemoteError {
-    RemoteError::Refused { code: None, text: format!("after the close the server shows {shown} bytes of {bytes}") }
+    RemoteError::Refused { code: None, text: format!("after the upload the server shows {shown} bytes of {bytes}") }
 }

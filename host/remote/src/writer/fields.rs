@@ -78,7 +78,10 @@ impl Inner {
                 // It is not visible if only the commit's reply has the id.
                 Found::Absent | Found::NotVisible { .. } => return Ok(()),
                 Found::Present(_) => {
-                    let why = "the status route calls the import delivered before its commit; ask the partner whether they have acted on it, and set `field` under [api.status] so that it tells an open one apart".to_owned();
+                    let why = "the status route reports the import as delivered before its commit; ask the partner \
+                        whether they have acted on it, and set `field` under [api.status] to distinguish open imports \
+                        from delivered ones"
+                        .to_owned();
                     self.trouble.get_or_init(|| ApiTrouble::CompletedEarly(why.clone()));
                     break why;
                 }

@@ -24,7 +24,7 @@ pub struct AnswerPattern {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
-    #[error("it is no name below the destination's directory: {0}")]
+    #[error("it is not a path inside the destination's directory: {0}")]
     NoName(String),
     #[error("its folder must be fixed: use `*` and placeholders only after the last `/`")]
     FolderVaries,
@@ -32,7 +32,7 @@ pub enum PatternError {
         "it may have one placeholder, out of {{key}}, {{final.name}}, {{final.stem}}, {{serial}} and {{reference}}"
     )]
     Placeholder,
-    #[error("a `*` stands next to the placeholder, so nothing shows where that begins or ends")]
+    #[error("a `*` is directly next to the placeholder, so the placeholder's value would be ambiguous")]
     Unbounded,
 }
 

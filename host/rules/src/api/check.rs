@@ -93,7 +93,7 @@ impl ApiTerms {
 fn check_header_name(name: &str) -> Result<(), String> {
     if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c)) {
         return Err(format!(
-            "{name:?} is not the name of a header; write it in ASCII, without blanks, colons or brackets"
+            "{name:?} is not the name of a header; write it in ASCII, without spaces, colons or brackets"
         ));
     }
     if RESERVED_HEADERS.contains(&name.to_ascii_lowercase().as_str()) {
@@ -111,7 +111,7 @@ fn check_request(kind: Kind, route: &PartnerRoute, commits_last_chunk: bool) -> 
     };
     let Ok(sample) = fill(route.target(), |_| Ok::<_, std::convert::Infallible>("x".to_owned()));
     let what = if !methods.contains(&route.method()) {
-        format!("this request must begin with {}, a blank and a path", methods.join(" or "))
+        format!("this request must start with {}, a space and a path", methods.join(" or "))
     } else if route.address().is_some() && kind != Kind::Status && (kind != Kind::Commit || commits_last_chunk) {
         return Ok(());
     } else if !sample.starts_with('/') {
@@ -191,7 +191,7 @@ fn check_statuses(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     }
     match route.absent.iter().find(|status| !matches!(status, 204 | 404 | 410) || route.delivered.contains(status)) {
         Some(status) => {
-            Err(("absent", format!("{status} cannot stand for an absent delivery here; use 404, 410 or 204")))
+            Err(("absent", format!("{status} cannot mean that a delivery is absent here; use 404, 410 or 204")))
         }
         None => Ok(()),
     }
@@ -216,7 +216,7 @@ fn check_other_keys(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
         }
         _ if route.waiting.contains(&200) => ("waiting", "cannot have 200; tell such replies apart with `field`"),
         _ if route.ready_values.iter().any(|value| route.waiting_values.contains(value)) => {
-            ("waiting_values", "has a value of `ready_values`; keep one")
+            ("waiting_values", "has a value that is also in `ready_values`; remove it from one list")
         }
         _ => return Ok(()),
     };

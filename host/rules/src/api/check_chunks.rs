@@ -75,9 +75,13 @@ fn check_carrier<'a>(path: &[&'a str], route: &PartnerRoute) -> Result<(), Fault
     if route.body.is_some() {
         fault(path, "body", "this request carries a chunk; remove `body`")
     } else if !route.placeholders().any(|name| matches!(name, "chunk_offset" | "chunk_number" | "chunk_id")) {
-        fault(path, "request", "nothing says which chunk this is; add {chunk_offset}, {chunk_number} or {chunk_id}")
+        fault(
+            path,
+            "request",
+            "the request does not identify its chunk; add {chunk_offset}, {chunk_number} or {chunk_id}",
+        )
     } else if placeholders(route.target()).any(|name| name == "chunk_sha256_base64") {
-        fault(path, "request", "{chunk_sha256_base64} can stand only in a header")
+        fault(path, "request", "{chunk_sha256_base64} can be used only in a header")
     } else if let Some(name) = expected.find(|name| !is_position(name)) {
         fault(path, "delivered_values", format!("{{{name}}} has no value here; use {{chunk_end}} or {{chunk_last}}"))
     } else if route.address().is_some() && route.field.as_deref().is_some_and(|at| !header_of(at).is_some_and(is_read))

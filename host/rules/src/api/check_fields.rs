@@ -51,8 +51,9 @@ impl ApiTerms {
         for (name, route) in &self.look {
             let is_asked = self.results.iter().flat_map(|result| self.way_to(result)).any(|(one, _)| one == name);
             if !is_asked && (is_by_settings || route.result_key().is_some() || !route.keep.is_empty()) {
-                let what =
-                    format!("no result comes by this route; add [[answers]] with `route = {name:?}`, or remove it");
+                let what = format!(
+                    "no [[answers]] table uses this route; add one with `route = {name:?}`, or remove the route"
+                );
                 return fault(&["look", name], "request", what);
             }
         }
@@ -67,7 +68,7 @@ impl ApiTerms {
                 return fault(
                     &path,
                     "after",
-                    "`after` must name another route under [api.look], and must not lead in a circle",
+                    "`after` must name another route under [api.look], and must not form a cycle",
                 );
             } else if route.method() != "GET" {
                 return fault(&path, "request", "the reply to HEAD has no result; use GET");
@@ -85,7 +86,9 @@ impl ApiTerms {
             add_kept(&path, route, &mut known)?;
         }
         if way.iter().all(|(_, route)| route.ready_values.is_empty() && route.waiting.is_empty()) {
-            let what = "nothing says when this result is complete, so an early one could hide refused rows; set `field`, `ready_values` and `waiting_values`, or list the statuses of an unfinished one in `waiting`";
+            let what = "Waybill cannot tell when this result is complete, and a partial result could hide refused \
+                rows; set `field`, `ready_values` and `waiting_values`, or list the statuses of an unfinished one in \
+                `waiting`";
             return fault(&["look", result], "request", what);
         }
         Ok(())
@@ -117,7 +120,7 @@ fn add_kept<'a>(path: &[&'a str], route: &'a PartnerRoute, known: &mut Vec<&'a s
             return fault(
                 path,
                 "keep",
-                format!("write the place of `{name}` like \"result.0.id\" or \"header:Location\""),
+                format!("write the location of `{name}` like \"result.0.id\" or \"header:Location\""),
             );
         }
         known.push(name);
@@ -130,7 +133,7 @@ fn check_pages<'a>(path: &[&'a str], route: &PartnerRoute) -> Result<(), Fault<'
     let is_counted = has("offset") || has("page");
     let query = route.target().split_once('?').unwrap_or_default().1;
     let what = if is_counted && route.next_page.is_some() {
-        "pages go either by `next_page`, or by {offset} or {page}; keep one way"
+        "paginate either with `next_page`, or with {offset} or {page}, but not both"
     } else if has("cursor") && (route.next_page.is_none() || !query.contains("={cursor}")) {
         "{cursor} must be a value in the query, and `next_page` must name the field that has it"
     } else if (is_counted || route.total.is_some()) && route.items.is_none() {

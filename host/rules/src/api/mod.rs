@@ -85,18 +85,17 @@ impl ApiTerms {
 
     /// A sentence for each route, in the order of a delivery.
     pub fn in_words(&self) -> Vec<String> {
-        let looks = self.look.values().map(|route| format!("{} only looks", route.request));
+        let looks = self.look.values().map(|route| format!("{} is read-only", route.request));
         let mut stages: Vec<_> = self.stage.iter().collect();
         stages.sort_by_key(|(name, _)| self.steps.iter().position(|step| step == *name));
         let stages = stages.into_iter().map(|(_, route)| match route.chunk_bytes {
-            Some(bytes) => format!("{} takes the file in chunks of {bytes} bytes", route.request),
+            Some(bytes) => format!("{} uploads the file in chunks of {bytes} bytes", route.request),
             None => format!("{} prepares the delivery", route.request),
         });
         let commit = format!("{} delivers, and is sent once: {}", self.commit.request, self.commit.proofs_in_words());
-        let status = self
-            .status
-            .as_ref()
-            .map(|route| format!("{} tells whether they have a delivery: {}", route.request, route.proofs_in_words()));
+        let status = self.status.as_ref().map(|route| {
+            format!("{} reports whether the partner has a delivery: {}", route.request, route.proofs_in_words())
+        });
         looks
             .chain(stages)
             .chain([commit])

@@ -129,11 +129,7 @@ pub struct Concession<'a> {
 
 impl std::fmt::Display for Concession<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "agreed in {:?}; weaker: {}; a job is completed by {}",
-            self.agreement, self.weaker, self.completed_by
-        )
+        write!(f, "agreed in {:?}; risk: {}; proof of delivery: {}", self.agreement, self.weaker, self.completed_by)
     }
 }
 
@@ -149,25 +145,26 @@ impl Contract {
     }
 
     pub fn concessions(&self) -> Vec<Concession<'_>> {
-        const USUAL: &str = "its checksum, or the other evidence in the contract";
+        const USUAL: &str = "the file's checksum, or the other evidence in the contract";
         [
             (
                 "sole_writer",
                 &self.sole_writer,
-                "a file that our last look does not show, because it came later or the server caches, may be replaced",
+                "a file may be overwritten if it appears after Waybill's last check, or if the server's cache hides it",
                 USUAL,
             ),
             (
                 "whole_at_close",
                 &self.whole_at_close,
-                "an interrupted upload leaves the outcome unknown, and only their server keeps half a file from them",
+                "an interrupted upload leaves the outcome unknown, and only the partner's server prevents a partial \
+                 file from being imported",
                 USUAL,
             ),
             (
                 "drop_box",
                 &self.drop_box,
-                "no name, size or content is seen, and a lost answer leaves the outcome unknown",
-                "the server's yes to every write, the close and the publish",
+                "Waybill cannot verify the file's name, size or content, and a lost reply leaves the outcome unknown",
+                "the server's confirmation of every write, the close and the publish request",
             ),
         ]
         .into_iter()

@@ -2,20 +2,20 @@
 
 /// What to do about such a name.
 pub const REMEDY: &str =
-    "if the partner's server takes such names, set `any_names = true` under [contract] in partner.toml";
+    "if the partner's server accepts such names, set `any_names = true` under [contract] in partner.toml";
 
 /// Why this name may not arrive as it is written.
 pub fn problem(name: &str) -> Option<String> {
     if let Some(character) = name.chars().find(|character| r#":*?"<>|"#.contains(*character)) {
-        return Some(format!("has `{character}`, which Windows does not take in a name"));
+        return Some(format!("has `{character}`, which Windows does not allow in a name"));
     }
     name.split('/').find_map(|part| {
         let stem = part.split('.').next().unwrap_or_default().trim_end().to_ascii_uppercase();
         match stem.as_bytes() {
             b"CON" | b"PRN" | b"AUX" | b"NUL" | [b'C', b'O', b'M', b'1'..=b'9'] | [b'L', b'P', b'T', b'1'..=b'9'] => {
-                Some(format!("is the device {stem} on Windows"))
+                Some(format!("is the reserved device name {stem} on Windows"))
             }
-            _ => part.ends_with(['.', ' ']).then(|| "ends with a dot or a blank, which Windows drops".to_owned()),
+            _ => part.ends_with(['.', ' ']).then(|| "ends with a dot or a space, which Windows drops".to_owned()),
         }
     })
 }

@@ -42,7 +42,9 @@ pub fn unconfirmed_read<'a>(looks: impl DoubleEndedIterator<Item = &'a Listing>)
 /// Why a destination needs attention after [`Listing::vanished_on_read`].
 pub fn attention(name: &str) -> String {
     format!(
-        "{VANISHED}: {name:?}. The server may remove a file once it is downloaded, and then the partner does not have this one: ask them. If the server does that, {REMEDY}. If the partner takes files at once, set `collects`"
+        "{VANISHED}: {name:?}. The server may remove a file once it is downloaded, and then the partner does not have \
+         this one: ask them. If the server does that, {REMEDY}. If the partner collects files immediately, set \
+         `collects`"
     )
 }
 

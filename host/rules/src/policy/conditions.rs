@@ -75,7 +75,7 @@ pub struct Order {
 impl Conditions {
     pub fn too_late(&self) -> Option<String> {
         let latest = self.not_after.filter(|latest| *latest < self.now)?;
-        Some(format!("It was not to leave after {}.", Zone::default().at(latest).strftime("%F %TZ")))
+        Some(format!("The job expired: it had to be sent by {}.", Zone::default().at(latest).strftime("%F %TZ")))
     }
 
     pub fn unapproved(&self) -> Option<&SmallExport> {
@@ -84,19 +84,21 @@ impl Conditions {
 
     /// Why its key cannot be delivered again, whatever its state.
     pub fn bars_replacement(&self) -> Option<String> {
-        let released =
-            self.released_by.as_ref().map(|who| format!("Its turn was released by {who}, so it cannot be replaced."));
+        let released = self
+            .released_by
+            .as_ref()
+            .map(|who| format!("The job cannot be retried, because {who} let later jobs go ahead without it."));
         let why = if self.set.as_ref().is_some_and(FileSet::has_ended) {
-            Some("Its set has ended, so it cannot be replaced.")
+            Some("The job cannot be retried, because its set of files has ended.")
         } else if self.replacement_has_file {
             None
         } else if self.piece_of.is_some() {
-            Some("This piece can no longer be sent as it was built, so it cannot be replaced.")
+            Some("This piece can no longer be sent as it was built, so it cannot be retried.")
         } else if self.cannot_be_built() {
-            Some("Its file is no longer kept, so it cannot be replaced.")
+            Some("The job cannot be retried, because its file is no longer stored.")
         } else {
             let removed = self.upload.as_ref().filter(|upload| upload.removed);
-            removed.map(|_| "Its uploaded file is no longer kept, so it cannot be replaced.")
+            removed.map(|_| "The job cannot be retried, because its uploaded file is no longer stored.")
         };
         released.or(why.map(str::to_owned))
     }

@@ -44,14 +44,17 @@ pub fn decide(facts: &PolicyInput<'_>, conditions: &Conditions) -> Decision {
     // Times, windows and limits apply to each piece, and not to the run that waits for them.
     if let Some(pieces) = conditions.awaited_pieces() {
         return if pieces.next == Some(RunStep::End) {
-            let sentence = format!("The run has ended without some of its rows. {}", pieces.progress());
+            let sentence = format!("The run ended before all of its rows were delivered. {}", pieces.progress());
             Decision::Reject(Rejection { code: "pieces_incomplete", sentence })
         } else {
             evaluate::first_deferral(facts, &[wait_for(pieces)])
         };
     }
     if let Some(sentence) = conditions.too_late() {
-        let waited = conditions.name_wait.as_ref().map(|wait| format!(" It was waiting for the name {:?}.", wait.name));
+        let waited = conditions
+            .name_wait
+            .as_ref()
+            .map(|wait| format!(" The job was waiting for the file name {:?} to become free.", wait.name));
         return Decision::Reject(Rejection { code: "too_late", sentence: sentence + &waited.unwrap_or_default() });
     }
     if let Some(rejection) = evaluate::rejection_of_terms(facts).or_else(|| rejection_of_file(conditions)) {
@@ -167,7 +170,7 @@ fn rejection_of_file(conditions: &Conditions) -> Option<Rejection> {
         return Some(Rejection { code: "rows_moved_on", sentence: obstacle.sentence().to_owned() });
     }
     if let Some(small) = conditions.unapproved() {
-        let sentence = format!("{} The contract wants no file then.", small.why);
+        let sentence = format!("{} The contract says to send no file in this case.", small.why);
         return small.skip.then_some(Rejection { code: "nothing_to_send", sentence });
     }
     match conditions.set.as_ref()?.turn() {

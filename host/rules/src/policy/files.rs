@@ -14,7 +14,8 @@ impl FileTerms {
     /// Why the destination does not take a file of this size.
     pub fn refusal(self, bytes: u64) -> Option<Rejection> {
         if !self.takes_files {
-            let sentence = "The job has a finished file, and the destination's rules have `files = false`.".to_owned();
+            let sentence =
+                "The job has an uploaded file, but the destination does not accept those (`files = false`).".to_owned();
             return Some(Rejection { code: "files_forbidden", sentence });
         }
         (bytes > self.most_bytes).then(|| Rejection {

@@ -67,11 +67,14 @@ impl NameWait {
     /// Says what the job waits for, unless it only keeps its place in the line.
     pub fn sentence(&self) -> Option<String> {
         if let Some(JobAhead { delivery_key, .. }) = &self.ahead {
-            return Some(format!("It waits for the name {:?}, behind the delivery {delivery_key}.", self.name));
+            return Some(format!(
+                "The job is waiting for the file name {:?}, which the delivery “{delivery_key}” will use first.",
+                self.name
+            ));
         }
         let checked = Zone::default().at(self.checked_at).strftime("%F %TZ").to_string();
         Some(format!(
-            "{} It leaves once they have taken that file, which was last seen at {checked}.",
+            "{} The new file will be sent once the partner collects that file, which was last seen at {checked}.",
             self.file.as_ref()?.why
         ))
     }

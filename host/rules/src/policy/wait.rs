@@ -187,33 +187,53 @@ impl WaitReason {
     /// `name` is that of the job's destination.
     pub fn sentence(&self, name: &str) -> String {
         match self {
-            Self::Held => "It is held back after a restore or failover.".to_owned(),
+            Self::Held => "The job is paused, because Waybill is in recovery mode after a database restore or \
+                failover."
+                .to_owned(),
             Self::StartTime { .. } => "The job is scheduled for later.".to_owned(),
             Self::DestinationUnknown => "No host has loaded a bundle with this destination yet.".to_owned(),
             Self::Disabled => format!("The destination {name} is disabled by its operator."),
             Self::NotServed => format!("This host does not serve the destination {name}."),
             Self::NeedsAttention { why } => format!("The destination {name} needs attention: {why}"),
             Self::Rows(wait) => wait.sentence().to_owned(),
-            Self::SmallExport { why } => format!("{why} It waits for a person to approve or cancel it."),
-            Self::Approval { sentence } | Self::Pieces { sentence, .. } | Self::NameTaken { sentence, .. } => sentence.clone(),
-            Self::InSet { file, why: None, .. } => format!("It waits until {file} is delivered."),
-            Self::InSet { file, why: Some(why), .. } => format!("It waits until {file} is delivered. {why}"),
+            Self::SmallExport { why } => format!("{why} The job is waiting for someone to approve or cancel it."),
+            Self::Approval { sentence } | Self::Pieces { sentence, .. } | Self::NameTaken { sentence, .. } => {
+                sentence.clone()
+            }
+            Self::InSet { file, why: None, .. } => format!("The job is waiting until {file} is delivered."),
+            Self::InSet { file, why: Some(why), .. } => format!("The job is waiting until {file} is delivered. {why}"),
             Self::QueryChanged { is_served } => {
                 let wait = if *is_served {
-                    "It waits for a host that still has that query"
+                    "The job is waiting for a host that still has the earlier query"
                 } else {
-                    "No running host has that query, so it waits until that bundle is back, or a person approves the current query"
+                    "No running host has the earlier query. Restore the earlier bundle, or approve the job to use the \
+                     current query"
                 };
-                format!("It was scheduled with another query than the one that is in force now. {wait}.")
+                format!("The query has changed since this job was scheduled. {wait}.")
             }
-            Self::OtherBundle => format!("No running host has the bundle of {name} that is in force. A host that would record its rows differently leaves the job alone."),
-            Self::Unprotected { missing } => format!("The files of {name} need {}, which no running host provides. `waybill doctor` shows which bundle is outdated or refused.", missing.join(" and ")),
+            Self::OtherBundle => format!(
+                "The job is waiting for a host with the current bundle of {name}. The running hosts have a version \
+                 that would record rows differently."
+            ),
+            Self::Unprotected { missing } => format!(
+                "The files of {name} need {}, which no running host provides. See `waybill doctor` to find out which \
+                 bundle is outdated or refused.",
+                missing.join(" and ")
+            ),
             Self::InOrder { ahead: JobAhead { job, delivery_key, status }, .. } => {
-                format!("It waits for the job before it, {job} (key {delivery_key}), which is {status}.")
+                format!("The job is waiting for the previous job, {job} (key {delivery_key}), which is {status}.")
             }
-            Self::SerialHeld => "The database was restored, so serial numbers wait until a person states the last one: `waybill partner serial --help`.".to_owned(),
-            Self::Unreachable { .. } => format!("The partner of the destination {name}, or the database of one of its queries, could not be reached recently."),
-            Self::AskedToWait { .. } => format!("The server of {name} has asked us to wait. A `rate` for the destination can keep its jobs below that server's limit."),
+            Self::SerialHeld => "The database was restored, so someone must confirm the last serial number that was \
+                used. See `waybill partner serial --help`."
+                .to_owned(),
+            Self::Unreachable { .. } => format!(
+                "The server of the destination {name}, or the database of one of its queries, could not be reached \
+                 recently."
+            ),
+            Self::AskedToWait { .. } => format!(
+                "The server of {name} has asked Waybill to wait. Set a `rate` on the destination to stay below that \
+                 server's limit."
+            ),
             Self::Probing => format!("Another job is testing whether the destination {name} works again."),
             Self::WindowClosed { .. } => format!("The delivery window of the destination {name} is closed."),
             Self::Rate { rate: Rate { jobs, seconds }, is_of_endpoint: false, .. } => {
@@ -222,8 +242,12 @@ impl WaitReason {
             Self::Rate { rate: Rate { jobs, seconds }, is_of_endpoint: true, .. } => {
                 format!("The server of {name} accepts at most {jobs} jobs in {seconds} seconds (`endpoint_rate`).")
             }
-            Self::Sessions { most } => format!("All sessions with the server of {name} are in use. The limit is {most}."),
-            Self::BrokerAway => "It is waiting for the broker, which no host can reach; see `waybill doctor`.".to_owned(),
+            Self::Sessions { most } => {
+                format!("All sessions with the server of {name} are in use. The limit is {most}.")
+            }
+            Self::BrokerAway => {
+                "The job is waiting for the broker, which no host can reach; see `waybill doctor`.".to_owned()
+            }
         }
     }
 }

@@ -68,9 +68,9 @@ impl Clash {
 impl std::fmt::Display for Clash {
     fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::KeyOfLast(key) => write!(to, "the run before it has the delivery key {key}"),
-            Self::NameOfLast(name) => write!(to, "our file of the run before it has the name {name}"),
-            Self::NameOfNext(name) => write!(to, "the run after it needs the same file name, {name}"),
+            Self::KeyOfLast(key) => write!(to, "the previous run has the same delivery key, {key}"),
+            Self::NameOfLast(name) => write!(to, "the previous run's file has the same name, {name}"),
+            Self::NameOfNext(name) => write!(to, "the next run needs the same file name, {name}"),
         }
     }
 }

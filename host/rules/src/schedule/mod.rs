@@ -123,7 +123,12 @@ impl Schedule {
             return Err(("name", "a schedule's name has 1 to 40 letters, digits, `-` and `_`".to_owned()));
         }
         if self.patterns().any(lacks_seconds_before_a_year) {
-            return Err(("cron", "`cron` has six fields, so the first is the second; for a pattern from AWS, leave out the year at its end and write weekdays by their names, as in \"0 6 ? * MON-FRI\"".to_owned()));
+            return Err((
+                "cron",
+                "`cron` has six fields, so the first one means seconds; for a pattern from AWS, leave out the year at \
+                 its end and write weekdays by their names, as in \"0 6 ? * MON-FRI\""
+                    .to_owned(),
+            ));
         }
         let times = self.run_times().map_err(|error| ("cron", format!("`cron` cannot be read ({error}); write minute, hour, day, month and weekday, as in \"0 6 * * MON-FRI\"")))?;
         for (key, text) in [("deadline", &self.deadline), ("not_after", &self.not_after)] {
@@ -148,7 +153,9 @@ impl Schedule {
                 return Err((
                     "key",
                     format!(
-                        "the delivery key {key:?} {why}; set `key` to a format of the time, such as \"PAY-%Y%m%d-%H%M\", with %s (the seconds since 1970) if it runs when summer time ends"
+                        "the delivery key {key:?} {why}; set `key` to a format of the time, such as \
+                         \"PAY-%Y%m%d-%H%M\", with %s (the seconds since 1970) if it runs when daylight saving time \
+                         ends"
                     ),
                 ));
             }

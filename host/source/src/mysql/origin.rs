@@ -27,7 +27,11 @@ pub(super) async fn read(connection: &mut Connection, place: &str) -> Result<Ori
     let [database, now, may_be_replica, is_writable] = row.ok_or(Malformed)?;
     let mut origin = Origin::current(format!("the database {database} at {place}"), time_of(&now));
     if connection.is_login_cached {
-        origin.doubts.push("Its login works without TLS only while the server remembers it, and will be refused after the server's next restart. Allow TLS in the url.".to_owned());
+        origin.doubts.push(
+            "Its password works without TLS only while the server has it cached, and will be refused after the \
+             server's next restart. Allow TLS in the url."
+                .to_owned(),
+        );
     }
     match channels(connection, status).await {
         Ok(all) => {
@@ -39,7 +43,10 @@ pub(super) async fn read(connection: &mut Connection, place: &str) -> Result<Ori
             ));
         }
         Err(WireError::Server { .. }) => origin.doubts.extend((may_be_replica == "1").then(|| {
-            format!("Its login cannot see whether the server is a replica that lags, so rows may be missed. Run `GRANT {right} ON *.*` for that login.")
+            format!(
+                "Its database user cannot see whether the server is a replica that lags, so rows may be missed. Run \
+                 `GRANT {right} ON *.*` for that user."
+            )
         })),
         Err(error) => return Err(error),
     }

@@ -77,7 +77,8 @@ async fn prepare(query: &str, connection: &mut Connection, bound: &BoundQuery) -
     let refused = |why: &str| Err(SourceError::Refused { query: query.to_owned(), why: why.to_owned() });
     if statement.placeholders != bound.values.len() {
         return refused(
-            "the server finds other parameters in it than the host; write each as :name and none as ?, and a quote inside a string as two quotes",
+            "the server and Waybill find different parameters in it; write each as :name and none as ?, and a quote \
+             inside a string as two quotes",
         );
     }
     if statement.columns.is_empty() {
@@ -132,10 +133,18 @@ fn described(
         let name = definition.name.clone();
         let is_key = session.row_keys.get(query).is_some_and(|key| key.contains(&name));
         if is_key && definition.is_padded {
-            session.origin.doubts.push(format!("The column {name} has ZEROFILL, but leaves without its zeros, because it is in the row_key. Select `{name} + 0 AS {name}` for the key, and the column itself under another name if the partner needs the zeros."));
+            session.origin.doubts.push(format!(
+                "The column {name} has ZEROFILL, but is sent without its leading zeros, because it is in the row_key. \
+                 Select `{name} + 0 AS {name}` for the key, and the column itself under another name if the partner \
+                 needs the zeros."
+            ));
         }
         if definition.loses_zeros {
-            session.origin.doubts.push(format!("The column {name} has ZEROFILL, but leaves as a number without its zeros, because it is no integer. Select `CONCAT({name}) AS {name}` if the partner needs the zeros, and otherwise `{name} + 0 AS {name}`."));
+            session.origin.doubts.push(format!(
+                "The column {name} has ZEROFILL, but is sent as a number without its leading zeros, because it is not \
+                 an integer. Select `CONCAT({name}) AS {name}` if the partner needs the zeros, and otherwise `{name} \
+                 + 0 AS {name}`."
+            ));
         }
         match Decoder::of(definition, is_key) {
             Ok(decoder) => Ok((Column { name, of: decoder.word().to_owned() }, decoder)),
@@ -216,7 +225,8 @@ async fn check_snapshot(
     Err(SourceError::Refused {
         query: query.to_owned(),
         why: format!(
-            "it reads a table that has no snapshots ({which}), so a file could mix rows of different moments; convert that table with ALTER TABLE … ENGINE = InnoDB"
+            "it reads a table that does not support snapshots ({which}), so a file could mix rows from different \
+             points in time; convert that table with ALTER TABLE … ENGINE = InnoDB"
         ),
     })
 }

@@ -28,7 +28,7 @@ pub(super) enum WireError {
 }
 
 #[derive(Debug, Clone, Copy, thiserror::Error)]
-#[error("the server's answer is not in the protocol of MySQL")]
+#[error("the server's reply does not follow the MySQL protocol")]
 pub(super) struct Malformed;
 
 pub(super) struct Wire {

@@ -131,7 +131,7 @@ fn without_values(code: &str) -> String {
         "21000" => "a subquery returned more than one row",
         "22001" => "a value is too long for its type",
         "22003" => "a number is out of range",
-        "22007" | "22008" => "a value is no valid date or time",
+        "22007" | "22008" => "a value is not a valid date or time",
         "22012" => "division by zero",
         "22021" | "22P05" => "a text is not valid in its encoding",
         "22P02" => "invalid input syntax for a type",

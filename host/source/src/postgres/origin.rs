@@ -46,11 +46,15 @@ pub(super) async fn read(client: &Client) -> Result<Origin, Error> {
         match first_row(client, STANDBY).await {
             Ok([_, state]) if state == "streaming" => {}
             Ok([_, state]) if state == "hidden" => origin.doubts.push(
-                "It reads a standby, and its login cannot see whether that has caught up, so rows may be missed. Run `GRANT pg_read_all_stats` for that login on the primary.".to_owned(),
+                "It reads a standby, and its database role cannot see whether the standby has caught up, so rows may \
+                 be missed. Run `GRANT pg_read_all_stats` for that role on the primary."
+                    .to_owned(),
             ),
             Ok([replayed, _]) => origin.replayed_until = Some(time_of(&replayed)),
             Err(error) if error.as_db_error().is_some() => origin.doubts.push(
-                "It reads a standby that does not say how far it has come, so rows may be missed. Read from the primary, or give the query a margin that is longer than any lag.".to_owned(),
+                "It reads a standby that does not report its replication progress, so rows may be missed. Read from \
+                 the primary, or give the query a lookback that is longer than any lag."
+                    .to_owned(),
             ),
             Err(error) => return Err(error),
         }
@@ -71,7 +75,8 @@ pub(super) async fn doubt_about_zone(client: &Client, bound: &BoundQuery) -> Res
     let compared: Vec<_> = sql.split(|one| !is_in_word(one)).skip_while(|word| *word != "where").collect();
     Ok(columns.split_whitespace().find(|name| compared.contains(&name.to_lowercase().as_str())).map(|name| {
         format!(
-            "Its column {name} has no time zone, and is compared as a time in {zone}. If it holds times of another zone, rows are missed. Name its zone in the query, as in `{name} AT TIME ZONE 'UTC'`."
+            "Its column {name} has no time zone, and is compared as a time in {zone}. If it contains times in another \
+             zone, rows are missed. Name its zone in the query, as in `{name} AT TIME ZONE 'UTC'`."
         )
     }))
 }

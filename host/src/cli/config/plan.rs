@@ -13,10 +13,11 @@ use crate::cli::plugin::Compiled;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Plan {
-    /// The partners directory as it would be, with a folder for each bundle.
+    /// The proposed partners directory, with a folder for each bundle.
     #[arg(value_name = "DIR")]
     proposed: PathBuf,
-    /// A copy of the bundles in force, for their queries and next files [default: the configured partners directory].
+    /// A copy of the active bundles, used to compare queries and next files [default: the configured partners
+    /// directory].
     #[arg(long, value_name = "DIR")]
     in_force: Option<PathBuf>,
     /// Show the lines in which each next file would differ. They are real data.
@@ -28,7 +29,7 @@ pub(in crate::cli) struct Plan {
     /// Do not connect to the queries' databases. No query is checked, no row counted and no file built.
     #[arg(long, conflicts_with_all = ["content", "scope"])]
     no_sources: bool,
-    /// The least that gives exit code 4.
+    /// The lowest level of finding that causes exit code 4.
     #[arg(long, value_enum, default_value = "fault")]
     fail_on: FailOn,
     #[command(flatten)]

@@ -19,10 +19,10 @@ const MOST_NOTICE_LISTS: usize = 20;
 pub(in crate::cli) struct Answers {
     #[command(flatten)]
     target: OneJob,
-    /// The most rows to list, up to 500.
+    /// The maximum number of rows to list, up to 500.
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=500))]
     limit: u16,
-    /// Go on after an earlier page of rows, which has named this value.
+    /// Show the next page, using the cursor printed with the previous one.
     #[arg(long)]
     cursor: Option<String>,
     #[command(flatten)]

@@ -15,11 +15,11 @@ use crate::cli::output::{Ended, Output};
 pub(in crate::cli) struct Approve {
     #[command(flatten)]
     target: OneJob,
-    /// Why, for the record.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words)]
     reason: String,
-    /// The checksum of the kept file or set that you have looked at, as `job explain` shows it. Without it, a second person is
-    /// shown the total and the first rows, and is asked.
+    /// The checksum of the file or set that you reviewed, as shown by `job explain`. If omitted when a second person
+    /// must approve, the command shows the total and the first rows, and asks you to confirm.
     #[arg(long, value_name = "SHA256")]
     checksum: Option<String>,
     #[command(flatten)]
@@ -33,7 +33,7 @@ impl Approve {
         let session = backend.open(Role::Api, &self.target.tenant, Some(&self.by)).await.map_err(|error| {
             match error.downcast_ref::<UsageError>() {
                 Some(why) => {
-                    UsageError(format!("{why}. A second person signs in with `waybill login`, and adds --profile"))
+                    UsageError(format!("{why}. The approver must sign in with `waybill login` and add --profile"))
                         .into()
                 }
                 None => error,

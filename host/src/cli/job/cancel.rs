@@ -13,7 +13,7 @@ pub(in crate::cli) struct Cancel {
     /// The jobs, each by its delivery key or its id; at most 500.
     #[arg(value_name = "JOB", required_unless_present = "search", conflicts_with = "search", value_parser = job_name)]
     jobs: Vec<String>,
-    /// The reason, for the record. It is needed for several jobs.
+    /// The reason, for the audit log. It is needed for several jobs.
     #[arg(long, value_parser = own)]
     reason: Option<String>,
     /// The id of an earlier request for one job whose result is unknown, to repeat it. Generated if absent.
@@ -45,7 +45,10 @@ impl Cancel {
         }
         let reason = reason.filter(|reason| !reason.trim().is_empty()).or(dry_run.then(|| "a dry run".to_owned()));
         let Some(reason) = reason.filter(|_| request_id.is_none()) else {
-            return Err(UsageError("several jobs need --reason, and take no --request-id".to_owned()).into());
+            return Err(UsageError(
+                "canceling several jobs requires --reason and does not support --request-id".to_owned(),
+            )
+            .into());
         };
         CancelMany { jobs, search, time_zone, yes, dry_run, reason, tenant, by }.run(backend, output).await
     }

@@ -25,7 +25,7 @@ pub(in crate::cli) struct CancelMany {
     /// Only list the jobs.
     #[arg(long)]
     pub dry_run: bool,
-    /// The reason, for the record.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words)]
     pub reason: String,
     #[command(flatten)]

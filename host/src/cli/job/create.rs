@@ -36,7 +36,7 @@ pub(in crate::cli) struct Create {
     /// Raise an alert if it is not delivered by this time (RFC 3339).
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     deadline: Option<Timestamp>,
-    /// Do not let the file leave after this time (RFC 3339).
+    /// Do not send the file after this time (RFC 3339).
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     not_after: Option<Timestamp>,
     /// Jobs with a higher priority start first.

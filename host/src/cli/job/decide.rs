@@ -14,10 +14,10 @@ use crate::cli::output::{Ended, Output};
 pub(in crate::cli) struct Deciding {
     #[command(flatten)]
     pub target: OneJob,
-    /// The attempt that you decide about. Default: the job's current one, which is shown.
+    /// The attempt that the decision applies to [default: the job's current attempt].
     #[arg(long, value_name = "UUID")]
     pub attempt: Option<Uuid>,
-    /// The reason, for the record.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = own)]
     pub reason: String,
     /// Where to find the evidence: a ticket, an email, a log.

@@ -14,7 +14,7 @@ pub(in crate::cli) struct Dismiss {
     /// The jobs' keys or ids, at most 500. `waybill status` shows the id of an expected file that has no job.
     #[arg(value_name = "JOB", required_unless_present = "destination", conflicts_with = "destination", value_parser = job_name)]
     jobs: Vec<String>,
-    /// Show all files of this destination that need a person, and ask before dismissing them.
+    /// Show all files of this destination that need attention, and ask before dismissing them.
     #[arg(long, value_name = "NAME")]
     destination: Option<String>,
     /// Dismiss the destination's files without asking.
@@ -23,7 +23,7 @@ pub(in crate::cli) struct Dismiss {
     /// Only list the destination's files.
     #[arg(long, requires = "destination", conflicts_with = "jobs")]
     dry_run: bool,
-    /// The reason, for the record.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words)]
     reason: String,
     #[command(flatten)]

@@ -15,13 +15,14 @@ use crate::cli::saved_files::{self, HiddenFile, require_free, without_folders};
 pub(in crate::cli) struct Download {
     #[command(flatten)]
     target: OneJob,
-    /// A new file, or a directory in which each file gets its own name. For a set, the directory is made if it is missing.
+    /// The file to create, or a directory in which to save files under their original names. For a set, a missing
+    /// directory is created.
     #[arg(long, short, value_name = "PATH")]
     output: PathBuf,
-    /// Of a set, save only the file with this name.
+    /// For a set, save only the file with this name.
     #[arg(long, value_name = "NAME")]
     file: Option<String>,
-    /// Of an encrypted file, save the content before it was compressed and encrypted. It needs `keep_clear_text`.
+    /// For an encrypted file, save the content before it was compressed and encrypted. It needs `keep_clear_text`.
     #[arg(long)]
     clear_text: bool,
     #[command(flatten)]

@@ -29,7 +29,7 @@ pub(in crate::cli) struct Edit {
     /// Start as soon as the destination's rules allow.
     #[arg(long, group = "change")]
     no_not_before: bool,
-    /// The reason, for the audit.
+    /// The reason, for the audit log.
     #[arg(long, value_parser = own)]
     reason: Option<String>,
     #[command(flatten)]

@@ -18,37 +18,37 @@ pub(in crate::cli) struct GiveUp {
     /// The job's delivery key or id. `waybill status` shows the id of an expected file that has no job.
     #[arg(value_parser = job_name, required_unless_present = "destination", conflicts_with = "OfDestination")]
     job: Option<String>,
-    /// What becomes of its rows. It is needed where each row is sent once, or when it changes.
+    /// What to do with the delivery's rows. Required if the destination sends only new or changed rows.
     #[arg(long, value_enum, ignore_case = true)]
     rows: Option<Rows>,
-    /// Why, for the record.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words, required_unless_present = "dry_run")]
     reason: Option<String>,
-    /// Only say what would happen.
+    /// Only show what would happen.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     confirm: verbs::Confirm,
-    /// Let the later jobs of an ordered destination pass a job whose outcome is still unknown.
+    /// Unblock later jobs of an ordered destination even though this job's outcome is still unknown.
     #[arg(long, conflicts_with_all = ["rows", "destination"])]
     anyway: bool,
     #[command(flatten)]
     tenant: Tenant,
     #[command(flatten)]
     by: By,
-    #[command(flatten, next_help_heading = "In place of one job")]
+    #[command(flatten, next_help_heading = "Instead of a single job")]
     many: OfDestination,
 }
 
 #[derive(Debug, clap::Args)]
 struct OfDestination {
-    /// Show all files of this destination that need a person, and ask before giving them up.
+    /// Show all files of this destination that need attention, and ask before giving them up.
     #[arg(long, value_name = "NAME", conflicts_with = "confirm")]
     destination: Option<String>,
     /// Give them up without asking.
     #[arg(long, conflicts_with = "schedule")]
     yes: bool,
-    /// Close the open periods of this schedule without a job, also those of a removed schedule.
+    /// Give up this schedule's periods that have no job. Also works for a removed schedule.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["rows", "dry_run"])]
     schedule: Option<String>,
     /// Only the period that starts at this time.
@@ -58,11 +58,11 @@ struct OfDestination {
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum Rows {
-    /// They go into the next file.
+    /// Send the rows in the next file.
     Owed,
-    /// They go into no file.
+    /// Write the rows off, so that they are not sent.
     WrittenOff,
-    /// Each waits until its values change.
+    /// Put each row on hold until its values change.
     Held,
 }
 

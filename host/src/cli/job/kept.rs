@@ -39,7 +39,7 @@ fn facts(file: &KeptFileSummary) -> String {
 pub(in crate::cli) struct Preview {
     #[command(flatten)]
     target: OneJob,
-    /// Of a set, show only the file with this name.
+    /// For a set, show only the file with this name.
     #[arg(long, value_name = "NAME")]
     file: Option<String>,
     /// How many lines to show, up to 100.

@@ -157,6 +157,6 @@ pub(super) fn listed(jobs: &[JobSummary], zone: &Zone, wide: bool) -> String {
 fn state(job: &JobSummary) -> String {
     let answer = job.result().or(job.answer.as_ref().map(|answer| answer.kind.verb()));
     let answer = answer.map(|words| format!(", {words}")).unwrap_or_default();
-    let order = if job.awaits_standing_order { ", awaits a standing order" } else { "" };
+    let order = if job.awaits_standing_order { ", awaits an automatic retry" } else { "" };
     format!("{}{answer}{order}{}", Badge::of_job(job).word, if job.alert.is_some() { " (ALERT)" } else { "" })
 }

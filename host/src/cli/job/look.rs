@@ -18,7 +18,7 @@ pub(in crate::cli) struct Look {
     pub target: OneJob,
     #[command(flatten)]
     by: By,
-    /// How long to wait for what the host finds; 0: do not wait.
+    /// How many seconds to wait for the result. Use 0 to return immediately.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     wait: u64,
 }
@@ -37,14 +37,15 @@ impl Look {
         }
         let due = session.call(job_changes::RequestLook { job: job.clone() }).await?;
         if self.wait == 0 {
-            return output.done(&due, &format!(" What it finds appears in: {}", command(&explain)));
+            return output.done(&due, &format!(" See the result with: {}", command(&explain)));
         }
         output.say(&format!("Waiting up to {} s for a host to check the partner's server.", self.wait))?;
         let began = tokio::time::Instant::now();
         while read().await?.looking {
             if began.elapsed().as_secs() >= self.wait {
                 let text = format!(
-                    "No host has finished the check within {} s. It stays due until a running host that serves the destination makes it. What it finds appears in: ",
+                    "No host has finished the check within {} s. It stays queued for a host that serves the \
+                     destination. See the result later with: ",
                     self.wait
                 );
                 return Err(OperationError::try_again("StillDue", Message::new(text).action(explain))
@@ -59,7 +60,7 @@ impl Look {
         for line in &after.events {
             output.say(&format!("  {line}"))?;
         }
-        let nothing = if after.events.is_empty() { "The check found what the last one had found. " } else { "" };
+        let nothing = if after.events.is_empty() { "The check gave the same result as the last one. " } else { "" };
         let about = json!({ "job": job, "state": after.state, "told": after.events });
         output.outcome("Looked", &format!("{nothing}The job is {}. {}", after.state, after.stands), about)?;
         Ok(Ended::Done)

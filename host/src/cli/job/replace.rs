@@ -11,7 +11,7 @@ use crate::cli::output::{Ended, Output};
 /// What a person may have to state before a file that did not arrive, or may not have, is sent again.
 #[derive(Debug, clap::Args)]
 pub(super) struct Statements {
-    /// Your statement that earlier attempts can no longer upload their file, and why. Required if one still might.
+    /// Explain why earlier attempts can no longer upload their file. Required if one still might.
     #[arg(long, value_name = "WORDS")]
     pub cannot_upload: Option<String>,
     /// Where the partner's agreement to an overwrite is recorded. Without it, nothing is overwritten.
@@ -23,7 +23,7 @@ pub(super) struct Statements {
     /// Refuse if the file may have arrived, a newer one has its name, or the delivery was canceled or is too late.
     #[arg(long)]
     pub only_if_unsent: bool,
-    /// Build the file anew with today's data, although the first one is kept.
+    /// Rebuild the file from current data instead of sending the stored copy.
     #[arg(long)]
     pub build_anew: bool,
 }
@@ -49,7 +49,7 @@ impl Statements {
 pub(in crate::cli) struct Replace {
     #[command(flatten)]
     target: OneJob,
-    /// The reason, for the record; also why a second copy does no harm at the partner.
+    /// The reason, for the audit log. Include why a duplicate would not harm the partner.
     #[arg(long, value_name = "WORDS", value_parser = own)]
     reason: String,
     #[command(flatten)]

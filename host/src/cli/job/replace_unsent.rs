@@ -20,7 +20,7 @@ pub(in crate::cli) struct ReplaceUnsent {
     /// Only deliveries that were created at this time or later (RFC 3339).
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     since: Option<Timestamp>,
-    /// The reason, for the record.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words)]
     reason: String,
     #[command(flatten)]

@@ -15,19 +15,19 @@ use crate::cli::verbs;
 pub(in crate::cli) struct Resend {
     #[command(flatten)]
     target: OneJob,
-    /// The reason, for the record; also why a second copy does no harm at the partner.
+    /// The reason, for the audit log. Include why a duplicate would not harm the partner.
     #[arg(long, value_name = "WORDS", value_parser = own, required_unless_present = "dry_run")]
     reason: Option<String>,
-    /// Send it under this name. A name without a folder stays in the folder of the first.
+    /// Send it under this name. A name without a folder stays in the folder of the original file.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Of a set, send only the file with this name.
+    /// For a set, send only the file with this name.
     #[arg(long, value_name = "NAME")]
     file: Option<String>,
     /// Send it although the outcome of the first copy is unknown, or the partner has accepted a part of it.
     #[arg(long)]
     anyway: bool,
-    /// Only say what would be sent.
+    /// Only show what would be sent.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

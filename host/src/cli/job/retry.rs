@@ -18,13 +18,13 @@ use crate::cli::verbs;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Retry {
-    /// The job's delivery key, its id, or enough of the id's beginning.
+    /// The job's delivery key, id, or a unique prefix of the id.
     #[arg(value_parser = job_name, required_unless_present = "destination", conflicts_with = "OfDestination")]
     job: Option<String>,
-    /// The reason, for the record.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words, required_unless_present = "dry_run")]
     reason: Option<String>,
-    /// Only say what would be sent.
+    /// Only show what would be sent.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -35,7 +35,7 @@ pub(in crate::cli) struct Retry {
     tenant: Tenant,
     #[command(flatten)]
     by: By,
-    #[command(flatten, next_help_heading = "In place of one job")]
+    #[command(flatten, next_help_heading = "Instead of a single job")]
     many: OfDestination,
     #[command(flatten, next_help_heading = "If the command asks for it")]
     statements: Statements,
@@ -43,17 +43,18 @@ pub(in crate::cli) struct Retry {
 
 #[derive(Debug, clap::Args)]
 struct OfDestination {
-    /// Retry all failed jobs of this destination of which nothing can have reached the partner.
+    /// Retry all failed jobs of this destination that cannot have reached the partner.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["Statements", "confirm"])]
     destination: Option<String>,
     /// Only those that were created at this time or later.
     #[arg(long, value_name = "TIME", value_parser = timestamp, conflicts_with_all = ["schedule", "automatically"])]
     since: Option<Timestamp>,
-    /// From now on, retry such jobs in your name, up to this many times each. This is a standing order, and 0 withdraws it.
+    /// Automatically retry future failures that cannot have reached the partner, up to this many times each. Retries
+    /// are recorded under your name. Use 0 to turn them off.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(0..=10),
           conflicts_with_all = ["schedule", "dry_run", "wait"])]
     automatically: Option<u8>,
-    /// Create the jobs of those runs of this schedule that got none.
+    /// Create the missing jobs for this schedule's runs.
     #[arg(long, value_name = "NAME", conflicts_with = "dry_run")]
     schedule: Option<String>,
     /// Only the run whose period starts at this time.

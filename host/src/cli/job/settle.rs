@@ -14,10 +14,10 @@ use crate::cli::verbs;
 pub(in crate::cli) struct Settle {
     #[command(flatten)]
     deciding: Deciding,
-    /// What you found out.
+    /// Whether the file reached the partner.
     #[arg(long, value_enum, ignore_case = true)]
     outcome: Found,
-    /// Overturn an outcome that is already recorded. This is possible only once.
+    /// Correct an outcome that is already recorded. This is possible only once.
     #[arg(long)]
     anyway: bool,
     /// The code of a delivery that turns out to have failed: `NotDelivered` (the default), `FinalNameOccupied` or `OriginalDelivered`.

@@ -93,7 +93,7 @@ fn kept_and_resent(job: &JobSummary) -> Vec<String> {
 pub(in crate::cli) struct Explain {
     #[command(flatten)]
     pub target: OneJob,
-    /// Also print the timeline, the evidence, the words for the partner, and every possible step.
+    /// Also print the timeline, the evidence, a message that you can send to the partner, and every possible step.
     #[arg(long)]
     full: bool,
     /// Print all that is recorded about the job, with its evidence, as JSON.

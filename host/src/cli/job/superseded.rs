@@ -14,7 +14,7 @@ use crate::cli::output::{Ended, Output};
 pub(in crate::cli) struct Reconcile {
     #[command(flatten)]
     deciding: Deciding,
-    /// What you found out.
+    /// Whether the file reached the partner.
     #[arg(long, value_enum, ignore_case = true)]
     outcome: Found,
 }

@@ -13,10 +13,10 @@ use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(in crate::cli) struct Waiting {
-    /// Wait until the file is delivered, or until a person is needed. The command succeeds only if it was delivered.
+    /// Wait until the file is delivered or needs attention. The command succeeds only if it was delivered.
     #[arg(long)]
     wait: bool,
-    /// Stop waiting after this time, such as 10min. The job goes on.
+    /// Stop waiting after this time, such as 10min. The job continues.
     #[arg(long, value_name = "TIME", requires = "wait", value_parser = duration)]
     timeout: Option<Duration>,
 }

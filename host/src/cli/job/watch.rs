@@ -53,7 +53,9 @@ pub(super) async fn until_delivered(
     let problem = match progress.commit_reply {
         Some(CommitReply::BeingRead) => return Ok(Ended::TryAgain),
         Some(CommitReply::Refuses) => Some("The partner's reply does not accept all rows"),
-        Some(CommitReply::Unclear) => Some("The partner's reply has not been understood, and may refuse rows"),
+        Some(CommitReply::Unclear) => {
+            Some("The partner's reply could not be interpreted, so some rows may have been refused")
+        }
         Some(CommitReply::RefusesNothing) | None => None,
     };
     if let Some(problem) = problem {
@@ -105,7 +107,7 @@ impl Follower {
                     caught?;
                     spinner.finish_and_clear();
                     if self.only_waits {
-                        let text = format!("Stopped waiting. The job goes on: waybill job watch {followed}");
+                        let text = format!("Stopped waiting. The job continues: waybill job watch {followed}");
                         self.output.notice(&text);
                     }
                     return Ok(Ended::TryAgain);
@@ -135,14 +137,15 @@ impl Follower {
             (!self.output.follow(&document, || text)?).then_some(Ended::Done)
         } else if self.only_waits && progress.needs_a_person {
             let explain = command(&Action::Explain(*job));
-            self.output.remark(&format!("The delivery stays open until a person acts: {explain}"))?;
+            self.output.remark(&format!("The delivery needs attention before it can finish: {explain}"))?;
             Some(Ended::Refused)
         } else if progress.waits_for_a_person {
-            self.output.say(&format!("Only a person can settle it now: {}", command(&Action::Explain(*job))))?;
+            self.output
+                .say(&format!("The outcome must now be settled manually: {}", command(&Action::Explain(*job))))?;
             Some(Ended::Refused)
         } else if is_time_up {
             let watch = command(&Action::Watch(*job));
-            self.output.remark(&format!("The time is up, and the delivery goes on: {watch}"))?;
+            self.output.remark(&format!("Timed out waiting, but the delivery continues. Follow it with: {watch}"))?;
             Some(Ended::TryAgain)
         } else {
             None

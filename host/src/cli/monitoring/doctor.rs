@@ -11,9 +11,8 @@ use crate::cli::output::{Ended, Output};
 
 /// Check the installation, and say what to do about each finding.
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Example:\n  waybill doctor --json\n\nExit code 0: healthy; 4: it found a problem; 1: it could not ask."
-)]
+#[command(after_help = "Example:\n  waybill doctor --json\n\n\
+Exit code 0: healthy; 4: it found a problem; 1: the checks could not run.")]
 pub(in crate::cli) struct Doctor {
     #[command(subcommand)]
     command: Option<DoctorCommand>,
@@ -21,12 +20,13 @@ pub(in crate::cli) struct Doctor {
 
 #[derive(Debug, clap::Subcommand)]
 enum DoctorCommand {
-    /// Keep what a check finds now from raising alerts and sending messages, for a time.
+    /// Temporarily silence alerts and notifications for a check's current findings.
     #[command(
         name = "snooze",
         alias = "acknowledge",
-        after_help = "Example:\n  waybill doctor snooze database_settings --for 90d --reason 'our provider turns fsync off' --as ada@example.com\n\n\
-Exit code 0: snoozed; 3: no such check; 4: the check finds nothing, or is about files, which `waybill job give-up` takes."
+        after_help = "Example:\n  waybill doctor snooze database_settings --for 90d --reason 'our provider turns \
+fsync off' --as ada@example.com\n\nExit code 0: snoozed; 3: no such check; 4: the check finds nothing, or is \
+about files (use `waybill job give-up` for those)."
     )]
     Acknowledge {
         /// The check's name, which the doctor prints above its findings.
@@ -34,13 +34,13 @@ Exit code 0: snoozed; 3: no such check; 4: the check finds nothing, or is about 
         /// For how long, such as 4h or 30d. Most checks allow at most a year. It is required, except with --withdraw.
         #[arg(long = "for", value_name = "DURATION", value_parser = duration, required_unless_present = "withdraw")]
         time: Option<Duration>,
-        /// Let snoozed findings count again.
+        /// End the snooze, so that the findings raise alerts again.
         #[arg(long, conflicts_with = "time")]
         withdraw: bool,
         /// Only the findings that contain this text.
         #[arg(long, value_name = "TEXT")]
         matching: Option<String>,
-        /// The reason, for the record.
+        /// The reason, for the audit log.
         #[arg(long, value_name = "WORDS", value_parser = words)]
         reason: String,
         #[command(flatten)]
@@ -76,9 +76,9 @@ async fn diagnose(backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         }
     }
     if report.checks.iter().any(|check| check.serious && !check.findings.is_empty() && check.can_be_acknowledged()) {
-        text += "To keep a finding quiet for a time: waybill doctor snooze CHECK --for 7d --reason WHY --as YOU\n\n";
+        text += "To silence a finding temporarily: waybill doctor snooze CHECK --for 7d --reason WHY --as YOU\n\n";
     }
     let good = report.checks.iter().filter(|check| check.findings.is_empty() && check.acknowledged.is_empty()).count();
-    output.answer(&report, || format!("{text}{good} of {} checks found nothing.", report.checks.len()))?;
+    output.answer(&report, || format!("{text}{good} of {} checks passed.", report.checks.len()))?;
     Ok(if report.healthy { Ended::Done } else { Ended::Refused })
 }

@@ -8,7 +8,7 @@ use crate::cli::output::{Ended, Output, table};
 
 #[derive(Debug, clap::Subcommand)]
 pub(in crate::cli) enum HostCommand {
-    /// List the hosts of the last week, with their roles and last sign of life.
+    /// List the hosts seen in the last week, with their roles and last heartbeat.
     #[command(after_help = "Example:\n  waybill host list")]
     List,
 }

@@ -11,7 +11,7 @@ use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Subcommand)]
 pub(in crate::cli) enum NotifyCommand {
-    /// List the channels that hosts have.
+    /// List the notification channels configured on the hosts.
     #[command(after_help = "Example:\n  waybill notify list")]
     List,
     /// Send a test message.
@@ -33,9 +33,10 @@ impl NotifyCommand {
         let Self::Test { name, by } = self else {
             let names = backend.ask(&Tenant::NONE, None, ListChannels {}).await?;
             let none = if backend.config.notify.is_empty() {
-                "There is none, so nobody is told of a failure. Add [[notify]] to a host's configuration, and reload the host."
+                "No channels are configured, so nobody is notified of failures. Add [[notify]] to a host's \
+                 configuration, and reload the host."
             } else {
-                "No host has the channels of this configuration yet, so nobody is told of a failure. Reload the host."
+                "No host has loaded these channels yet, so nobody is notified of failures. Reload the host."
             };
             output.answer(&names, || if names.is_empty() { none.to_owned() } else { names.join("\n") })?;
             return Ok(Ended::Done);
@@ -43,7 +44,8 @@ impl NotifyCommand {
         let own: Vec<_> =
             backend.config.notify.iter().filter(|one| name.as_ref().is_none_or(|name| *name == one.name)).collect();
         if own.is_empty() {
-            let advice = "the configuration has no [[notify]]; give the host's with --config, or name a channel of `waybill notify list`";
+            let advice = "the configuration has no [[notify]]; pass the host's configuration with --config, or \
+                 name a channel of `waybill notify list`";
             let name = name.ok_or_else(|| UsageError(advice.to_owned()))?;
             let done = backend.ask(&Tenant::NONE, Some(&by), TestChannel { name }).await?;
             output.done(&done, "")?;

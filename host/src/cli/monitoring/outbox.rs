@@ -12,22 +12,22 @@ use crate::cli::output::{Ended, Output, table};
 
 #[derive(Debug, clap::Subcommand)]
 pub(in crate::cli) enum OutboxCommand {
-    /// List dead letters: wake-ups and webhooks that the drain has given up on.
+    /// List dead letters: webhooks and messages that failed and are no longer retried.
     #[command(after_help = "Example:\n  waybill outbox list --channel webhook:billing")]
     List {
         #[command(flatten)]
         which: Selection,
-        /// List those instead that have failed and are still tried.
+        /// List the failed entries that are still being retried instead.
         #[arg(long)]
         retrying: bool,
-        /// Go on where an earlier page ended.
+        /// Show the next page, using the cursor printed with the previous one.
         #[arg(long)]
         cursor: Option<Uuid>,
     },
     /// Show an entry with its replays.
     #[command(after_help = "Example:\n  waybill outbox show 5d1e07b2")]
     Show {
-        /// Its id, or the beginning of a dead letter's.
+        /// The entry's id. For a dead letter, a unique prefix is enough.
         message: String,
     },
     /// Send dead letters again, at least once and under the same ids.
@@ -39,7 +39,7 @@ pub(in crate::cli) enum OutboxCommand {
         message: Option<String>,
         #[command(flatten)]
         which: Selection,
-        /// The reason, for the record.
+        /// The reason, for the audit log.
         #[arg(long, value_name = "WORDS", value_parser = words)]
         reason: String,
         #[command(flatten)]
@@ -52,7 +52,7 @@ pub(in crate::cli) struct Selection {
     /// Only this channel: `broker`, or `webhook:` and a name.
     #[arg(long)]
     channel: Option<String>,
-    /// How many, up to 500.
+    /// The maximum number of entries to list, up to 500.
     #[arg(long, default_value_t = 50)]
     limit: u16,
 }

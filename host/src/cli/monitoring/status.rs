@@ -31,19 +31,18 @@ const FILES_OF_ONE_TENANT: u16 = 50;
 /// The text about several tenants lists this many files, and as many things that need a person, so that it fits a screen.
 const LINES_OF_ALL_TENANTS: u16 = 10;
 
-/// Show what needs a person, and each file that was or will be due today.
+/// Show today's deliveries and anything that needs attention.
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Examples:\n  waybill status\n  waybill status yesterday --destination acme --time-zone Europe/Berlin\n\n\
-Exit code 0: all is well; 4: a file of that day went wrong, or something needs a person."
-)]
+#[command(after_help = "Examples:\n  waybill status\n  waybill status yesterday --destination acme --time-zone \
+Europe/Berlin\n\nExit code 0: all is well; 4: a file of that day went wrong, or something needs attention.")]
 pub(in crate::cli) struct Status {
     /// Another day: yesterday, tomorrow, tuesday or 2026-12-24.
     day: Option<String>,
     /// Only this destination, together with its last 30 days.
     #[arg(long, value_name = "NAME")]
     destination: Option<String>,
-    /// The most files to list, up to 500: by default 50, or 10 of several tenants. Those that went wrong come first.
+    /// The maximum number of files to list, up to 500: by default 50, or 10 with several tenants. Files with problems
+    /// come first.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=500))]
     limit: Option<u16>,
     #[command(flatten)]
@@ -151,7 +150,9 @@ impl Report {
             let tenant = if audience.names_tenants { format!("{tenant_name}, ") } else { String::new() };
             paragraphs.push(format!("{tenant}{} ({}): {}", day.date_in_words(), day.time_zone, day.headline));
             paragraphs.extend(day.held.then(|| {
-                "The database was restored, so files may have been delivered that are not shown as such. See `waybill database show`.".to_owned()
+                "The database was restored, so some delivered files may not be shown as delivered. See `waybill \
+                 database show`."
+                    .to_owned()
             }));
             if !day.files.is_empty() {
                 let cells = |file: &DueFile| row(file, &day.date, zone, Timestamp(now));
@@ -203,7 +204,7 @@ fn row(file: &DueFile, date: &str, zone: &Zone, Timestamp(now): Timestamp) -> [S
 }
 
 fn needs_in_words(items: &[Item<'_>], audience: Audience, most: usize) -> String {
-    let mut lines = vec![if items.is_empty() { "Nothing needs a person." } else { "Needs a person:" }.to_owned()];
+    let mut lines = vec![if items.is_empty() { "Nothing needs attention." } else { "Needs attention:" }.to_owned()];
     for item in items.iter().take(most) {
         lines.push(format!("  {}: {}. {}", item.badge.word, item.title, item.why).trim_end().to_owned());
         lines.push(format!("    {}", next_command(item.about, audience)));

@@ -8,7 +8,7 @@ use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Check {
-    /// The destination's id, or its name if only one has it.
+    /// The destination's id, or its name if that is unique.
     destination: String,
     #[command(flatten)]
     by: By,

@@ -28,14 +28,19 @@ pub(in crate::cli) struct Details {
 impl Details {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let session = backend.open(Role::Reader, &self.tenant, None).await?;
-        let (document, text) = read(&session, self.destination, 1).await?;
+        let (document, text) = read(&session, self.destination, 1, true).await?;
         output.answer(&document, || text)?;
         Ok(Ended::Done)
     }
 }
 
 /// Returns the facts for scripts, and for people.
-pub(super) async fn read(session: &Session, destination: String, runs: u8) -> anyhow::Result<(Value, String)> {
+pub(super) async fn read(
+    session: &Session,
+    destination: String,
+    runs: u8,
+    full: bool,
+) -> anyhow::Result<(Value, String)> {
     let profile = session.call(ShowDestination { destination }).await?;
     let id = profile.summary.destination;
     let mut schedules = session.call(ListSchedules { runs: Some(runs) }).await?;
@@ -59,7 +64,7 @@ pub(super) async fn read(session: &Session, destination: String, runs: u8) -> an
         document.insert("standing_order".to_owned(), json!(order.about.order));
     }
     let order = order.about.order.is_some().then(|| format!("{}: {}", profile.summary.name, order.sentence));
-    let lines = [in_words(&profile, &schedules, &setup)].into_iter().chain(order).chain(remarks);
+    let lines = [in_words(&profile, &schedules, &setup, full)].into_iter().chain(order).chain(remarks);
     Ok((document, lines.collect::<Vec<_>>().join("\n")))
 }
 
@@ -67,18 +72,32 @@ fn in_words(
     profile: &DestinationProfile,
     schedules: &[ScheduleSummary],
     setup: &Result<DestinationSetup, String>,
+    full: bool,
 ) -> String {
     let summary = &profile.summary;
     let why = summary.why.as_ref().map(|why| format!(", {why}")).unwrap_or_default();
+    let has_one_query = setup.as_ref().is_ok_and(|setup| setup.queries.iter().flatten().count() == 1);
+    let of_query = |label: &str, name: &str| if has_one_query { label.to_owned() } else { format!("{label} ({name})") };
     let mut facts: Vec<(String, String)> = Vec::new();
     let mut fact = |label: &str, value: &str| facts.push((label.to_owned(), value.to_owned()));
+    if let Some(question) = profile.rows_question() {
+        fact("Jobs wait", &question);
+    }
+    for one in schedules {
+        let next =
+            if one.next_runs.is_empty() { String::new() } else { format!("; next at {}", one.next_runs.join(", ")) };
+        let name = if schedules.len() > 1 { format!("{}: ", one.name) } else { String::new() };
+        fact("Schedule", &format!("{name}{} in {}{}{next}", one.cron, one.time_zone, one.days_off_in_words()));
+    }
     if let Ok(setup) = setup {
         setup.server.iter().for_each(|server| fact("Server", server));
         fact(if setup.routes.is_some() { "Path" } else { "Folder" }, &setup.folder);
         setup.routes.iter().flatten().for_each(|route| fact("Route", route));
         setup.keys.iter().for_each(|key| fact(key.purpose.label(), &key_in_words(key)));
         fact("File name", setup.file_name.as_ref().unwrap_or(&profile.final_name));
-        setup.queries.iter().flatten().for_each(|(name, sql)| fact(&format!("Query {name}"), sql.trim()));
+        for (name, sql) in setup.queries.iter().flatten() {
+            fact(&of_query("Query", name), sql.trim());
+        }
     } else {
         fact("Server", &profile.server);
         fact("File name", &profile.final_name);
@@ -86,58 +105,59 @@ fn in_words(
     }
     for (name, keyed) in &profile.keyed_queries {
         fact(
-            &format!("Rows of {name}"),
-            &format!("{} Its key is {}.", keyed.send.sentence(), keyed.row_key.join(", ")),
+            &of_query("Rows", name),
+            &format!("{} The row key is {}.", keyed.send.sentence(), keyed.row_key.join(", ")),
         );
     }
-    for (label, text) in profile.row_facts().into_iter().chain(profile.rows_question().map(|text| ("Jobs wait", text)))
-    {
+    for (label, text) in profile.row_facts() {
         fact(label, &text);
     }
     fact("Format", profile.builder.trim_start_matches("builtin:"));
-    for one in schedules {
-        let next =
-            if one.next_runs.is_empty() { String::new() } else { format!("; next at {}", one.next_runs.join(", ")) };
-        fact("Schedule", &format!("{}: {} in {}{}{next}", one.name, one.cron, one.time_zone, one.days_off_in_words()));
-    }
     if let Some(expected) = &profile.expected {
         fact("Expected", expected);
     }
-    for (label, words) in profile.keeping.in_words() {
-        fact(label, &words);
+    let keeping = &profile.keeping;
+    let are_set =
+        [keeping.keep_files_seconds.is_some(), keeping.keep_clear_text, keeping.approval, keeping.same_content_waits];
+    for ((label, words), is_set) in keeping.in_words().into_iter().zip(are_set) {
+        if full || is_set {
+            fact(label, &words);
+        }
     }
     for (label, words) in profile.answers.iter().flat_map(AnswerFolder::in_words) {
         fact(label, &words);
     }
-    fact("Contract", &profile.contract.join("\n"));
+    if full {
+        fact("Contract", &profile.contract.join("\n"));
+    }
     fact(
         "Server check",
-        &profile.check.as_ref().map_or("not since its last change".to_owned(), CheckSummary::in_few_words),
+        &profile
+            .check
+            .as_ref()
+            .map_or("not checked since the settings last changed".to_owned(), CheckSummary::in_few_words),
     );
     match setup {
-        Ok(setup) => fact(
-            "To change it",
-            &format!(
-                "{} has the server, keys, queries and schedules{}.\n{} has the contract, format and names{}.",
-                setup.destinations_file,
-                if setup.destinations_file.ends_with("destinations.toml") {
-                    ""
-                } else {
-                    ", except those that the bundle's destinations.toml shares"
-                },
-                setup.partner_file,
-                if profile.revision == 0 {
-                    String::new()
-                } else {
-                    format!("; raise its revision, now {}", profile.revision)
-                }
-            ),
-        ),
+        Ok(setup) => fact("To change it", &files_to_edit(profile, setup)),
         Err(why) => fact("Not shown", &format!("The folder, keys and queries, because {why}.")),
     }
     let lines =
         facts.iter().map(|(label, value)| format!("\n  {label:15}  {}", value.replace('\n', &format!("\n{:19}", ""))));
     lines.fold(format!("{}: {}{why}", summary.name, status_word(&summary.status)), |text, line| text + &line)
+}
+
+fn files_to_edit(profile: &DestinationProfile, setup: &DestinationSetup) -> String {
+    let shared = if setup.destinations_file.ends_with("destinations.toml") {
+        ""
+    } else {
+        ", except those that the bundle's destinations.toml shares"
+    };
+    let revision =
+        if profile.revision == 0 { String::new() } else { format!("; raise its revision, now {}", profile.revision) };
+    format!(
+        "{} has the server, keys, queries and schedules{shared}.\n{} has the contract, format and names{revision}.",
+        setup.destinations_file, setup.partner_file
+    )
 }
 
 fn key_in_words(key: &KeyFacts) -> String {

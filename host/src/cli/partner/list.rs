@@ -13,7 +13,7 @@ use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct List {
-    /// List only this tenant's destinations, without their bundles. A token for one tenant gets that list by itself.
+    /// List only this tenant's destinations, without their bundles. A token for one tenant always gets this list.
     #[arg(long, value_name = "TENANT")]
     tenant: Option<String>,
     /// Also list the retired destinations.
@@ -87,7 +87,10 @@ fn told(bundles: &[PartnerSummary], directory: &str) -> String {
         revisions.set_constraint(ColumnConstraint::Hidden);
     }
     if is_shortened {
-        below.push("Texts ending in … are complete in `waybill partner show BUNDLE` and with --json.".to_owned());
+        below.push(
+            "Text ending in … was shortened. See all of it with `waybill partner show BUNDLE --full` or --json."
+                .to_owned(),
+        );
     }
     format!("{table}\n{}", below.join("\n"))
 }

@@ -20,22 +20,22 @@ use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum PartnerCommand {
-    /// Add a partner. In a terminal, it asks for whatever the options leave open.
+    /// Add a partner. In a terminal, it asks for any missing settings.
     #[command(after_long_help = add::HELP, mut_args = add::shorten_help)]
     Add(Box<add::Add>),
     /// List the bundles in the partners directory, with their destinations and any problems.
     #[command(after_help = "Example:\n  waybill partner list")]
     List(list::List),
-    /// Show a partner's server, keys, query, schedules and contract, and which files to edit.
+    /// Show a partner's status, server, keys, query and schedules, and which files to edit.
     #[command(after_help = "Example:\n  waybill partner show northwind\n\n\
 Exit code 0: shown; 3: no such destination or bundle; 4: shown, but hosts refuse it.")]
     Show(show::Show),
     /// Check a destination's server against its contract.
     ///
-    /// Logs in, lists the directory, and tests with scratch files, which are removed again, how the server publishes. The result
-    /// is recorded and counts until the server's banner or extensions, the endpoint or the names change. Queries are prepared by
-    /// their databases but not run. Plugin settings, and which queries and columns the plugins read, are not checked: use
-    /// `waybill plugin test` for those.
+    /// Logs in, lists the directory, and uploads and removes scratch files to test how the server behaves. The result
+    /// is recorded and stays valid until the server's banner or extensions, the endpoint or the names change. Queries
+    /// are prepared by their databases but not run. Plugin settings, and which queries and columns the plugins read,
+    /// are not checked: use `waybill plugin test` for those.
     #[command(after_help = "Example:\n  waybill partner check acme --as ada@example.com\n\n\
 Exit code 0: nothing contradicts the contract; 3: no such destination; 4: something does, the server or a query cannot be used, \
 or hosts refuse the bundle; 5: the server or a query's database could not be reached, try again.")]
@@ -49,35 +49,33 @@ could not be reached, or it took more than 30 s.")]
     Preview(preview::Preview),
     /// Send a partner's file now.
     ///
-    /// With a schedule, the file has the period since the last run, and the next scheduled run starts where it ends.
+    /// With a schedule, the file covers the period since the last run, and the next scheduled run starts where it ends.
     /// Without one, this creates an ordinary job.
     #[command(after_help = "Example:\n  waybill partner run acme --as ada@example.com --wait\n\n\
 Exit code 0: the job is created (or delivered, with --wait); 3: no such destination or schedule; 4: refused, with the reason; \
 5: a scheduled run is due, try again.")]
     Run(run_now::RunAhead),
-    /// Check the record of rows against the source, and say how many rows are delivered, on the way, owed and written off.
+    /// Compare your database with the ledger of sent rows, to find rows that were missed.
     ///
-    /// It sends nothing. It finds the rows that no run would take, such as those that were entered late.
-    #[command(
-        after_help = "Example:\n  waybill partner balance acme\n  waybill partner balance acme --send --reason 'entered late'\n\n\
-Exit code 0: no owed row needs a person; 4: some do; 5: the source could not be read."
-    )]
+    /// Counts the rows that are delivered, in progress, owed and written off. It also finds rows that no regular run
+    /// would select, such as those committed late. Nothing is sent.
+    #[command(after_help = "Example:\n  waybill partner balance acme\n  waybill partner balance acme --send --reason \
+'entered late'\n\nExit code 0: no owed row needs attention; 4: some do; 5: the source could not be read.")]
     Balance(super::owed_rows::Balance),
     /// Show the files, rows, sums and approvers of a month.
     #[command(after_help = "Examples:\n  waybill partner statement bank\n  \
 waybill partner statement bank --month 2026-12 --csv > bank-2026-12.csv\n\n\
 Exit code 0: shown; 3: no such destination.")]
     Statement(statement::Statement),
-    /// Let a partner's jobs go on: after a fix, after `partner disable` or `retire`, or after a restore.
+    /// Resume a partner's jobs after a fix, a restore, `partner disable` or `partner retire`.
     ///
-    /// If the jobs wait for a statement, the command says which. A destination whose server was ever checked is enabled only if
-    /// the last check agrees with the contract.
-    #[command(
-        after_help = "Example:\n  waybill partner resume acme --reason 'they have a new password' --as ada@example.com\n\n\
-Exit code 0: its jobs go on, or your statement is recorded; 3: no such destination; 4: they still wait, with the reason."
-    )]
+    /// If you need to confirm something first, the command tells you what. If the destination's server has been
+    /// checked, the latest check must agree with the contract before the destination can be enabled.
+    #[command(after_help = "Example:\n  waybill partner resume acme --reason 'they have a new password' --as \
+ada@example.com\n\nExit code 0: resumed, or your confirmation is recorded; 3: no such destination; 4: they still \
+wait, with the reason.")]
     Resume(resume::Resume),
-    /// Show the next serial number, or state the last one after a restore.
+    /// Show the next serial number, or set the last used one after a restore.
     #[command(
         after_help = "Example:\n  waybill partner serial acme\n  waybill partner serial acme --last 4711 --reason 'their import log' --as ada@example.com\n\n\
 Exit code 0: shown or recorded; 3: no such destination or job; 4: a file has had a higher number, the number does not fit, \
@@ -93,10 +91,11 @@ or an open job needs --keep or --renumber."
 Exit code 0: disabled; 3: no such destination."
     )]
     Disable(switch::Switch),
-    /// Retire a destination that is no longer used, and say what is still owed.
+    /// Retire a destination that is no longer used, and show what is still owed.
     ///
-    /// Its schedules and expected files end, it takes no new jobs, and it leaves the lists. Nothing is canceled or written off,
-    /// its history stays, and its answers are read for as long as hosts have its bundle. `waybill partner resume` undoes it.
+    /// Its schedules and expected files end, it accepts no new jobs, and it is hidden from lists. Nothing is canceled
+    /// or written off, its history stays, and its answers are read for as long as hosts have its bundle. `waybill
+    /// partner resume` undoes it.
     #[command(after_help = "Examples:\n  waybill partner retire acme --dry-run --as ada@example.com\n  \
 waybill partner retire acme --reason 'the contract has ended' --as ada@example.com\n\n\
 Exit code 0: retired, or shown; 3: no such destination.")]

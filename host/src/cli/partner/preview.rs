@@ -79,7 +79,7 @@ impl Preview {
 
 /// Moves the content out of the answer and into a new file.
 fn save(file: &mut PreviewedFile, path: &Path) -> anyhow::Result<()> {
-    let content = file.decoded_content().context("the host's answer lacks the file's content")?;
+    let content = file.decoded_content().context("the host's response does not include the file's content")?;
     file.content = None;
     let created = std::fs::File::options().write(true).create_new(true).mode(0o600).open(path);
     created

@@ -17,10 +17,10 @@ use crate::cli::verbs;
 pub(in crate::cli) struct Resume {
     /// The destination's name or id.
     destination: String,
-    /// What you fixed, or how you know. It is needed to enable a disabled destination, and for each statement.
+    /// What you fixed, or how you know. It is needed to enable a disabled destination, and for each confirmation.
     #[arg(long, value_name = "WORDS", value_parser = words)]
     reason: Option<String>,
-    /// Only say what would happen.
+    /// Only show what would happen.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -29,7 +29,7 @@ pub(in crate::cli) struct Resume {
     tenant: Tenant,
     #[command(flatten)]
     by: By,
-    #[command(flatten, next_help_heading = "Statements, if the command asks for one")]
+    #[command(flatten, next_help_heading = "Confirmations, if the command asks for one")]
     statement: Statement,
 }
 
@@ -39,22 +39,24 @@ struct Statement {
     /// The answer to the question about a new receiver, source or key. Yes keeps the ledger, and no sends every row again.
     #[arg(long, value_parser = ["yes", "no"], group = "one")]
     answer: Option<String>,
-    /// The record of rows lacks no row that has left. This is needed after a restore, or with a new `row_key`.
+    /// Confirm that the ledger includes every row that was sent. Needed after a restore or a change of `row_key`.
     #[arg(long, group = "one")]
     rows_complete: bool,
-    /// Go on without the check, or although the ledger lacks the rows of a delivery that is known to have arrived.
+    /// Resume without the check, or even though the ledger is missing the rows of a delivery that is known to have
+    /// arrived.
     #[arg(long, conflicts_with = "runs")]
     anyway: bool,
-    /// After a restore: the last run whose file may have reached the partner. Later ones are made up for.
+    /// After a restore: the last run whose file may have reached the partner. Waybill then catches up on later runs.
     #[arg(long, value_name = "TIME", value_parser = timestamp, groups = ["one", "runs"])]
     last_run: Option<Timestamp>,
-    /// The partner's last period ends at that very time, although the schedule has no run then. Otherwise the run before it counts.
+    /// Use the given time as the exact end of the partner's last period, even if no run is scheduled then. By default,
+    /// the previous scheduled run is used.
     #[arg(long, requires = "last_run")]
     exactly: bool,
-    /// Queued jobs of a schedule may use the query that was changed after their creation.
+    /// Allow a schedule's queued jobs to use a query that changed after they were created.
     #[arg(long, groups = ["one", "runs"])]
     new_query: bool,
-    /// The schedule that the statement is about. Not needed if there is only one.
+    /// The schedule that the confirmation is about. Not needed if there is only one.
     #[arg(long, value_name = "NAME", requires = "runs")]
     schedule: Option<String>,
 }

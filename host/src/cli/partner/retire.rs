@@ -11,10 +11,10 @@ use crate::cli::output::{Ended, Output};
 pub(in crate::cli) struct Retire {
     /// The destination's name or id.
     destination: String,
-    /// The reason, for the record.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words, required_unless_present = "dry_run")]
     reason: Option<String>,
-    /// Only say what is still owed.
+    /// Only show what is still owed.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

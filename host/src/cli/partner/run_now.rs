@@ -21,7 +21,7 @@ pub(in crate::cli) struct RunAhead {
     /// The delivery key. Generated if absent.
     #[arg(long)]
     key: Option<String>,
-    /// Only say what would be in the file.
+    /// Only show what would be in the file.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

@@ -40,7 +40,8 @@ impl Sample {
         spinner.finish_and_clear();
         let rows = sample.rows.iter().map(|row| row.iter().map(|value| value.as_deref().unwrap_or("NULL")));
         let note = if sample.may_be_withheld {
-            "\nRows that have left are shown too. Without --rows, `waybill partner preview` shows only those that are due."
+            "\nThis includes rows that were already sent. Without --rows, `waybill partner preview` shows \
+             only those that are due."
         } else {
             ""
         };

@@ -61,10 +61,10 @@ fn in_words(statement: &statement::Statement) -> String {
     });
     let mut parts = vec![format!("{} ({})", statement.title(), statement.time_zone)];
     if statement.deliveries.is_empty() {
-        parts.push("No file has left in this month.".to_owned());
+        parts.push("No files were sent in this month.".to_owned());
     } else {
         parts.push(output::table(["", "Files", sent, accepted, refused], totals).trim_fmt());
-        parts.push(output::table(["Left", "Files", sent, accepted, refused, "Approved by"], deliveries).trim_fmt());
+        parts.push(output::table(["Date", "Files", sent, accepted, refused, "Approved by"], deliveries).trim_fmt());
     }
     parts.extend((!statement.notes.is_empty()).then(|| statement.notes.join("\n")));
     parts.join("\n\n")

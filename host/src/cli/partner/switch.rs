@@ -13,7 +13,7 @@ pub(in crate::cli) struct Switch {
     destination: String,
     #[command(flatten)]
     tenant: Tenant,
-    /// The reason, for the record.
+    /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words)]
     reason: String,
     #[command(flatten)]

@@ -12,17 +12,17 @@ use super::sources::outdated;
 use crate::cli::output::{Ended, Output};
 
 pub(super) const HELP: &str = "Example:\n  waybill plugin inspect partners/northwind\n\n\
-destinations.toml is checked and shown too, if there is one; texts that might hold a secret, such as queries and settings, appear as \
-their digests. Without that file, the plugins judge the manifest's options. Which queries and columns the plugins read is \
-up to the plugins and not checked here: use `waybill plugin test` for those.\n\n\
-Exit code 0: a host would serve it; 3: no such directory; 4: a host would refuse it.";
+destinations.toml is checked and shown too, if there is one; texts that might contain a secret, such as queries \
+and settings, appear as their digests. Without that file, the plugins validate the manifest's options. Which \
+queries and columns the plugins read is up to the plugins and not checked here: use `waybill plugin test` for \
+those.\n\nExit code 0: a host would serve it; 3: no such directory; 4: a host would refuse it.";
 
 /// Says what an inspection cannot find out.
 const UNKNOWN: &str =
     "\nNot checked: the queries and columns that the plugins read. `waybill plugin test` checks those.";
 
 /// Introduces a fault that the operator may still cure.
-const UNLESS: &str = "a host would refuse it, unless the settings in destinations.toml cure this";
+const UNLESS: &str = "a host would refuse it, unless the settings in destinations.toml fix this";
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Inspect {
@@ -82,9 +82,9 @@ impl Inspect {
         let document = serde_json::json!({ "outcome": if serves { "Sound" } else { "Refused" }, "bundle": &described, "warnings": &warnings });
         output.answer(&document, || {
             let end = match (serves, operated) {
-                (true, true) => "Sound: a host would serve it.",
+                (true, true) => "Sound: the bundle is valid, and a host would serve it.",
                 (true, false) => {
-                    "Sound: a host would serve it once the operator adds destinations.toml (destinations.example.toml shows how)."
+                    "Sound: the bundle is valid, and a host would serve it once the operator adds destinations.toml (destinations.example.toml shows how)."
                 }
                 (false, _) if serves_others => "Refused: a host would serve only its other destinations.",
                 (false, _) => "Refused: a host would not serve it.",

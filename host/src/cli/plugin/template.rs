@@ -214,8 +214,9 @@ fn readme(language: Language, own: &[World]) -> String {
             World::Builder => "the builder: it makes the file from rows",
             World::Destination => "the destination plugin: it names and delivers the file",
             World::Answers => {
-                "the reader: it reports the words of an answer that name the delivery, the row and the result |\n\
-                 | `tests/answers/` | the partner's sample answers, each with what is found in it (`NAME.findings`)"
+                "the reader: it extracts the delivery, the row and the result from an answer |\n\
+                 | `tests/answers/` | the partner's sample answers, each with what is found in it \
+                 (`NAME.findings`)"
             }
         };
         rows += &format!("| `{}` | {what} |\n", source(language, *part));

@@ -24,8 +24,7 @@ use super::cached::Compiled;
 use super::sources::outdated;
 use crate::cli::output::{Ended, Output};
 
-pub(super) const HELP: &str = "\
-Examples:
+pub(super) const HELP: &str = "Examples:
   waybill plugin test partners/northwind
   waybill plugin test partners/northwind --only contacts --json
   waybill plugin test partners/northwind --fault plain  # one delivery without a fault
@@ -42,7 +41,7 @@ DIR contains partner.toml, the components that it names, and one file tests/NAME
   golden = \"golden/contacts.csv\"           # the expected content, relative to tests/
   calendar.file = \"days-off.txt\"           # as in destinations.toml, and relative to the bundle
   repeatable = true                        # false if two builds differ, for example by encryption
-  compute_seconds = 10                     # a call that computes for longer is taken for an endless loop
+  compute_seconds = 10                     # a call that computes for longer is treated as an endless loop
   file = \"files/contacts.csv\"              # only for a bundle without a builder: the file to deliver
 
   [scope]                                  # the job's scope; put dates in quotes, as in JSON
@@ -62,7 +61,7 @@ DIR contains partner.toml, the components that it names, and one file tests/NAME
   name = \"{final}.done\"
   golden = \"golden/contacts.csv.done\"
 
-  [[member]]                               # for a set, in place of final_name and golden: each file, in order
+  [[member]]                               # for a set, instead of final_name and golden: each file, in order
   name = \"orders-K-1001.csv\"
   golden = \"golden/orders.csv\"
 
@@ -76,38 +75,42 @@ DIR contains partner.toml, the components that it names, and one file tests/NAME
   at_once = \"Completed(checksum)\"
   later = \"Unknown(partner_refused)\"
 
-Names and texts of the partner's files and of auxiliary files can contain {key}, {attempt}, {final}, {final.stem}, \
-{final.extension}, {final.name}, {final.name.stem} and {sha256}, the digest of our file. Other braces in a text, such as those of \
-JSON, stay as they are. With `last = \"golden/last-week.csv\"`, an earlier file of ours is still there under the same name.
+Names and texts of the partner's files and of auxiliary files can contain {key}, {attempt}, {final}, \
+{final.stem}, {final.extension}, {final.name}, {final.name.stem} and {sha256}, the digest of our file. Other \
+braces in a text, such as those of JSON, stay as they are. With `last = \"golden/last-week.csv\"`, an earlier \
+file of ours is still there under the same name.
 
 A file of rows starts with the columns, followed by one array per row; bytes are base64:
 
   [{\"name\": \"number\", \"of\": \"integer\"}, {\"name\": \"name\", \"of\": \"text\"}]
   [1, \"Ada\"]
 
-With `part = \"builder\"` in partner.toml, files are built and compared but not delivered. With `part = \"destination\"`, the files of \
-the cases are delivered.
+With `part = \"builder\"` in partner.toml, files are built and compared but not delivered. With `part = \
+\"destination\"`, the files of the cases are delivered.
 
-With [answers] in partner.toml, each file tests/answers/NAME is a sample of the partner's answers, and a case named answers/NAME. \
-What the reader finds in it is compared with tests/answers/NAME.findings, which --bless writes. Empty and cut-off copies must not \
-crash the reader or yield new findings. The report also says which case's delivery the sample names.
+With [answers] in partner.toml, each file tests/answers/NAME is a sample of the partner's answers, and a case \
+named answers/NAME. What the reader finds in it is compared with tests/answers/NAME.findings, which --bless \
+writes. Empty and cut-off copies must not crash the reader or yield new findings. The report also says which \
+case's delivery the sample names.
 
-Each case is delivered once under every fault (refusals, lost connections, full disks, servers that replace or lie), by the same \
-code as in production. The report counts what passed, explains each failure, and names the term of the contract that would settle \
-what only a person could. With --whole it shows for each delivery what the plugin did, what the host concluded, and whether that is \
-true. --json and --junit always have all of it.
+Each case is delivered once under every simulated fault (refusals, lost connections, full disks, servers that \
+overwrite files or misreport results), by the same code as in production. The report counts what passed, explains \
+each failure, and names the term of the contract that would settle an unknown outcome automatically. With --whole \
+it shows for each delivery what the plugin did, what the host concluded, and whether that is true. --json and \
+--junit always have all of it.
 
-With --record NAME, one case (--only) is delivered to the real server of a destination in destinations.toml, or in the file given \
-with --destinations. Only its address and credentials are used. The final name must be free, and the delivered file stays there. \
-Without --yes, nothing is written; the command only shows what it would write. All requests and answers are saved in \
-tests/sessions/NAME.jsonl. From then on, each test replays them without the server, and fails if a request or the outcome differs. \
-Review the file before you commit it: it contains the content of small files that were read, such as acknowledgments.
+With --record NAME, one case (--only) is delivered to the real server of a destination in destinations.toml, or \
+in the file given with --destinations. Only its address and credentials are used. The final name must be free, \
+and the delivered file stays there. Without --yes, nothing is written; the command only shows what it would \
+write. All requests and answers are saved in tests/sessions/NAME.jsonl. From then on, each test replays them \
+without the server, and fails if a request or the outcome differs. Review the file before you commit it: it \
+contains the content of small files that were read, such as acknowledgments.
 
-Exit code 0: passed; 1: it could not be tested, for example because a case file is wrong; 3: no such bundle; 4: it failed, a host \
-would refuse it, or nothing was recorded.";
+Exit code 0: passed; 1: it could not be tested, for example because a case file is wrong; 3: no such bundle; 4: \
+it failed, a host would refuse it, or nothing was recorded.";
 
 const REPEATED: &str =
-    "a call ran out of time or stack, so the test is repeated with the plugin optimised as on a host";
+    "a call ran out of time or stack, so the test is repeated with the plugin optimized as on a host";
 
 /// Deliveries between two lines in a build server's log.
 const TOLD_EVERY: u64 = 20;
@@ -127,7 +130,7 @@ pub(in crate::cli) struct Test {
     /// Update the golden files instead of comparing.
     #[arg(long)]
     bless: bool,
-    /// Show every delivery, and what the calls of the plugins took.
+    /// Show every delivery, and the time and memory that plugin calls used.
     #[arg(long)]
     whole: bool,
     /// Build and test again after each change of a file, until interrupted. Without --fault, only `plain` is tested.
@@ -264,7 +267,7 @@ fn show(bar: &ProgressBar, progress: Progress<'_>, output: Output) {
             bar.set_length(deliveries as u64);
             bar.set_position(0);
             bar.set_message(name.to_owned());
-            line(format!("{name} is delivered {}", counted(deliveries as u64, "time")));
+            line(format!("testing {name} in {}", counted(deliveries as u64, "simulated run")));
         }
         Progress::Delivered => {
             bar.inc(1);

@@ -20,11 +20,15 @@ pub fn since_disk_was_full() -> Option<Duration> {
 pub enum StoreError {
     /// The statement never reached the database, so nothing was written.
     #[error(
-        "{act}: the database could not be reached, and nothing was sent; check that it is running and accepts this login"
+        "{act}: the database could not be reached, so nothing was written; check that it is running and accepts \
+         these credentials"
     )]
     NeverSent { act: &'static str, source: Box<dyn Error + Send + Sync> },
     /// The reply was lost. Only the row can tell.
-    #[error("{act}: the database's answer was lost, and reading the row again failed too; it may have been written")]
+    #[error(
+        "{act}: the database's response was lost, so it is not known whether the change was saved; check before \
+         you try again"
+    )]
     MaybeCommitted { act: &'static str, source: Box<dyn Error + Send + Sync> },
     /// The database said no, and wrote nothing.
     #[error("{act}: the database refused the statement (SQLSTATE {})", .code.as_deref().unwrap_or("unknown"))]

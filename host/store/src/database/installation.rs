@@ -20,14 +20,15 @@ pub struct Installation {
 
 #[derive(Debug, thiserror::Error)]
 pub enum SchemaError {
-    #[error("this database has no schema of Waybill; check its address, or run `waybill migrate`")]
+    #[error("this database has no Waybill schema; check its address, or run `waybill migrate`")]
     Missing,
     #[error(
         "the database has schema {found:04}, and this program needs {needed:04}; stop all hosts of version 0.4.0 or earlier, back up the database, and then run `waybill migrate`"
     )]
     Older { found: i64, needed: i64 },
     #[error(
-        "the database has schema {found:04}, which is newer than this program's {needed:04} and does not admit it; install the version that migrated it"
+        "the database has schema {found:04}, which is too new for this program (schema {needed:04}); install the \
+         version that migrated it"
     )]
     Newer { found: i64, needed: i64 },
     #[error(transparent)]

@@ -112,7 +112,7 @@ impl Ticket {
         loop {
             tokio::time::sleep(LEASE / 4).await;
             if let Err(error) = self.take().await {
-                tracing::warn!(destination = %self.destination, %error, "the turn to log in was not renewed");
+                tracing::warn!(destination = %self.destination, %error, "the lock on logins to the server was not renewed");
             }
         }
     }
@@ -127,7 +127,7 @@ impl Ticket {
             refusal.map(storable::document)
         );
         if let Err(error) = async { run!(self.pool, "end_login_turn", query.execute) }.await {
-            tracing::warn!(destination = %self.destination, %error, "the turn to log in stays taken until it expires");
+            tracing::warn!(destination = %self.destination, %error, "the lock on logins to the server was not released, and will expire");
         }
     }
 }

@@ -128,7 +128,8 @@ pub async fn blame_other_session(pool: &Pool, login: &RefusedLogin<'_>) -> Resul
             None if asked.elapsed() < OTHERS_WITHIN => tokio::time::sleep(ASK_AGAIN).await,
             None | Some(false) => return Ok(false),
             Some(true) => {
-                tracing::warn!(destination = %login.destination, "the server refused a login while we had another session; it gets one at a time for a day (set `endpoint_sessions` in its rules)");
+                tracing::warn!(destination = %login.destination, "the server refused a second session, so Waybill will use one at a time for a day (set \
+                     `endpoint_sessions` in the destination's rules)");
                 return Ok(true);
             }
         }

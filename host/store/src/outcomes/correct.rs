@@ -77,14 +77,17 @@ pub enum CorrectionRefused {
         "this attempt was never authorized to deliver, so a file at the partner cannot be its own; it stays Failed"
     )]
     NeverAuthorized,
-    #[error("this attempt never passed the publish fence, so a file at the partner is not its own; it stays Failed")]
+    #[error(
+        "this attempt was never authorized to publish, so a file at the partner cannot be from it; it stays Failed"
+    )]
     NeverPublished,
     #[error(
         "this attempt's record was already corrected, which is possible only once; settle anything further outside Waybill"
     )]
     AlreadyCorrected,
     #[error(
-        "another replacement of the same original is active, has or may have delivered, or found the original's file; only one can count as delivered"
+        "another retry of this delivery is active, has or may have delivered, or found the original file; only one \
+         can count as delivered"
     )]
     SlotTaken,
 }

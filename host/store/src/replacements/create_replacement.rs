@@ -43,16 +43,19 @@ pub enum ReplacementRefused {
     #[error("the job is itself a replacement of {original}; replace that job instead")]
     IsReplacement { original: Uuid },
     #[error(
-        "the original is {status}{}; only a job that is OutcomeUnknown, or Failed with BuildFailed, AttemptsExhausted or NotDelivered, can be replaced",
+        "the original is {status}{}; only a job that is OutcomeUnknown, or Failed with BuildFailed, \
+         AttemptsExhausted or NotDelivered, can be retried",
         .failure_reason.map(|reason| format!(" ({reason})")).unwrap_or_default()
     )]
     NotReplaceable { status: Status, failure_reason: Option<FailureReason> },
     #[error(
-        "the original already has a replacement that is active, has or may have delivered, or found the original's file; settle that one first"
+        "this delivery already has a retry that is still active, has delivered the file or may have, or found the \
+         original's file on the server; \
+         settle that one first"
     )]
     SlotTaken,
     /// Some may still bring the file.
-    #[error("we cannot rule out that an earlier upload still runs; confirm that it has stopped")]
+    #[error("an earlier upload may still be running; confirm that it has stopped")]
     EarlierAttemptsOpen(Vec<OpenAttempt>),
     #[error("the original changed in the meantime, and nothing was created; try again")]
     Moved,

@@ -68,7 +68,7 @@ pub async fn carry_out_standing_orders(pool: &Pool, most: u16) -> Result<(), Sto
     .await
     .map_err(|error| StoreError::sort(ACT, error))?;
     for row in created {
-        tracing::info!(job = %row.job, replaces = %row.replaces, order = row.standing_order, "replaced by a standing order");
+        tracing::info!(job = %row.job, replaces = %row.replaces, order = row.standing_order, "retried automatically");
     }
     Ok(())
 }

@@ -47,7 +47,7 @@ pub async fn present_journal(pool: &Pool) -> Result<(), StoreError> {
         );
         run!(pool, "finish_handover", query.execute)?;
         if is_worker {
-            tracing::info!(has_gap, "the journal is handed in (waybill database recover)");
+            tracing::info!(has_gap, "the journal was copied to the database for recovery (waybill database recover)");
         }
     }
     if is_worker { journal_requests(pool, state.id).await } else { Ok(()) }

@@ -128,7 +128,8 @@ impl Journal {
         let _turn = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         let batch = std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
         let written = self.write(&batch).or_else(|error| {
-            tracing::error!(folder = %self.folder.display(), %error, "the journal cannot be written, so a restore to before now would need facts from the partners");
+            tracing::error!(folder = %self.folder.display(), %error, "the journal cannot be written; after restoring an earlier backup, you would have to ask the \
+                 partners what they received");
             let (file, state) = self.lock()?;
             save(&file, State { last_file: state.last_file + 1, gap: Some(Gap { next_publish: None }), ..state })
         });

@@ -51,7 +51,7 @@ impl Witness {
                 .write_all(line.as_bytes())
         };
         if let Err(error) = write() {
-            tracing::error!(file = %self.file.display(), %error, "the witness cannot be written; a restore may go unnoticed");
+            tracing::error!(file = %self.file.display(), %error, "the file that detects database restores cannot be written; a restore may go unnoticed");
         }
     }
 
@@ -60,7 +60,7 @@ impl Witness {
             Ok(fence) => Some(fence),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => {
-                tracing::warn!(file = %self.file.display(), %error, "the witness cannot be read; a restore may go unnoticed");
+                tracing::warn!(file = %self.file.display(), %error, "the file that detects database restores cannot be read; a restore may go unnoticed");
                 None
             }
         }
@@ -76,7 +76,8 @@ impl Witness {
             fence.at
         );
         if forgotten.fetch_one(connection).await? {
-            tracing::error!(job = %fence.job, "the database has forgotten a delivery of this host; all jobs are held back (waybill database recover)");
+            tracing::error!(job = %fence.job, "a delivery by this host is missing from the database; recovery mode blocks all jobs (waybill \
+                 database recover)");
         }
         Ok(())
     }

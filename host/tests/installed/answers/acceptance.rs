@@ -48,20 +48,20 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
         .omits(&["3 of 4", "4 of 4"]);
     acme.ok("waybill row find 50").omits(&["accepted it"]);
     assert_eq!(acme.count("open_problems WHERE delivery_key IN ('unnamed', 'escaped')"), 2);
-    acme.run("waybill job give-up unnamed --rows written-off --dry-run").says(0, &["stay unexplained"]);
+    acme.run("waybill job give-up unnamed --rows written-off --dry-run").says(0, &["did not name", "row resend"]);
     acme.ok("waybill job give-up unnamed --rows written-off --reason 'paid by hand'");
-    acme.run("waybill partner balance acme").says(0, &["3 in doubt", "1 refused", "1 skipped or written off"]);
+    acme.run("waybill partner balance acme").says(0, &["3 unconfirmed", "1 refused", "1 skipped"]);
 
     let fewer = "<OrgnlNbOfTxs>3</OrgnlNbOfTxs><GrpSts>ACCP</GrpSts>";
-    answered("fewer", 20, fewer, "").await?.says(0, &["or fewer rows"]).omits(&["4 of 4"]);
+    answered("fewer", 20, fewer, "").await?.says(0, &["totals do not match"]).omits(&["4 of 4"]);
     let more = format!("<OrgnlNbOfTxs>8</OrgnlNbOfTxs><GrpSts>ACCP</GrpSts>{}", count(8, "ACCP"));
-    answered("more", 60, &more, "").await?.says(0, &["count more or"]).omits(&["4 of 4"]);
+    answered("more", 60, &more, "").await?.says(0, &["totals do not match"]).omits(&["4 of 4"]);
 
     // The bank counts more accepted rows than its refusal leaves.
     let counts = format!("<GrpSts>PART</GrpSts>{}", count(4, "ACCP"));
     answered("re+torn", 70, &counts, &listed.replace("10", "70"))
         .await?
-        .says(0, &["answers disagree"])
+        .says(0, &["answers conflict"])
         .omits(&["job retry", "in 4 rows,"]);
 
     let covering = format!("<OrgnlNbOfTxs>4</OrgnlNbOfTxs>{REFUSED}");
@@ -75,9 +75,9 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
         .says(0, &["refused at least in part"])
         .omits(&["partly accepted"]);
     acme.run("waybill job answers unsized").says(0, &["1 group of rows refused"]);
-    acme.run("waybill row release --job unsized --reason asked").says(4, &["may have accepted", "--anyway"]);
-    acme.run("waybill row release --job pending --reason asked --anyway").says(4, &["PartlyAccepted"]);
-    acme.ok("waybill row release --job unsized --reason asked --anyway");
+    acme.run("waybill row resend --job unsized --reason asked").says(4, &["PartlyAccepted", "--anyway"]);
+    acme.run("waybill row resend --job pending --reason asked --anyway").says(4, &["PartlyAccepted"]);
+    acme.ok("waybill row resend --job unsized --reason asked --anyway");
     acme.delivered("again").await?;
     assert_eq!(ids(&acme, "again"), [40, 41, 42, 43]);
 
@@ -93,15 +93,7 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
         answer(&acme, name, format!("{head}{content}</BkToCstmrDbtCdtNtfctn></Document>")).await?;
     }
     acme.run("waybill doctor")
-        .says(
-            4,
-            &[
-                "quotes the delivery again",
-                "quotes the delivery unnamed",
-                "quotes the delivery re+torn",
-                "the bank returns a payment",
-            ],
-        )
+        .says(4, &["“again”", "“unnamed”", "“re+torn”", "returns a payment"])
         .omits(&["out/statement"]);
     let returned = answer(&acme, "returned", "<Document><RtrInf/></Document>").await?;
     acme.run(&format!("waybill answer show {returned}")).says(0, &["answer download", "--refused KEY"]);

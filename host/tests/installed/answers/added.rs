@@ -16,7 +16,7 @@ async fn a_mended_copy_or_a_statement_takes_the_place_of_an_unreadable_answer() 
     acme.delivered("pay").await?;
     let id = answer(&acme, "1.csv", "Dear customer").await?;
     acme.run(&format!("waybill answer show {id}")).says(0, &["answer add", &format!("--for {id}")]);
-    acme.admin.get(&format!("/answers/{id}")).is(200, &["Hand in a mended copy", "Record what it says"]);
+    acme.admin.get(&format!("/answers/{id}")).is(200, &["answer.hand_in", "answer.record"]);
 
     let hand_in = |rows: &str, more: &str| {
         std::fs::write(acme.path("copy.csv"), format!("file,row,result,reason\n{rows}\n")).unwrap();
@@ -24,11 +24,11 @@ async fn a_mended_copy_or_a_statement_takes_the_place_of_an_unreadable_answer() 
     };
     hand_in("pay,1,perhaps,", &format!("--for {id}")).says(4, &["cannot be read"]);
     assert_eq!(acme.count("answers WHERE needs_person"), 2);
-    for told in ["is on record", "on record already"] {
-        hand_in("pay,1,ok,\npay,2,ok,", &format!("--for {id}")).says(0, &[told, "ada added it by hand: mended"]);
+    for told in ["is recorded", "already recorded"] {
+        hand_in("pay,1,ok,\npay,2,ok,", &format!("--for {id}")).says(0, &[told, "ada added", "mended"]);
         assert_eq!((acme.count("answers"), acme.count("answers WHERE needs_person")), (3, 0));
     }
-    acme.run("waybill job receipt pay").says(0, &["2 of 2 accepted", "the word of ada"]);
+    acme.run("waybill job receipt pay").says(0, &["2 of 2 accepted", "ada added"]);
 
     let id = answer(&acme, "2.csv", "We have returned the second").await?;
     add(&acme, 3);
@@ -40,14 +40,14 @@ async fn a_mended_copy_or_a_statement_takes_the_place_of_an_unreadable_answer() 
     assert_eq!(acme.count("answers WHERE needs_person"), 0);
 
     // A mail may be older than a replacement, so its refusal must not count against that.
-    acme.ok(&format!("waybill job correct next --from completed --to failed {DECIDED}"));
+    acme.ok(&format!("waybill job settle next --outcome not-delivered --anyway {DECIDED}"));
     assert!(acme.server.collect("/next.csv"));
     acme.becomes(&acme.replace("next", "--cannot-upload ended --file-removed"), "Completed").await?;
-    hand_in("next,3,rejected,", "").says(4, &["tied to no job"]);
+    hand_in("next,3,rejected,", "").says(4, &["not matched"]);
     let over_api = format!("{} waybill answer add acme --file copy.csv --reason again", acme.admin.environment());
     acme.run(&over_api).says(0, &["AlreadyAdded"]);
     let form = "/actions/answer.hand_in?known=%7B%7D&destination=acme&file_name=copy.csv&reason=again";
-    acme.admin.send("POST", form, &acme.read("copy.csv")?, &[&new_key()]).is(200, &["on record already"]);
+    acme.admin.send("POST", form, &acme.read("copy.csv")?, &[&new_key()]).is(200, &["already recorded"]);
     Ok(())
 }
 
@@ -62,9 +62,9 @@ async fn a_statement_needs_no_reader_settles_an_outcome_and_sends_nothing_by_its
     record("").says(2, &["the file's result"]);
     record("--refused 2 02").says(4, &["NotInFile", "key 02"]);
     let partly = "--result partly-accepted --refused 2 --their-reason closed";
-    record(partly).says(0, &["1 of 2 accepted", "the word of ada"]);
+    record(partly).says(0, &["1 of 2 accepted", "ada added"]);
     acme.becomes(&job, "Completed").await?;
-    acme.run("waybill row find 2").says(0, &["as recorded by ada", "closed"]);
+    acme.run("waybill row find 2").says(0, &["by ada", "closed"]);
     acme.run("waybill audit --json").says(0, &["answer.record", "phoned", "partly_accepted"]).omits(&["closed"]);
 
     add(&acme, 3);
@@ -73,6 +73,6 @@ async fn a_statement_needs_no_reader_settles_an_outcome_and_sends_nothing_by_its
     acme.delivered("after").await?;
     assert_eq!([lines(&acme, "before"), lines(&acme, "after")], [["3,10"], ["2,10"]]);
     record(partly).says(0, &["AlreadyAdded"]);
-    acme.run("waybill row release --job pay --refused --reason twice").says(4, &["released before"]);
+    acme.run("waybill row release --job pay --refused --reason twice").says(4, &["NothingToRelease", "already"]);
     Ok(())
 }

@@ -21,10 +21,10 @@ async fn answers_from_before_our_first_file_stay_unread_and_each_later_one_is_an
     acme.until("waybill answer list", "out/old").await?;
     acme.delivered("pay").await?;
     write("foreign", 55)?;
-    acme.until("waybill doctor", "and 5 more, which makes 55").await?;
+    acme.until("waybill doctor", "5 more (55 ").await?;
 
     let newest = answer(&acme, "newest", "file,result\nunheard,rejected\n").await?;
-    acme.run("waybill doctor").says(4, &["answer_needs_person\n  acme: out/newest", "which makes 56"]);
+    acme.run("waybill doctor").says(4, &["answer_needs_person\n  acme: out/newest", "more (56 "]);
     let told = "psql $DB -Atc \"SELECT 'told', sum((detail #> '{incident,count}')::int) FROM events \
                 WHERE type = 'incident.opened' AND detail #>> '{incident,check}' = 'answer_needs_person'\"";
     acme.until(told, "told|56").await?;

@@ -7,7 +7,7 @@ use crate::rows::{add, dump_while_stopped, ids, payments};
 
 const CSV: &str = "builtin = 'csv'\nname = 'out/*.csv'";
 const HEADER: &str = "file,row,result,reason\n";
-const DISAGREE: &str = "answers disagree";
+const DISAGREE: &str = "answers conflict";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_refused_row_that_was_accepted_too_stays_withheld() -> anyhow::Result<()> {
@@ -17,7 +17,7 @@ async fn a_refused_row_that_was_accepted_too_stays_withheld() -> anyhow::Result<
     acme.delivered("a").await?;
     let refusal = format!("{HEADER}a,1,ok,\na,2,rejected,\n");
     answer(&acme, "1.csv", refusal.clone()).await?;
-    acme.ok("waybill row release --job a --refused --reason mended");
+    acme.ok("waybill job retry a --reason mended");
 
     // The acceptance withdraws the release, and a copy of the refusal does not end the dispute.
     answer(&acme, "2.csv", format!("{HEADER}a,2,ok,\n")).await?;
@@ -32,7 +32,7 @@ async fn a_refused_row_that_was_accepted_too_stays_withheld() -> anyhow::Result<
 
     // Keys that the file did not have say nothing of its rows.
     let strangers = answer(&acme, "4.csv", format!("{HEADER}b,7,ok,\nb,8,ok,\n")).await?;
-    acme.run(&format!("waybill answer show {strangers}")).says(0, &["had none of its rows"]);
+    acme.run(&format!("waybill answer show {strangers}")).says(0, &["none of the rows"]);
     answer(&acme, "5.csv", format!("{HEADER}b,3,ok,\nb,9,ok,\n")).await?;
     acme.explain("b").says(0, &["1 of 2 accepted so far"]);
 
@@ -60,18 +60,20 @@ async fn an_old_refusal_does_not_follow_its_row_and_a_restore_forgets_releases()
     acme.delivered("a").await?;
     answer(&acme, "1.csv", "row,result\n1,ok\n2,rejected\n").await?;
     let host = dump_while_stopped(&acme, host).await?;
-    acme.ok("waybill row release --job a --refused --reason mended");
+    acme.ok("waybill job retry a --reason mended");
     acme.delivered("b").await?;
     // The partner's list grows through the day.
     let grown = answer(&acme, "2.csv", "row,result\n1,ok\n2,rejected\n2,ok\n").await?;
-    acme.run(&format!("waybill answer show {grown}")).says(0, &["has said the same before"]);
-    acme.explain("b").says(0, &["The partner has until"]).omits(&["refused"]);
+    acme.run(&format!("waybill answer show {grown}")).says(0, &["same answer before"]);
+    acme.explain("b").says(0, &["has until"]).omits(&["refused"]);
 
     host.stop();
     acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
-    acme.ok("waybill database accept --all --lost an-hour; waybill row confirm acme --reason compared");
-    acme.explain("a").says(0, &["may have left again"]).omits(&["job retry"]);
-    acme.run("waybill row release --job a --refused --reason again").says(4, &["may have left again"]);
+    acme.ok(
+        "waybill database accept --all --lost an-hour; waybill partner resume acme --rows-complete --reason compared",
+    );
+    acme.explain("a").says(0, &["lost data"]).omits(&["job retry"]);
+    acme.run("waybill row release --job a --refused --reason again").says(4, &["lost data"]);
     let _host = acme.host().await?;
     acme.until("waybill answer list --needs-person", "out/2.csv").await.map(drop)
 }
@@ -88,13 +90,13 @@ async fn a_late_answer_that_quotes_a_reused_name_needs_a_person() -> anyhow::Res
     acme.delivered("tuesday").await?;
     let late = answer(&acme, "1.csv", format!("{HEADER}feed.csv,1,ok,\nfeed.csv,2,rejected,\n"));
     let (late, _) = tokio::try_join!(late, acme.until("waybill answer fetch acme; waybill answer list", "out/1.csv"))?;
-    acme.run(&format!("waybill answer show {late}")).says(0, &["fits several jobs"]);
+    acme.run(&format!("waybill answer show {late}")).says(0, &["several jobs"]);
     acme.explain("tuesday").omits(&["refused"]);
 
     // The next file has all rows, whatever is released.
     acme.ok(&format!("waybill answer tie {late} --job monday --reason asked"));
     acme.explain("monday").says(0, &["1 of 2 accepted"]).omits(&["job retry"]);
-    acme.run("waybill row release --job monday --refused --reason mended").says(4, &["also the accepted ones"]);
+    acme.run("waybill row release --job monday --refused --reason mended").says(4, &["send = \"all\""]);
     Ok(())
 }
 
@@ -135,19 +137,19 @@ async fn ans_01_a_refusal_of_the_whole_file_is_raised_and_hides_no_acceptance() 
         format!("<TxInfAndSts><OrgnlEndToEndId>{row}</OrgnlEndToEndId><TxSts>{status}</TxSts></TxInfAndSts>")
     };
     answer(&acme, "1.xml", report("a", "", &(payment(1, "ACSC") + &payment(2, "RJCT")))).await?;
-    acme.ok("waybill row release --job a --refused --reason mended");
+    acme.ok("waybill job retry a --reason mended");
     acme.until("waybill doctor; echo ended with $?", "ended with 0").await?;
     answer(&acme, "2.xml", report("a", "RJCT", "")).await?;
     acme.run("waybill doctor").says(4, &["rows_refused"]);
     acme.explain("a").says(0, &[DISAGREE]);
-    acme.run(&format!("waybill job correct a --from completed --to failed {DECIDED}")).says(4, &["PartlyAccepted"]);
+    acme.run(&format!("waybill job settle a --outcome not-delivered --anyway {DECIDED}")).says(4, &["PartlyAccepted"]);
 
     acme.delivered("b").await?;
     answer(&acme, "3.xml", report("b", "", "<PmtInfSts>PDNG</PmtInfSts>")).await?;
     acme.run("waybill job receipt b").says(0, &["received by the partner"]).omits(&["accepted"]);
     answer(&acme, "4.xml", report("b", "ACCP", "")).await?;
     answer(&acme, "5.xml", report("b", "RJCT", "")).await?;
-    acme.run("waybill job explain b").says(0, &["refused b.csv", "had accepted the file before"]);
+    acme.run("waybill job explain b").says(0, &["refused b.csv", "had accepted"]);
 
     add(&acme, 3);
     acme.delivered("c").await?;

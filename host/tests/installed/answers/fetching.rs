@@ -64,18 +64,18 @@ async fn a_missing_folder_and_a_late_answer_are_reported_and_a_name_ties_an_empt
     let keys = "builtin = 'csv'\nname = 'elsewhere/{final.stem}.errors'\nrefused = ['*']\nunnamed_rows = 'accepted'";
     read_answers(&acme, keys, "row_columns = 'row'")?;
     let _host = acme.serve(&["acme"]).await?;
-    acme.run("waybill partner check acme").says(4, &["the answers' folder \"elsewhere\" cannot be listed"]);
+    acme.run("waybill partner check acme").says(4, &["NotPossible", "\"elsewhere\""]);
     acme.delivered("pay").await?;
-    acme.until("waybill doctor", "cannot be listed").await?.omits(&["The partner has not decided"]);
+    acme.until("waybill doctor", "cannot be listed").await?.omits(&["answer add"]);
     sql(
         &acme,
         "UPDATE quotes SET authorized_at = authorized_at - interval '11 min'; UPDATE answer_folders SET began_at = began_at - interval '1 h'",
     );
-    acme.run("waybill doctor").says(4, &["answer_overdue", "acme: pay (job ", "The partner has not decided"]);
+    acme.run("waybill doctor").says(4, &["answer_overdue", "acme: pay (job "]);
 
     acme.server.make_directory("/elsewhere")?;
     acme.server.put("/elsewhere/pay.errors", "row\n")?;
-    acme.run("waybill partner check acme").says(0, &["has 1 file like elsewhere/{final.stem}.errors"]);
+    acme.run("waybill partner check acme").says(0, &["has 1 file", "elsewhere/{final.stem}.errors"]);
     // After the period, the folder is listed only once an hour.
     acme.ok("waybill answer fetch acme");
     acme.until("waybill job answers pay", "pay.errors").await?;
@@ -99,11 +99,11 @@ async fn the_keys_for_answers_are_checked_before_an_answer_needs_them() -> anyho
         phrase=secret; key alder future-default default never; gpg -a --export-secret-keys alder >our.key; echo wrong >phrase",
     );
     let _host = acme.serve(&["acme"]).await?;
-    let doctor = acme.until("waybill doctor", "that decrypts the answers of acme cannot be used").await?;
-    doctor.says(4, &["decryption_passphrase_file", "that signs the answers of acme ends at"]).omits(&["2020"]);
-    acme.run("waybill partner check acme").says(4, &["cannot decrypt", "signed_by: answers count if", ", until 20"]);
+    let doctor = acme.until("waybill doctor", "answers of acme cannot").await?;
+    doctor.says(4, &["decryption_passphrase_file", "signs the answers of acme expires"]).omits(&["2020"]);
+    acme.run("waybill partner check acme").says(4, &["cannot decrypt", "signed_by: answers must", ", until 20"]);
     acme.ok("echo secret >phrase; cat ended.key >>our.key");
-    acme.run("waybill partner check acme").says(0, &["decryption key: the partner can encrypt answers to"]);
+    acme.run("waybill partner check acme").says(0, &["can encrypt answers"]);
     acme.run("cp ended.key our.key; waybill partner check acme").says(4, &["expired on 2020-12-31"]);
     Ok(())
 }

@@ -34,7 +34,7 @@ async fn a_line_finds_its_row_in_a_part_past_withheld_and_bad_rows_but_not_past_
     acme.delivered("a").await?;
     let lines = "file,row,line,result,reason\na-1.csv,2,2,ok,\na-1.csv,,3,refused,torn\na-2.csv,,4,refused,torn\n";
     let id = answer(&acme, "one", lines).await?;
-    acme.run(&format!("waybill answer show {id}")).says(0, &["had none of its rows"]);
+    acme.run(&format!("waybill answer show {id}")).says(0, &["none of the rows"]);
     let id = answer(&acme, "two", "file,row,line,result,reason\nunknown,,2,refused,torn\n").await?;
     assert_eq!(refused(&acme), [4]);
     acme.ok(&format!("waybill answer tie {id} --job a --reason asked"));
@@ -43,7 +43,7 @@ async fn a_line_finds_its_row_in_a_part_past_withheld_and_bad_rows_but_not_past_
     acme.run("waybill partner balance acme").says(4, &["2 refused"]);
     acme.run("waybill job answers a").says(0, &["line 2 (key 6)", "line 3 (key 4)"]);
     revise(&acme, "row_numbers = 'line'", "row_numbers = 'row'").await?;
-    acme.run("waybill job retry a --reason corrected").says(4, &["row_numbers has changed"]);
+    acme.run("waybill job retry a --reason corrected").says(4, &["NothingToRelease", "row_numbers"]);
     Ok(())
 }
 
@@ -78,7 +78,7 @@ async fn a_word_covers_the_rows_that_a_template_has_sorted_together_unless_two_f
     crate::rows::add(&acme, 9);
     acme.delivered("b").await?;
     let id = answer(&acme, "one", "set,result\nset0,refused\nset1,refused\nset1,refused\nset2,ok\n").await?;
-    acme.run(&format!("waybill answer show {id}")).says(0, &["fits several jobs", "tied by the labels"]);
+    acme.run(&format!("waybill answer show {id}")).says(0, &["several jobs", "by the labels"]);
     acme.run("waybill job answers a").says(0, &["2 of 8 accepted"]);
     assert_eq!(refused(&acme), [3, 4, 5]);
     Ok(())

@@ -31,7 +31,7 @@ pub(super) const BY_FILE: &str =
 pub(super) fn read_answers(acme: &SftpPartner, keys: &str, options: &str) -> anyhow::Result<()> {
     acme.server.make_directory("/out")?;
     // Otherwise `status` and `doctor` always report that the tests' database runs without fsync.
-    acme.ok("waybill doctor acknowledge database_settings --for 1d --reason tests");
+    acme.ok("waybill doctor snooze database_settings --for 1d --reason tests");
     let table = format!("[answers]\nperiod_seconds = 600\nevery_seconds = 1\n{keys}\n[answers.options]\n{options}\n");
     Ok(std::fs::write(acme.path(MANIFEST), format!("{}\n{table}", acme.read(MANIFEST)?))?)
 }

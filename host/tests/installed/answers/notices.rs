@@ -16,9 +16,7 @@ async fn a_notice_needs_a_person_until_it_is_dismissed_and_its_reason_is_content
     let id = answer(&acme, "1", "file,row,result,reason\npay,1,ok,booked late\npay,2,C01,new account\n").await?;
 
     for command in ["doctor", "status"] {
-        acme.run(&format!("waybill {command}"))
-            .says(4, &["a notice (C01) about the delivery pay"])
-            .omits(&["new account"]);
+        acme.run(&format!("waybill {command}")).says(4, &["notice (C01)", "delivery pay"]).omits(&["new account"]);
     }
     acme.run("waybill job explain pay").says(0, &["2 of 2 accepted, with 1 notice", &format!("in the answer {id}")]);
     for command in ["job answers pay", "row find 2", &format!("answer show {id}")] {
@@ -27,7 +25,7 @@ async fn a_notice_needs_a_person_until_it_is_dismissed_and_its_reason_is_content
     }
     acme.run("waybill row find 1").says(0, &["accepted it (ok)", "booked late"]);
     reader.get("/v1/events?cursor=start").is(200, &["answer.needs_person"]);
-    acme.admin.get("/").is(200, &["a notice (C01)"]);
+    acme.admin.get("/").is(200, &["notice (C01)"]);
     acme.admin.get("/jobs/pay").is(200, &["Show the records to review"]);
     acme.admin.get(&format!("/answers/{id}/notices")).is(200, &["new account"]);
 

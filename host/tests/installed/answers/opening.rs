@@ -55,15 +55,13 @@ async fn all_reports_of_a_sealed_archive_count_or_none() -> anyhow::Result<()> {
         acme.server.put(&format!("/out/{name}"), sealed(name)?)?;
     }
     acme.run("waybill answer add acme --file unsigned.gpg --reason mail --wait").says(4, &["no OpenPGP signature"]);
-    for why in
-        ["because of its file \"b.xml\"", "of the same name", "more than 1 MiB", "\"b.xml\" quotes the delivery pay-1"]
-    {
+    for why in ["\"b.xml\":", "same name", " 1 MiB", "\"b.xml\" mentions the delivery “pay-1”"] {
         acme.until("waybill answer list --needs-person", why).await?;
     }
     assert_eq!(acme.count("job_answers"), 0);
 
     let id = answer(&acme, "good", sealed("good")?).await?;
-    acme.run(&format!("waybill answer show {id}")).says(0, &["All its 2 parts are tied", "signed by", "encrypted"]);
-    acme.run("waybill job answers pay-1").says(0, &["Their answers disagree"]);
+    acme.run(&format!("waybill answer show {id}")).says(0, &["All 2 parts", "signed by", "encrypted"]);
+    acme.run("waybill job answers pay-1").says(0, &["answers conflict"]);
     Ok(())
 }

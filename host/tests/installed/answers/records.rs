@@ -17,7 +17,7 @@ async fn irregular_reports_count_for_what_they_prove() -> anyhow::Result<()> {
     let _host = acme.host().await?;
     let cases: [(_, &[&str], _); 5] = [
         ("warned", &[r#"[{"id":A,"is":"warning"},{"id":A,"is":"error"}], "file":"ok""#], "1 of 2 accepted"),
-        ("partly", &[r#"[{"id":A,"is":"ok"},{"id":B,"is":"ok"}], "file":"ok""#, r#"[], "file":"partial""#], "disagree"),
+        ("partly", &[r#"[{"id":A,"is":"ok"},{"id":B,"is":"ok"}], "file":"ok""#, r#"[], "file":"partial""#], "conflict"),
         ("none", &[r#"[], "n":0, "file":"ok""#], "none accepted"),
         ("odd", &[r#"[{"is":"error","why":"bad header"},{"id":A,"is":"error"}], "file":"ok""#], "at least in part"),
         ("skipped", &[r#"[{"id":A,"is":"failed"},{"id":99,"is":"failed"}], "file":"ok""#], "answer: received"),

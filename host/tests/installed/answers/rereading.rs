@@ -27,7 +27,7 @@ async fn a_second_reading_takes_back_a_wrong_refusal_and_keeps_peoples_decisions
     acme.run(&format!("waybill answer show {id}"))
         .says(0, &["1 of a  was refused, and is now accepted", "2 of a  was accepted, and is now refused", "4 of b"])
         .omits(&["3 of b"]);
-    acme.run("waybill job retry a --reason corrected").says(4, &["changed reader"]);
+    acme.run("waybill job retry a --reason corrected").says(4, &["NothingToRelease", "read differently"]);
     acme.run("waybill job explain a").says(0, &[&format!("in the answer {id}")]);
     acme.ok(&format!("waybill answer dismiss {id} --reason compared"));
     acme.ok("waybill job retry a --reason corrected; waybill job retry b --reason corrected");

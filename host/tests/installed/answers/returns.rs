@@ -76,7 +76,7 @@ async fn an_ach_return_after_two_months_shows_on_its_payment() -> anyhow::Result
             .says(0, &["first.csv", "refused it (R23)", "REFUSED BY RECEIVER"]);
     }
     acme.ok("waybill row find R-1002").omits(&["refused"]);
-    acme.until("waybill row balance acme", "1 refused (10.00 USD)").await?;
+    acme.until("waybill partner balance acme", "1 refused (total 10.00 USD)").await?;
     acme.run(&format!("waybill partner statement acme --csv --month {month}")).says(0, &["30.00,,10.00"]);
     acme.until("waybill status", "Incomplete: acme").await?;
 
@@ -109,7 +109,7 @@ async fn returns_find_payments_that_a_restore_had_forgotten_and_each_gets_its_ow
     acme.ok("waybill answer add --job first --result partly-accepted --refused R-1001 --reason call");
     acme.ok("waybill job give-up first --rows written-off --reason 'paid by check'");
     answer(&acme, "return-2", ach_return(2)).await?;
-    acme.until("waybill row balance acme", "1 refused (20.00 USD)").await?;
+    acme.until("waybill partner balance acme", "1 refused (total 20.00 USD)").await?;
     acme.ok("waybill job retry first --reason mended");
     assert_eq!(entries(&acme, "second").await?, ["R-1002 003"]);
     assert_eq!(state(&acme, "first"), "delivered");
@@ -133,7 +133,7 @@ async fn the_only_payment_of_an_accepted_file_comes_back_and_no_change_sends_it_
 
     sql(&acme, "UPDATE source.payments SET purpose = 'Returned'");
     acme.delivered("second").await?;
-    acme.until("waybill row balance acme", "1 refused (10.00 USD)").await?;
+    acme.until("waybill partner balance acme", "1 refused (total 10.00 USD)").await?;
     assert_eq!(state(&acme, "first"), "rows_refused");
     acme.ok("waybill job retry first --reason mended");
     acme.delivered("third").await?;

@@ -60,7 +60,7 @@ async fn of_two_thousand_payments_exactly_the_two_refused_ones_leave_again() -> 
     // The approver sees the rows of the file, whatever the source holds by now.
     sql(&acme, "UPDATE source.payments SET name = 'Changed' WHERE id = 'R-1'");
     acme.run("waybill job preview monday --rows 2")
-        .says(0, &["Total: 25,000.00 EUR in 2,000 rows", "The first 2 of 2,000 rows", "Supplier 1 ", "Supplier 10 "])
+        .says(0, &["Total: 25,000.00 EUR in 2,000 rows", " 2 of 2,000", "Supplier 1 ", "Supplier 10 "])
         .omits(&["Changed", "Supplier 100"]);
     bob.get("/jobs/monday").is(200, &["Total: 25,000.00 EUR", "Show the rows", "no earlier file"]);
     for quoted in ["monday.csv", "alder-000001", "ALDER-000001-1"] {
@@ -68,7 +68,7 @@ async fn of_two_thousand_payments_exactly_the_two_refused_ones_leave_again() -> 
     }
     approve("monday").await?;
     acme.run("waybill job receipt monday").says(0, &["ALDER-000001", "by bob"]);
-    acme.explain("monday").says(0, &["Its reference is ALDER-000001."]);
+    acme.explain("monday").says(0, &["reference is ALDER-000001"]);
     acme.run("waybill audit --target acme --action job.approve --csv").says(0, &[r#""monday""#, r#""acme","acme""#]);
     std::fs::write(acme.path("report"), REPORT)?;
     gpg(&acme, "gpg -o forged -r alder -e report; gpg -o genuine -u bank -r alder -se report");
@@ -95,10 +95,8 @@ async fn of_two_thousand_payments_exactly_the_two_refused_ones_leave_again() -> 
     assert_eq!(readings(), before + 1);
     acme.create("tuesday");
     acme.until("waybill job files tuesday", "The checksum to approve").await?;
-    bob.get("/jobs/tuesday").is(
-        200,
-        &["This file is unusual", "This file</th>", "Its sum is under half that of the last file (25,000.00 EUR)"],
-    );
+    bob.get("/jobs/tuesday")
+        .is(200, &["This file is unusual", "This file</th>", "sum is under half", "(25,000.00 EUR)"]);
     let rows = &bob.get("/v1/jobs/tuesday/preview").json["tables"][0]["rows"];
     assert!(rows[0][0] == "R-1999" && rows[1][0] == "R-7" && rows[2].is_null(), "{rows}");
     approve("tuesday").await?;

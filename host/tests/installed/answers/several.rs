@@ -38,15 +38,15 @@ async fn an_added_reader_gets_what_the_first_could_not_read_and_awaits_its_own_a
     let manifest = acme.read(MANIFEST)?.replace("[answers]", "[[answers]]");
     acme.ok("cp -a partners new");
     std::fs::write(acme.path("new/acme/partner.toml"), manifest + second)?;
-    acme.run("waybill config plan new").says(0, &["answers[2].period_seconds", "would be tried again"]);
+    acme.run("waybill config plan new").says(0, &["answers[2].period_seconds", "unreadable would be read"]);
     acme.ok(&format!("mv new/acme/partner.toml {MANIFEST}"));
     acme.tells("pay", "1 of 2 accepted, with 1 notice").await?;
-    acme.run("waybill row find 2").says(0, &["The partner refused it (TR)", "No order"]);
+    acme.run("waybill row find 2").says(0, &["refused it (TR)", "No order"]);
 
     add(&acme, 4);
     acme.delivered("new").await?;
     answer(&acme, "4", acknowledgment(3)).await?;
-    acme.run("waybill job explain new").says(0, &["1 of 1 accepted", "Another answer of theirs was due"]);
+    acme.run("waybill job explain new").says(0, &["1 of 1 accepted", "Another answer", "was due"]);
     acme.run("waybill doctor").says(4, &["answer_overdue", "acme: new (job"]).omits(&["acme: old"]);
     answer(&acme, "5", interchange("AG", "824", "BGN*11*C*20260612~OTI*TA*IV*4~")).await?;
     acme.run("waybill doctor").omits(&["answer_overdue"]);
@@ -86,11 +86,11 @@ async fn silence_counts_only_where_a_refusal_would_have_been_seen() -> anyhow::R
     acme.ok(&format!(
         "waybill answer dismiss {unreadable} --reason 'a test of theirs'; waybill answer fetch acme --wait"
     ));
-    acme.run("waybill job explain pay").says(0, &["no refusal seen so far", "none is unreadable or untied"]);
+    acme.run("waybill job explain pay").says(0, &["no refusal seen so far", "once all answers"]);
     acme.ok(&format!("waybill answer dismiss {unreadable} --and-earlier --reason 'not ours'"));
 
     acme.until("waybill job explain pay", "accepted by silence").await?.omits(&["by the partner", "Next:"]);
-    acme.run("waybill row find 1").says(0, &["silence means acceptance"]).omits(&["partner accepted"]);
+    acme.run("waybill row find 1").says(0, &["No refusal"]).omits(&["partner accepted"]);
     acme.run("waybill job explain taken").says(0, &["We do not know"]).omits(&["silence"]);
     assert!(silence_of(&acme, "taken").is_null());
 

@@ -57,7 +57,7 @@ async fn a_banks_ordinary_month_needs_a_person_only_for_what_may_be_our_return()
     acme.run("waybill job answers first").says(0, &["R-1002", "17.50 USD of an original 20"]).omits(&["R-1001"]);
 
     let id = answer(&acme, "return-2.xml", notification(&["CRDT ICDT RRTN 7.50 R-1001"])).await?;
-    acme.run(&format!("waybill answer show {id}")).says(0, &["another amount", "7.50 USD; we sent 10.00 USD"]);
+    acme.run(&format!("waybill answer show {id}")).says(0, &["amount differs", "7.50 USD; we sent 10.00 USD"]);
     acme.ok("waybill job give-up first --rows written-off --reason 'paid by check'");
     acme.ok(&format!("waybill answer tie {id} --job first --reason 'the rest were charges'"));
 
@@ -84,7 +84,7 @@ async fn the_released_sepa_settings_neither_invent_nor_drop_a_return() -> anyhow
     answer(&acme, "return-2.xml", notification(&[RETURNED_DEBIT])).await?;
     assert_eq!((open, state(&acme, "first").as_str()), (1, "delivered"));
     acme.run(&format!("waybill answer tie {without_details} --job first --reason guess")).says(4, &["--refused KEY"]);
-    acme.run("waybill config check").says(0, &["write builtin = \"camt054\""]);
+    acme.run("waybill config check").says(0, &["builtin = \"camt054\""]);
     Ok(())
 }
 
@@ -119,7 +119,7 @@ async fn ach_returns_are_safe_under_the_released_settings_and_the_built_in_reade
     acme.ok("waybill job retry first --reason corrected");
     acme.delivered("second").await?;
     let id = answer(&acme, "return-2", ach_return(702)).await?;
-    acme.run(&format!("waybill answer show {id}")).says(0, &["091000010000702, R-1001", "said the same before"]);
+    acme.run(&format!("waybill answer show {id}")).says(0, &["091000010000702, R-1001", "same answer before"]);
     acme.ok(&format!(
         "waybill answer tie {id} --job second --reason asked; waybill job retry second --reason corrected"
     ));

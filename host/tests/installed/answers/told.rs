@@ -21,9 +21,9 @@ async fn ans_01_a_partly_accepted_file_is_never_sent_again_and_its_reasons_are_c
     let (admin, reader) = (&acme.admin, acme.client("visitor --role reader"));
     let as_reader = |command: &str| acme.run(&format!("{} waybill {command}", reader.environment()));
     acme.delivered("pay").await?;
-    acme.run("waybill job explain pay").says(0, &["The partner has until"]).omits(&["accepted"]);
+    acme.run("waybill job explain pay").says(0, &["has until"]).omits(&["accepted"]);
     answer(&acme, "1.csv", format!("{HEADER}pay,1,pending,\n")).await?;
-    acme.run("waybill job receipt pay").says(0, &["received by the partner", "to decide"]).omits(&["accepted"]);
+    acme.run("waybill job receipt pay").says(0, &["received by the partner", "to complete"]).omits(&["accepted"]);
 
     answer(&acme, "2.csv", format!("{HEADER}pay,1,ok,\npay,2,rejected,<b>closed\npay,3,rejected,blocked\n")).await?;
     for command in ["job show pay", "job receipt pay", "job list", "job answers pay"] {
@@ -34,31 +34,31 @@ async fn ans_01_a_partly_accepted_file_is_never_sent_again_and_its_reasons_are_c
     acme.until("psql $DB -Atc 'SELECT why FROM problems'", "Do not send the file again").await?;
     reader.get("/v1/events?cursor=start").is(200, &["job.answered", r#""summary":"1 of 3 accepted""#]);
     for repetition in [
-        format!("job correct pay --from completed --to failed {DECIDED}"),
+        format!("job settle pay --outcome not-delivered --anyway {DECIDED}"),
         "job replace pay --reason again".to_owned(),
-        "row release --job pay --reason again".to_owned(),
+        "row resend --job pay --reason again".to_owned(),
     ] {
         acme.run(&format!("waybill {repetition}")).says(4, &["PartlyAccepted", "job retry"]);
     }
 
-    as_reader("row find 2").says(0, &["The partner refused it (rejected)"]).omits(&["closed"]);
+    as_reader("row find 2").says(0, &["refused it (rejected)"]).omits(&["closed"]);
     reader.get("/jobs/pay/refused-rows").is(403, &[]);
-    let page = reader.get("/jobs/pay").is(200, &["Answers: 1 of 3 accepted", "needs the role downloader"]);
+    let page = reader.get("/jobs/pay").is(200, &["Answers: 1 of 3 accepted", "downloader role"]);
     assert!(!page.text.contains("&gt;closed"));
-    acme.run("waybill row find 2").says(0, &["Their reason: <b>closed"]);
+    acme.run("waybill row find 2").says(0, &["<b>closed"]);
     acme.run("waybill job answers pay --limit 1").says(0, &["<b>closed", "--cursor 1"]).omits(&["blocked"]);
     acme.run("waybill job answers pay --cursor 1").says(0, &["blocked"]).omits(&["closed"]);
     admin.get("/jobs/pay/refused-rows").is(200, &["&lt;b&gt;closed"]);
     acme.run("waybill audit").says(0, &["job.refused_rows", "row.find"]).omits(&["closed"]);
 
-    acme.run("waybill row release --job pay --refused --dry-run").says(0, &["would release 2 rows"]);
+    acme.run("waybill row release --job pay --refused --dry-run").says(0, &["DryRun", "2 rows"]);
     admin.get("/jobs/pay").is(200, &["Retry the refused rows"]);
     let form = format!("known={}&reason=mended", json!({ "destination": "acme", "job": "pay", "refused": true }));
-    admin.send("POST", "/actions/row.release", &form, &[&new_key()]).is(200, &["Released 2 rows"]);
-    acme.run("waybill row release --job pay --refused --reason twice").says(4, &["released before"]);
-    acme.run("waybill job explain pay").says(0, &["has released 2", "Wait for the next file"]);
+    admin.send("POST", "/actions/row.release", &form, &[&new_key()]).is(200, &["Marked 2 rows"]);
+    acme.run("waybill row release --job pay --refused --reason twice").says(4, &["NothingToRelease", "already"]);
+    acme.run("waybill job explain pay").says(0, &["2 now marked", "waybill partner run acme"]);
     assert_eq!(crate::rows::state(&acme, "pay"), "rows_to_follow");
-    acme.run("waybill job resend pay --name copy.csv --reason asked").says(4, &["accepted rows twice"]);
+    acme.run("waybill job resend pay --name copy.csv --reason asked").says(4, &["PartlyAccepted", "--anyway"]);
     acme.ok("waybill job resend pay --name copy.csv --reason asked --anyway");
     Ok(())
 }
@@ -75,9 +75,9 @@ async fn a_set_shows_the_sum_of_its_files_and_a_person_ties_or_dismisses_what_fi
     acme.run("waybill job explain day").says(0, &["2 of 3 accepted so far"]).omits(&["ALERT", "Next:"]);
     acme.run("waybill doctor").says(4, &["answer_needs_person", &id]);
     acme.admin.get("/").is(200, &[&format!("/answers/{id}")]);
-    acme.admin.get(&format!("/answers/{id}")).is(200, &["Tie to a job", "the name of our file"]);
+    acme.admin.get(&format!("/answers/{id}")).is(200, &["answer.tie", "the name of our file"]);
     acme.admin.get("/partners/acme?tab=answers").is(200, &["out/*.csv", "Fetch now", "out/1.csv"]);
-    acme.run("waybill destination show acme").says(0, &["out/*.csv", "Last fetched"]);
+    acme.run("waybill partner show acme").says(0, &["out/*.csv", "Last fetched"]);
 
     let items =
         acme.ok("psql $DB -Atc \"SELECT id FROM export_jobs WHERE expected_file_name = 'day-items.csv'\"").stdout;
@@ -85,9 +85,9 @@ async fn a_set_shows_the_sum_of_its_files_and_a_person_ties_or_dismisses_what_fi
     acme.run(&tie).says(4, &["SeveralParts"]);
     acme.run(&format!("{tie} --part 3")).says(0, &["1 of 1 accepted"]);
     acme.run(&format!("waybill answer show {id}"))
-        .says(0, &["tied it: phoned", "Part 4 quotes “older”", "answer dismiss"]);
+        .says(0, &["matched it: phoned", "Part 4 quotes “older”", "answer dismiss"]);
     acme.ok(&format!("waybill answer dismiss {id} --reason 'of the old tool'"));
-    acme.run("waybill answer list acme --needs-person").says(0, &["No answer needs a person"]);
+    acme.ok("waybill answer list acme --needs-person").omits(&["out/"]);
 
     let last = answer(&acme, "2.csv", format!("{HEADER}day-orders.csv,1,ok,\n")).await?;
     acme.run("waybill answer list --limit 1").says(0, &["out/2.csv", &format!("--cursor {last}")]);

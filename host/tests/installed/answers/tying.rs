@@ -25,7 +25,7 @@ async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow:
     acme.run("waybill job explain pay").says(0, &["3 of 4 accepted"]).omits(&["job resend", "job settle"]);
     acme.run("waybill job answers pay").says(0, &["closed account"]);
     acme.run("waybill status").says(4, &["pay"]);
-    acme.run(&format!("waybill job correct pay --from completed --to failed {DECIDED}")).says(4, &["job retry"]);
+    acme.run(&format!("waybill job settle pay --outcome not-delivered --anyway {DECIDED}")).says(4, &["job retry"]);
 
     acme.ok("waybill job retry pay --reason fixed").says(0, &["1 refused row"]);
     acme.delivered("again").await?;
@@ -41,11 +41,11 @@ async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow:
 
     // A partner who refuses a file and then takes a part of it may have processed anything.
     answer(&acme, "4.csv", "file,row,result,reason\nagain,3,rejected,still closed\n").await?;
-    acme.tells("again", "The partner refused a delivery that is recorded as Completed").await?;
+    acme.tells("again", "refused a delivery that is recorded").await?;
     acme.until("psql $DB -Atc 'SELECT detail FROM export_attempt_events'", "out/4.csv").await?;
     answer(&acme, "5.csv", "file,row,result,reason\nagain,3,ok,\n").await?;
     for command in ["waybill job explain again", "waybill job explain again --full"] {
-        let told = acme.run(command).says(0, &["answers disagree", "Ask the partner what they have processed"]);
+        let told = acme.run(command).says(0, &["answers conflict", "what they processed"]);
         told.omits(&["job settle", "job retry", "job resend", "job create"]);
     }
     Ok(())
@@ -79,7 +79,7 @@ async fn ans_02_an_answer_that_fits_no_job_or_several_waits_for_a_person() -> an
 
     // The replacement is not refused by a copy of the old answer.
     acme.server.collect("/b.csv");
-    acme.ok(&format!("waybill job correct b --from completed --to failed {DECIDED}"));
+    acme.ok(&format!("waybill job settle b --outcome not-delivered --anyway {DECIDED}"));
     let replacement = acme.replace("b", "--file-removed");
     acme.becomes(&replacement, "Completed").await?;
     answer(&acme, "new.csv", "file,result\nb.csv,ok\n").await?;

@@ -24,10 +24,10 @@ fn name_by_number(acme: &SftpPartner) {
 async fn a_held_job_is_not_rejected_edited_or_called_late() -> anyhow::Result<()> {
     let acme = SftpPartner::with_clock(&[KEEPS]).await?;
     let host = acme.host().await?;
-    acme.ok("waybill destination pause acme --reason backup");
+    acme.ok("waybill partner disable acme --reason backup");
     let soon = in_seconds(&acme, 120);
     let job = acme.create(&format!("late --not-after {soon} --deadline {soon}"));
-    acme.ok(&format!("{DUMP}; waybill destination enable acme --reason backup"));
+    acme.ok(&format!("{DUMP}; waybill partner resume acme --reason backup"));
     acme.becomes(&job, "Completed").await?;
     host.stop();
     acme.ok(RESTORE);
@@ -35,11 +35,11 @@ async fn a_held_job_is_not_rejected_edited_or_called_late() -> anyhow::Result<()
 
     let host = acme.host().await?;
     // The wake-up that the backup has may be deferred.
-    acme.ok("waybill destination enable acme --reason restored");
+    acme.ok("waybill partner resume acme --reason restored");
     host.logs(HELD).await?;
     acme.run("waybill database show").says(0, &[&format!("{job}  Queued")]);
     acme.run(&format!("waybill job edit {job} --version 1 --no-not-before")).says(4, &["HistoryUnknown"]);
-    acme.ok(&format!("waybill job reconcile {job} --outcome completed {DECIDED}"));
+    acme.ok(&format!("waybill job settle {job} --outcome delivered {DECIDED}"));
     acme.ok("waybill database accept --all --lost a-minute");
     acme.until("psql $DB -Atc \"SELECT 'judged' FROM deliveries WHERE deadline_missed IS NOT NULL\"", "judged").await?;
     assert_eq!(acme.count("events WHERE type = 'job.deadline_missed' OR detail ->> 'status' = 'Rejected'"), 0);
@@ -69,7 +69,11 @@ async fn a_worker_that_outlives_a_restore_neither_fails_its_job_nor_uploads() ->
     for (job, look) in &jobs {
         look.open();
         let ended = async || {
-            Ok(host.log().lines().any(|line| line.contains("outcome waits") && line.contains(job)).then_some(()))
+            Ok(host
+                .log()
+                .lines()
+                .any(|line| line.contains("outcome will be recorded") && line.contains(job))
+                .then_some(()))
         };
         waybill_tests::wait::until("the end of the attempt", ended).await?;
         acme.run("waybill database show").says(0, &[&format!("{job}  Running")]);
@@ -84,7 +88,7 @@ async fn a_failed_key_is_listed_and_its_standing_order_waits_to_be_given_again()
     // This host sweeps once, at its start, so the order has not acted when the backup is made.
     acme.edit("waybill.toml", "sweeper = { every_seconds = 1 }", "sweeper = { every_seconds = 3600 }");
     let host = acme.host().await?;
-    acme.ok("waybill destination standing-order acme --times 2 --reason drops");
+    acme.ok("waybill job retry --destination acme --automatically 2 --reason drops");
     let (closed, released) = (acme.unsent("closed").await?, acme.unsent("released").await?);
     host.stop();
     acme.ok(DUMP);
@@ -95,23 +99,23 @@ async fn a_failed_key_is_listed_and_its_standing_order_waits_to_be_given_again()
     assert!(acme.server.collect("/closed.csv") && acme.server.collect("/released.csv"));
     acme.ok(RESTORE);
 
-    let order = "would have replaced these keys, which are left to you: closed, released.";
-    acme.run("waybill database show").says(0, &[&closed, &released, order]);
-    acme.explain(&closed).says(0, &["may have forgotten a replacement", "may have reached you", "job settle"]);
-    acme.run(&format!("waybill job look {closed}")).says(0, &["may have taken"]);
-    acme.run("waybill job replace-unsent --destination acme --reason all").says(0, &["0 jobs", "held back"]);
-    acme.ok(&format!("waybill job reconcile {closed} --outcome completed {DECIDED}"));
-    acme.explain(&closed).says(0, &["Recorded as delivered. rosa recorded this"]);
+    let order = "decide about: closed, released.";
+    acme.run("waybill database show").says(0, &[&closed, &released, "--automatically 2", order]);
+    acme.explain(&closed).says(0, &["retry may be missing", "may have reached you", "job settle"]);
+    acme.run(&format!("waybill job look {closed}")).says(0, &["No file"]);
+    acme.run("waybill job retry --destination acme --reason all").says(0, &["0 jobs", "waybill database show"]);
+    acme.ok(&format!("waybill job settle {closed} --outcome delivered {DECIDED}"));
+    acme.explain(&closed).says(0, &["Completed", "rosa recorded"]);
     let accept = "waybill database accept --all --fences-intact --lost asked";
-    acme.run(&format!("{accept} --dry-run")).says(0, &["1 undelivered key", &released, "left to you: released."]);
+    acme.run(&format!("{accept} --dry-run")).says(0, &["1 undelivered key", &released, "decide about: released."]);
     acme.run("waybill database show").says(0, &["new jobs wait too"]);
     acme.ok(accept);
 
     let _host = acme.host().await?;
     acme.run("waybill doctor").says(4, &["standing_order_held"]);
-    acme.run("waybill destination standing-order acme").says(0, &["until this order is given again"]);
-    acme.explain(&acme.unsent("early").await?).says(0, &["nobody has given it again"]);
-    acme.ok("waybill destination standing-order acme --times 2 --reason asked");
+    acme.run("waybill partner show acme").says(0, &["retries are paused"]);
+    acme.explain(&acme.unsent("early").await?).says(0, &["not been turned on again"]);
+    acme.ok("waybill job retry --destination acme --automatically 2 --reason asked");
     // The sweep that replaces this key would have replaced the others too.
     acme.unsent("new").await?;
     acme.completes(2).await?;
@@ -131,19 +135,19 @@ async fn only_a_standing_acceptance_of_lossless_failovers_releases_schedules_and
     let standby = postgres.copy().await?;
     let _postgres = postgres.restore(standby, true).await?;
     let accept = "waybill database accept --all --fences-intact --lost asked";
-    acme.until("waybill database show", "would make up for").await?;
+    acme.until("waybill database show", "would catch up").await?;
     acme.run(&format!("{accept} --dry-run"))
-        .says(0, &["of their own: 1 schedule, 1 counter", "partner resume acme --schedule often --last-run"]);
+        .says(0, &["confirmation: 1 schedule, 1 counter", "partner resume acme --schedule often --last-run"]);
     acme.ok(DUMP);
-    acme.run(&format!("{accept} --standing")).says(0, &["Going on: 1 schedule, 1 counter", "will make up for"]);
+    acme.run(&format!("{accept} --standing")).says(0, &["Continuing: 1 schedule, 1 counter", "will catch up"]);
     let host = acme.host().await?;
     acme.completes(2).await?;
     host.stop();
 
     // A restore is no failover, whatever is accepted of it.
     acme.ok(RESTORE);
-    acme.run(accept).says(0, &["0 jobs will be sent", "of their own: 1 schedule, 1 counter"]);
-    acme.run(&format!("{accept} --standing")).says(0, &["of their own: 1 schedule, 1 counter"]);
+    acme.run(accept).says(0, &["0 jobs will be sent", "confirmation: 1 schedule, 1 counter"]);
+    acme.run(&format!("{accept} --standing")).says(0, &["confirmation: 1 schedule, 1 counter"]);
     let _host = acme.host().await?;
     // The scheduler judges this deadline after it has looked at the schedules.
     acme.create(&format!("by-hand --deadline {}", in_seconds(&acme, -1)));
@@ -160,7 +164,7 @@ async fn the_last_number_asks_about_open_jobs_and_a_slip_can_be_mended() -> anyh
     name_by_number(&acme);
     let host = acme.host().await?;
     let [empty, full] = ["empty --scope n=0", "full --scope n=1"].map(|key| acme.create(key));
-    acme.tells(&empty, "approve").await?.says(0, &["Its serial number is 1"]);
+    acme.tells(&empty, "approve").await?.says(0, &["number is 1"]);
     acme.ok(&format!("{DUMP}; waybill job cancel {empty}"));
     acme.becomes(&full, "Completed").await?;
     host.stop();
@@ -168,28 +172,28 @@ async fn the_last_number_asks_about_open_jobs_and_a_slip_can_be_mended() -> anyh
 
     let look =
         acme.run(&format!("waybill job look {empty}")).says(0, &["do not show the key", "any delivery: S001.csv"]);
-    assert!(!look.said.contains("fit its key"));
+    assert!(!look.said.contains("match the job's key"));
     assert!(acme.server.collect("/S001.csv"));
     acme.run(&format!("waybill job approve {empty} --reason holiday")).says(4, &["HistoryUnknown"]);
-    acme.ok(&format!("waybill job reconcile {full} --outcome completed {DECIDED}"));
-    let state = |options: &str| acme.run(&format!("waybill destination serial acme --reason asked --last {options}"));
-    acme.run("waybill destination serial acme").says(0, &[&empty]);
+    acme.ok(&format!("waybill job settle {full} --outcome delivered {DECIDED}"));
+    let state = |options: &str| acme.run(&format!("waybill partner serial acme --reason asked --last {options}"));
+    acme.run("waybill partner serial acme").says(0, &[&empty]);
     state("1").says(4, &["NumberInUse", &empty, "--renumber"]);
     state(&format!("1000 --renumber {empty}")).says(4, &["TooLong", "{serial:3}"]);
-    state(&format!("10 --keep {empty}")).says(0, &["gets the number 11"]);
-    acme.explain(&empty).says(0, &["held back"]);
-    state(&format!("1 --renumber {empty}")).says(0, &["gets the number 2", "lowered from 10", "gets a new number"]);
+    state(&format!("10 --keep {empty}")).says(0, &["the number 11"]);
+    acme.explain(&empty).says(0, &["waybill database recover"]);
+    state(&format!("1 --renumber {empty}")).says(0, &["the number 2", "lowered from 10", "new number"]);
     acme.ok(&format!("waybill database accept --all --lost asked; waybill job approve {empty} --reason holiday"));
     let _host = acme.host().await?;
     acme.becomes(&empty, "Completed").await?;
     assert_eq!(["S001", "S002"].map(|name| acme.publishes(name)), [1, 1]);
 
     // A job that fails on a slip gives its number up when the slip is mended.
-    state("1").says(4, &["TooLow", "State 2"]);
-    state("999").says(0, &["gets the number 1000"]);
+    state("1").says(4, &["TooLow", "Enter 2"]);
+    state("999").says(0, &["the number 1000"]);
     let failed = acme.create("failed --scope n=1");
     acme.becomes(&failed, "Failed/BuildFailed").await?;
-    state("2").says(0, &["gets the number 3", &failed]);
+    state("2").says(0, &["the number 3", &failed]);
     acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
     assert_eq!(acme.publishes("S003"), 1);
     Ok(())
@@ -204,10 +208,10 @@ async fn a_held_key_keeps_its_turn() -> anyhow::Result<()> {
     acme.ok("waybill database restored --reason snapshot");
     let release = format!("waybill job release {job} --reason dropped");
     acme.run(&release).says(4, &["HistoryUnknown"]);
-    acme.run(&format!("waybill destination serial acme --last 1 --renumber {job} --reason asked"))
+    acme.run(&format!("waybill partner serial acme --last 1 --renumber {job} --reason asked"))
         .says(4, &["cannot be renumbered"]);
     acme.ok(&format!("waybill database accept --job {job} --lost asked; {release}"));
-    acme.ok("waybill destination serial acme --last 1 --reason asked");
+    acme.ok("waybill partner serial acme --last 1 --reason asked");
     Ok(())
 }
 
@@ -216,12 +220,12 @@ async fn an_acceptance_wakes_a_job_whose_wakeup_the_broker_has_used_up() -> anyh
     let (acme, nats) = (SftpPartner::new(&[KEEPS]).await?, NatsServer::start().await?);
     acme.use_nats(&nats);
     let host = acme.host().await?;
-    acme.ok("waybill destination pause acme --reason backup");
+    acme.ok("waybill partner disable acme --reason backup");
     let job = acme.create("a");
     acme.until("psql $DB -Atc \"SELECT 'published' FROM outbox WHERE published_at IS NOT NULL\"", "published").await?;
     host.stop();
     // The backup shows a job that may start, and whose wake-up has gone to the broker.
-    acme.ok("waybill destination enable acme --reason backup");
+    acme.ok("waybill partner resume acme --reason backup");
     let upkeep = acme.start("exec waybill serve --roles upkeep")?;
     acme.until("psql $DB -Atc \"SELECT 'published' FROM outbox HAVING every(published_at IS NOT NULL)\"", "published")
         .await?;

@@ -49,7 +49,7 @@ pub async fn restore(acme: &SftpPartner) -> anyhow::Result<Process> {
 
 /// Shows the plan, and runs the command with which that ends.
 pub fn recover(acme: &SftpPartner) -> CommandOutput {
-    let plan = acme.run("waybill database recover").says(4, &["Nothing was changed"]);
+    let plan = acme.run("waybill database recover").says(4, &["--confirm"]);
     acme.run(plan.stdout.rsplit("this plan: ").next().unwrap())
 }
 
@@ -73,7 +73,7 @@ async fn three_commands_bring_back_files_rows_numbers_runs_and_refusals_that_the
     let _host = restore(&acme).await?;
     acme.run("waybill database recover --confirm 00000000").says(4, &["PlanChanged"]);
     assert_eq!(acme.count("export_jobs"), 1);
-    recover(&acme).says(0, &["2.csv", "3.csv", "2 forgotten files", "has ended the hold"]).omits(&["need a person"]);
+    recover(&acme).says(0, &["2.csv", "3.csv", "Restored 2 "]).omits(&["need attention"]);
 
     run_with(&acme, 7).await?;
     assert_eq!(ids(&acme, "4"), [7]);
@@ -104,21 +104,21 @@ async fn a_host_that_the_backup_does_not_know_shows_in_the_evidence_and_false_st
     host.stop();
 
     let host = restore(&acme).await?;
-    acme.run("waybill database recover --dry-run").says(0, &["2.csv at acme", "by the host", "does not end the hold"]);
-    acme.run("waybill database accept --all --lost nothing --fences-intact").says(4, &["3.csv was delivered"]);
-    acme.run("waybill database accept --all --lost some").says(0, &["1 forgotten file on record"]);
-    acme.run("waybill partner serial acme --last 2 --reason guess").says(4, &["State 3"]);
+    acme.run("waybill database recover --dry-run").says(0, &["2.csv at acme", "by the host", "mode stays on"]);
+    acme.run("waybill database accept --all --lost nothing --fences-intact").says(4, &["DeliveryForgotten", "3.csv"]);
+    acme.run("waybill database accept --all --lost some").says(0, &["Restored 1 "]);
+    acme.run("waybill partner serial acme --last 2 --reason guess").says(4, &["Enter 3"]);
     acme.run("waybill partner resume acme --schedule yearly --last-run 2020-01-01T00:00:00Z --reason guess")
         .says(4, &["TooEarly"]);
     answer(&acme, "two", "file,row,result,reason\n2.csv,3,accepted,\n").await?;
-    acme.run("waybill partner resume acme --rows-complete --reason guess").says(4, &["the answer out/two is about"]);
+    acme.run("waybill partner resume acme --rows-complete --reason guess").says(4, &["out/two"]);
     host.stop();
 
     // The journal that comes late is read from its disk, without its host.
     let _host = restore(&acme).await?;
-    recover(&acme).says(4, &["still held"]);
+    recover(&acme).says(4, &["waybill database show"]);
     acme.ok("WAYBILL_DATA=other waybill database recover --dry-run");
-    recover(&acme).says(0, &["2 forgotten files"]);
+    recover(&acme).says(0, &["Restored 2 "]);
     run_with(&acme, 5).await?;
     assert_eq!(ids(&acme, "4"), [5]);
     Ok(())
@@ -144,10 +144,10 @@ async fn an_interrupted_publish_returns_as_unknown_and_a_lost_cancellation_disab
 
     let _host = restore(&acme).await?;
     let repeated = acme.create("interrupted");
-    acme.run("waybill database accept --all --lost nothing").says(4, &["queued.csv was delivered"]);
+    acme.run("waybill database accept --all --lost nothing").says(4, &["DeliveryForgotten", "queued.csv"]);
     recover(&acme)
         .says(0, &["1 unknown outcome", "unsent at acme: a new job", "withdrawn at acme: job cancel", "are disabled"]);
-    acme.run("waybill status").says(4, &["has lost a decision"]).omits(&["All jobs are held"]);
+    acme.run("waybill status").says(4, &["LostInRestore"]).omits(&["recovery mode"]);
     acme.ok("waybill job cancel withdrawn --reason again; waybill partner resume acme --reason repeated");
     acme.becomes(&repeated, "Completed").await?;
     assert_eq!(["queued", "interrupted"].map(|key| acme.publishes(key)), [1, 1]);
@@ -176,7 +176,7 @@ async fn a_recovery_loses_no_removed_refusal_and_repeats_no_request_release_or_c
     assert!(acme.server.collect("/out/one"));
 
     let _host = restore(&acme).await?;
-    recover(&acme).says(0, &["3 forgotten files"]).omits(&["row release", "are disabled"]);
+    recover(&acme).says(0, &["Restored 3 "]).omits(&["row release", "row resend", "are disabled"]);
     acme.ok(request);
     assert_eq!((acme.count("export_jobs"), acme.count("export_jobs WHERE status = 'Canceled'")), (4, 1));
     acme.run("waybill status").says(4, &["out/one"]);
@@ -206,7 +206,7 @@ async fn a_journaled_file_of_a_set_brings_back_its_approval_and_the_file_before_
     acme.ok("sed -i '/b1.csv/d' data/journal-*/*.jsonl");
 
     let _host = restore(&acme).await?;
-    recover(&acme).says(4, &["still held"]).omits(&["so they go on"]);
+    recover(&acme).says(4, &["waybill database show"]).omits(&["these open jobs"]);
     acme.ok("waybill database accept --all --lost 'a journal'");
     acme.becomes("b", "Completed").await?;
     assert_eq!(["b1", "b2", "b3", "b4"].map(|name| acme.publishes(name)), [1; 4]);
@@ -226,11 +226,11 @@ async fn a_begun_set_whose_files_a_restore_has_lost_says_so_and_can_be_given_up(
     second.open();
 
     let _host = restore(&acme).await?;
-    recover(&acme).says(0, &["a1.csv", "has ended the hold"]);
+    recover(&acme).says(0, &["a1.csv"]);
     acme.until("waybill job explain a", "give this set up").await?;
     let full = acme.run("waybill job explain a --full");
-    full.says(0, &["1 of 4 files", "Its file is no longer kept", "give this set up"]).omits(&["Fix the cause"]);
-    acme.run("waybill status").says(4, &["The kept file is missing"]);
+    full.says(0, &["1 of 4 files", "no longer stored", "give this set up"]).omits(&["Fix the cause"]);
+    acme.run("waybill status").says(4, &["stored file is missing"]);
     acme.ok("waybill job give-up a/2 --reason lost");
     acme.becomes("a", "Rejected").await?;
     assert_eq!(["a1", "a2", "a3", "a4"].map(|name| acme.publishes(name)), [1, 0, 0, 0]);

@@ -39,7 +39,7 @@ async fn the_database_of_0_3_0_is_migrated_with_every_row_and_every_job_is_expla
         ));
     }
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
-    installation.run("waybill row find E7").says(0, &["refused it", "released"]);
+    installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
     installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");
     Ok(())
 }
@@ -54,7 +54,7 @@ async fn the_database_of_0_4_0_is_migrated_with_every_row_and_every_job_is_expla
         installation
             .ok(&format!("waybill plugin inspect {}/tests/released/bundles-0.4.0/{bundle}", repository().display()));
     }
-    installation.run("waybill row find E7").says(0, &["refused it", "released"]);
+    installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
     installation.run("waybill status").says(4, &["dues"]);
     installation.run("waybill destination list --retired").says(0, &["retired"]);
     installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");

@@ -28,21 +28,21 @@ async fn a_dump_loaded_into_its_cluster_holds_its_jobs_until_each_is_closed_or_r
     host.logs(REFUSED).await?;
     acme.explain(&taken).says(0, &["may have been delivered", "may have reached you"]);
     acme.run(&format!("waybill job cancel {taken} --reason old")).says(4, &["HistoryUnknown"]);
-    acme.run(&format!("waybill job look {kept}")).says(0, &["fit its key: kept.csv"]);
-    acme.run(&format!("waybill job look {taken}")).says(0, &["may have taken"]);
+    acme.run(&format!("waybill job look {kept}")).says(0, &["key: kept.csv"]);
+    acme.run(&format!("waybill job look {taken}")).says(0, &["No file"]);
     acme.run("waybill job list").says(0, &["Waiting (ALERT)"]);
     let new = acme.create("new");
     acme.run("waybill database accept --all --lost an-hour --dry-run").says(0, &["4 jobs would be sent"]);
     for job in [&taken, &kept] {
-        acme.ok(&format!("waybill job reconcile {job} --outcome completed {DECIDED}"));
-        acme.explain(job).says(0, &["Recorded as delivered. rosa recorded this"]);
+        acme.ok(&format!("waybill job settle {job} --outcome delivered {DECIDED}"));
+        acme.explain(job).says(0, &["Completed", "rosa recorded"]);
     }
     assert_eq!(acme.publishes("new"), 0);
     acme.run("waybill database accept --all --lost an-hour").says(0, &["2 jobs will be sent", &new]);
-    acme.ok("waybill destination resume acme");
+    acme.ok("waybill partner resume acme");
     acme.becomes(&new, "Completed").await?;
     acme.becomes(&missed, "Failed/FinalNameOccupied").await?;
-    acme.ok(&format!("waybill job correct {missed} --from failed --to completed {DECIDED}"));
+    acme.ok(&format!("waybill job settle {missed} --outcome delivered --anyway {DECIDED}"));
     acme.becomes(&missed, "Completed").await?;
     assert_eq!(["taken", "kept", "missed", "new"].map(|key| acme.publishes(key)), [1; 4]);
     Ok(())
@@ -64,7 +64,7 @@ async fn a_forgotten_key_waits(promoted: bool) -> anyhow::Result<()> {
     assert_eq!(acme.publishes("a"), 1);
 
     acme.ok(&format!(
-        "waybill job reconcile {again} --outcome completed {DECIDED}; waybill database accept --all --lost a"
+        "waybill job settle {again} --outcome delivered {DECIDED}; waybill database accept --all --lost a"
     ));
     acme.delivered("b").await.map(drop)
 }
@@ -91,7 +91,7 @@ async fn a_declared_restore_stops_an_upload_at_the_fence() -> anyhow::Result<()>
     acme.run("waybill database restored --reason snapshot").says(0, &[&job]);
     upload.open();
     host.logs("attempt ended").await?;
-    acme.explain(&job).says(0, &["held back after a restore"]);
+    acme.explain(&job).says(0, &["waybill database recover"]);
     assert_eq!(acme.publishes("a"), 0);
     Ok(())
 }
@@ -141,12 +141,12 @@ async fn a_schema_that_is_missing_older_or_newer_is_said_at_once() -> anyhow::Re
             installation.run(command).says(1, words);
         }
     };
-    refused(&["no schema", "waybill migrate"]);
+    refused(&["no Waybill schema", "waybill migrate"]);
     installation.ok(&format!("psql -q $DB -f {}", repository().join("tests/released/waybill-0.1.0.sql").display()));
     refused(&["schema 0021", "waybill migrate"]);
     // What a later release's `migrate` leaves.
     installation.ok(r#"waybill migrate --admin-url $DB; psql $DB -c "INSERT INTO _sqlx_migrations VALUES (9999, 'later', now(), true, '', 0)""#);
-    refused(&["schema 9999", "newer"]);
+    refused(&["schema 9999", "too new"]);
     Ok(())
 }
 
@@ -155,6 +155,6 @@ async fn migrate_explains_a_server_that_hides_its_log_position() -> anyhow::Resu
     let database = Database::empty("UTF8").await?;
     let installation = Installation::on(&database)?;
     installation.ok("psql $DB -c 'REVOKE EXECUTE ON FUNCTION pg_current_wal_lsn FROM PUBLIC'");
-    installation.run("waybill migrate --admin-url $DB").says(1, &["by which Waybill notices a restore"]);
+    installation.run("waybill migrate --admin-url $DB").says(1, &["pg_control_system"]);
     Ok(())
 }

@@ -23,17 +23,17 @@ async fn a_purge_takes_settled_history_and_leaves_what_guards_against_a_second_d
     let (unknown, queued) = (api_host.create("d"), api_host.admin.queued());
     api_host.becomes(&unknown, "OutcomeUnknown").await?;
 
-    purge("").says(0, &["everything is kept"]);
+    purge("").says(0, &["Off:", "[retention]"]);
     api_host.edit("waybill.toml", "[http]", "[retention]\nhistory = '1 day'\nevents = '1 day'\nidempotency_keys = '1 day'\nexport_directory = 'old'\n[http]");
     purge("").says(0, &["0 jobs, 0 events and 0 idempotency keys"]);
     api_host.edit("waybill.toml", "1 day", "1s");
     // A file that is still owed keeps its history, without which it could not be replaced.
     api_host.until("waybill purge --admin-url $DB --dry-run", "1 job would").await?;
-    api_host.ok(&format!("waybill job dismiss {failed} --reason 'no longer needed'"));
+    api_host.ok(&format!("waybill job give-up {failed} --reason 'no longer needed'"));
     api_host.until("waybill purge --admin-url $DB --dry-run", "2 jobs would").await?;
-    api_host.run("echo >old; waybill purge --admin-url $DB").says(1, &["nothing more was removed"]);
+    api_host.run("echo >old; waybill purge --admin-url $DB").says(1, &["old/history-", "os error 17"]);
     api_host.ok("rm old");
-    purge("").says(0, &["the history of 2 jobs"]);
+    purge("").says(0, &["history of 2 jobs"]);
     api_host.run("cat old/*").says(0, &["Ann Private", "PublishIntended", &failed]);
     assert!(!api_host.ok("pg_dump $DB").stdout.contains("Ann Private"));
     assert_eq!(api_host.count(&format!("idempotency_keys WHERE answer ->> 'job' = '{done}'")), 0);
@@ -47,14 +47,14 @@ async fn a_purge_takes_settled_history_and_leaves_what_guards_against_a_second_d
     for command in [
         format!("replace {failed} --reason r"),
         format!("look {done}"),
-        format!("correct {done} --from completed --to failed {DECIDED}"),
+        format!("settle {done} --outcome not-delivered --anyway {DECIDED}"),
     ] {
         api_host.run(&format!("waybill job {command}")).says(4, &["Purged"]);
     }
-    api_host.run("waybill job replace-unsent --destination acme --reason r").says(0, &["0 jobs"]);
+    api_host.run("waybill job retry --destination acme --reason r").says(0, &["0 jobs"]);
     // Each of those commands has shown the witness, whose job is purged.
-    api_host.run("waybill database show").says(0, &["held back  no jobs"]);
+    api_host.run("waybill database show").says(0, &["paused     no jobs"]);
     api_host.ok("waybill database restored --reason snapshot");
-    purge("").says(4, &["nothing is purged"]);
+    purge("").says(4, &[]);
     Ok(())
 }

@@ -66,7 +66,7 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
     assert!(server.log().contains("GRANT waybill_owner TO boss") && !server.log().contains("TO CURRENT_USER"));
     installation
         .run(&format!("waybill migrate --admin-url 'postgres://boss@localhost:{port}/postgres?password=a+b'"))
-        .says(1, &["must own the database"]);
+        .says(1, &["waybill_owner", "must own"]);
     // Only a superuser can compare the passwords without a login.
     installation.ok(&format!("psql -h $PWD/pg -p {port} -U top postgres -c 'CREATE DATABASE staging OWNER boss'"));
     for url in ["${DB/ours/staging}".to_owned(), format!("\"postgres://top@localhost:{port}/staging?host=$PWD/pg\"")] {
@@ -142,7 +142,7 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
     server.logs("\"ssl_ciphers\" changed").await?;
     installation
         .run(&bound(&url("localhost", "sslmode=require&user=waybill_reader")))
-        .says(4, &["no TLS can be set up with the database", "CBC"]);
+        .says(4, &["QueryRefused", "no TLS", "CBC"]);
     Ok(())
 }
 

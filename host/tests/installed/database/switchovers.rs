@@ -27,7 +27,7 @@ fn ended_after(api_host: &ApiHost, cursor: &str) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_host_goes_on_through_a_switchover_and_a_new_password_and_is_held_after_a_loss() -> anyhow::Result<()> {
     let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;
-    acme.ok(TRUST_THE_STANDBY).omits(&["waits for no standby"]);
+    acme.ok(TRUST_THE_STANDBY).omits(&["synchronous_standby_names"]);
     // Without `target_session_attrs`, Waybill still takes only the primary. The query asks for a standby.
     let plain = pair.url("acme").replace("?target_session_attrs=read-write", "");
     acme.ok(&format!(
@@ -73,12 +73,12 @@ async fn a_host_goes_on_through_a_switchover_and_a_new_password_and_is_held_afte
     assert_eq!(api_host.server.read("/plain.csv").unwrap(), b"standby\r\nfalse\r\n");
     wait::until("a standby without the host", async || Ok(pair.logins_at_standby().await?.is_empty().then_some(())))
         .await?;
-    api_host.run("waybill database show").says(0, &["timeline   2", "held back  no jobs"]);
+    api_host.run("waybill database show").says(0, &["timeline   2", "paused     no jobs"]);
 
     // The standby misses a delivery. Whatever was accepted in advance, the host's witness shows that.
     pair.cut_off_standby().await?;
-    api_host.run(&format!("{TRUST_THE_STANDBY} --dry-run")).says(0, &["waits for no standby"]);
-    api_host.run(TRUST_THE_STANDBY).says(0, &["waits for no standby"]);
+    api_host.run(&format!("{TRUST_THE_STANDBY} --dry-run")).says(0, &["synchronous_standby_names"]);
+    api_host.run(TRUST_THE_STANDBY).says(0, &["synchronous_standby_names"]);
     api_host.delivered("lost").await?;
     assert!(api_host.server.collect("/lost.csv"));
     let _primary = Box::pin(pair.fail_over()).await?;
@@ -188,14 +188,14 @@ async fn who_ends_a_hold_is_told_of_a_delivery_that_a_witness_shows_to_be_forgot
     assert!(acme.server.collect("/pay.csv"));
     let _primary = Box::pin(pair.fail_over()).await?;
 
-    host.logs("has forgotten a delivery").await?;
-    acme.run(TRUST_THE_STANDBY).says(4, &["DeliveryForgotten", "cleared to publish pay,"]);
+    host.logs("by this host is missing").await?;
+    acme.run(TRUST_THE_STANDBY).says(4, &["DeliveryForgotten", "publish (pay)"]);
     let accept = "waybill database accept --all --lost asked";
-    acme.run(&format!("{accept} --dry-run")).says(0, &["cleared to publish pay,", "1 job would be sent"]);
-    acme.run("waybill database accept --job pay --lost asked --dry-run").says(0, &["cleared to publish pay,"]);
-    acme.ok("waybill job reconcile pay --outcome completed --reason asked --evidence ticket");
+    acme.run(&format!("{accept} --dry-run")).says(0, &["publish (pay)", "1 job would be sent"]);
+    acme.run("waybill database accept --job pay --lost asked --dry-run").says(0, &["publish (pay)"]);
+    acme.ok("waybill job settle pay --outcome delivered --reason asked --evidence ticket");
     acme.run(accept).says(0, &["0 jobs will be sent"]);
-    acme.ok(TRUST_THE_STANDBY).omits(&["cleared to publish"]);
+    acme.ok(TRUST_THE_STANDBY).omits(&["to publish"]);
     acme.delivered("next").await?;
     assert_eq!(acme.publishes("pay"), 1);
     Ok(())

@@ -44,10 +44,10 @@ async fn a_host_runs_on_through_a_migration_that_admits_it_and_stops_at_one_that
 
     api_host.until(&migrate(9002, ADMITS_ONLY_THE_LAST), "applied 9002").await?;
     for command in ["waybill tenant list", "waybill migrate --admin-url $DB"] {
-        api_host.run(command).says(1, &["schema 9002", "does not admit it"]);
+        api_host.run(command).says(1, &["schema 9002", "too new"]);
     }
     let ApiHost { host, acme: _acme, .. } = api_host;
-    host.logs("this host stops").await?;
+    host.logs("host is shutting down").await?;
     host.wait();
     Ok(())
 }

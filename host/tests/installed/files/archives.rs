@@ -29,7 +29,7 @@ async fn an_archive_has_the_files_name_and_local_time_and_is_the_same_when_built
     acme.edit(MANIFEST, "zip_entry = '../{name}'", "");
     acme.edit(DESTINATIONS, "[[destination]]", "[[destination]]\ntime_zone = 'Asia/Kolkata'");
     let _host = acme.host().await?;
-    acme.run("waybill destination preview acme").says(0, &[".csv.zip", "Jürg"]);
+    acme.run("waybill partner preview acme").says(0, &[".csv.zip", "Jürg"]);
 
     let failed = acme.unsent("a").await?;
     acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
@@ -59,20 +59,20 @@ async fn with_a_zip_password_nothing_leaves_in_clear_text_and_the_password_is_ne
     acme.ok("umask 077; echo >zip.pass; /usr/bin/head -c 300000 /dev/urandom >file");
     let host = acme.serve(&["acme"]).await?;
     let job = acme.create("a");
-    acme.tells(&job, "add the setting compress = \"zip\"").await?;
+    acme.tells(&job, "compress = \"zip\"").await?;
     acme.until("waybill doctor", "the ZIP password of acme").await?;
     host.stop();
 
     acme.edit(MANIFEST, "[options]", "[options]\ncompress = 'zip'\nzip_entry = '{name}.csv'");
     acme.edit("partners/acme/tests/first.toml", "K-1.csv", "K-1.zip");
     acme.ok("waybill plugin test partners/acme --fault plain");
-    acme.run("waybill partner check acme").says(4, &["for the ZIP archive", "it is empty"]);
+    acme.run("waybill partner check acme").says(4, &["ZIP", "zip.pass", "it is empty"]);
     let host = acme.serve(&["acme"]).await?;
-    acme.ok("waybill destination resume acme");
+    acme.ok("waybill partner resume acme --anyway");
     acme.tells(&job, "it is empty").await?;
     assert_eq!(acme.server.read("/a.zip"), None);
 
-    acme.run(&format!("echo '{PASSWORD}' >zip.pass; waybill partner check acme; waybill destination resume acme"))
+    acme.run(&format!("echo '{PASSWORD}' >zip.pass; waybill partner check acme; waybill partner resume acme --anyway"))
         .says(0, &["AES-256"]);
     acme.becomes(&job, "Completed").await?;
     fetch(&acme, "/a.zip")?;
@@ -80,7 +80,7 @@ async fn with_a_zip_password_nothing_leaves_in_clear_text_and_the_password_is_ne
     seven_zip(&acme, "t -pother got").says(2, &["Wrong password"]);
     assert_eq!(seven_zip(&acme, &format!("x -so -p'{PASSWORD}' got")).says(0, &[]).stdout, CSV);
     assert_eq!(acme.count("kept_files WHERE is_encrypted AND clear_upload_id IS NULL"), 1);
-    let shown = acme.ok("waybill destination show acme; waybill audit; pg_dump $DB").says(0, &["ZIP password"]);
+    let shown = acme.ok("waybill partner show acme --full; waybill audit; pg_dump $DB").says(0, &["ZIP password"]);
     assert!(!(shown.said + &host.log()).contains(PASSWORD));
     host.stop();
 

@@ -35,8 +35,8 @@ fn plg_02_a_wrong_builtin_is_refused_with_its_line() -> anyhow::Result<()> {
         ("builtin = 'cvs'", "line 4: there is no built-in builder \"cvs\"; this program has: csv, fixed-width"),
         ("builtin = 'sftp'", "no built-in builder \"sftp\""),
         ("builtin = 'csv'\nfile = 'b.wasm'", "line 5: there are two plugins"),
-        (&format!("builtin = 'csv'\nsha256 = '{}'", "a".repeat(64)), "cannot be pinned"),
-        ("file = 'builtin:csv'", "is not a .wasm file"),
+        (&format!("builtin = 'csv'\nsha256 = '{}'", "a".repeat(64)), "remove `sha256`"),
+        ("file = 'builtin:csv'", "not a .wasm"),
     ] {
         let manifest = format!("partner = 'acme'\nrevision = 1\n[builder]\n{table}\n[names]\nfinal = '{{key}}.csv'");
         std::fs::write(installation.path("acme/partner.toml"), manifest)?;

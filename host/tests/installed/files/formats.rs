@@ -49,7 +49,7 @@ async fn csv_is_written_as_the_partner_reads_it_or_not_at_all() -> anyhow::Resul
         ("line_breaks = 'refuse'", r"(1, E'x\r')", Err("it has a line break")),
         ("decimal_comma = 'a'", "(-12.50, '1.5'), (NULL, '')", Ok(b"a,b\r\n\"-12,50\",1.5\r\n,\r\n")),
         ("decimal_comma = 'b'", "(1, 'St. Gallen')", Err("it is not a number")),
-        ("decimal_comma = 'c'", "(1, 2)", Err("no column of the file")),
+        ("decimal_comma = 'c'", "(1, 2)", Err("decimal_comma")),
         ("encoding = 'latin1'", "(1, 'Zoe\u{308}')", Ok(b"a,b\r\n1,Zo\xeb\r\n")),
         ("", "(1, 'Zoe\u{308}')", Ok(b"a,b\r\n1,Zoe\xcc\x88\r\n")),
         ("replace = 'ü=ue, U+002C=U+0020, !='", "(1, 'ü,u\u{308}!')", Ok(b"a,b\r\n1,ue ue\r\n")),
@@ -98,7 +98,7 @@ async fn a_template_escapes_by_format_and_neither_rounds_nor_overflows() -> anyh
         (
             r#"format = 'text', template = '{{ rows | sum("a") | units(2) | zeros(4) }}'"#,
             "(99.99, 0), (0.01, 0)",
-            Err("5 characters, but its field 4"),
+            Err("5 characters, but the field is 4 wide"),
         ),
         (
             r#"format = 'text', template = '{{ rows | sum("a") | decimal(2) }}'"#,

@@ -55,9 +55,9 @@ list = { header = "{key}", line = "{name};{part};{rows:3};{bytes};{sha256}", foo
     let template = "{{ part }}:{{ rows | length }}{% for row in rows %} {{ row.name }}{% endfor %}";
     std::fs::write(acme.path("partners/acme/items.j2"), template)?;
     let _host = acme.host().await?;
-    acme.run("waybill partner show acme").says(0, &["items-{key}-{part:2}.txt: the query items", "an empty trigger"]);
-    acme.run("waybill job create --destination acme --key up --file waybill.toml")
-        .says(4, &["FilesRefused", "gets sets"]);
+    acme.run("waybill partner show acme --full")
+        .says(0, &["items-{key}-{part:2}.txt: the query items", "an empty trigger"]);
+    acme.run("waybill job create --destination acme --key up --file waybill.toml").says(4, &["FilesRefused", "sets"]);
 
     // The first query waits for the lock. A row is added meanwhile, and the end of the session lets the build go on.
     let change = "SET statement_timeout = '100s'; SELECT pg_advisory_lock(7);
@@ -84,7 +84,7 @@ INSERT INTO public.items VALUES (4, 'Jürg');";
     let before = acme.server.names_in("/");
     let job = acme.create("b");
     acme.becomes(&job, "Failed/BuildFailed").await?;
-    acme.explain(&job).says(0, &["the member items-{key}-{part:2}.txt: part 2, which begins at row 3"]);
+    acme.explain(&job).says(0, &["items-{key}-{part:2}.txt: part 2", "at row 3"]);
     assert_eq!(acme.server.names_in("/"), before);
     Ok(())
 }
@@ -125,14 +125,13 @@ list = { line = "{md5}  {name}" }
     assert!(all.lines().map(|line| line.split(',').next()?.parse().ok()).eq((1..=12_000).map(Some)));
     assert_eq!(text(&acme, "row-a-1.csv")?, "n\r\n", "an empty result gives one part");
 
-    let preview = |scope: &str| acme.run(&format!("waybill destination preview acme --key p {scope}"));
-    preview(&(scope(2, 1, 2) + " --output set"))
-        .says(0, &["p-1.csv.gz: 2 rows", "row-p-2.csv: 1 row", "These 4 files leave as one set"]);
+    let preview = |scope: &str| acme.run(&format!("waybill partner preview acme --key p {scope}"));
+    preview(&(scope(2, 1, 2) + " --output set")).says(0, &["p-1.csv.gz: 2 rows", "row-p-2.csv: 1 row", "4 files"]);
     assert_eq!(acme.read("set/row-p-2.csv")?, "n\r\n2\r\n");
     let md5 = acme.ok(r#"psql $DB -Atc "SELECT md5(E'n\r\n2\r\n')""#).stdout;
     acme.run("cat set/LIST-2-20??.md5").says(0, &[&format!("{}  row-p-2.csv\n", md5.trim())]);
-    preview(&scope(1, 1, 199)).says(4, &["the member row-{key}-{part}.csv", "more than 200 files"]);
-    preview(&scope(2, 7000, 1)).says(4, &["with only that row the file has", "`split` allows 100000"]);
+    preview(&scope(1, 1, 199)).says(4, &["row-{key}-{part}.csv", "200 files"]);
+    preview(&scope(2, 7000, 1)).says(4, &["only that row", "`split` allows 100000"]);
     preview(&scope(40_000, 1, 1)).says(4, &["together exceed 1048576 bytes", "output_mib"]);
     Ok(())
 }
@@ -163,9 +162,8 @@ list = { line = "{name},{rows}" }
     let read = "import sys, zipfile; z = zipfile.ZipFile(sys.argv[1]); print(z.namelist(), z.read('data/list.csv'))";
     acme.run(&format!("/usr/bin/python3 -c \"{read}\" a.zip"))
         .says(0, &[r"['data/a.csv', 'data/list.csv'] b'data/a.csv,50\n'"]);
-    acme.run("waybill destination preview acme --key p")
-        .says(0, &["data/p.csv: 50 rows", "together in the archive p.zip"]);
-    acme.run("waybill destination preview acme --key LIST").says(4, &["is also that of the member data/{key}.csv"]);
+    acme.run("waybill partner preview acme --key p").says(0, &["data/p.csv: 50 rows", "archive p.zip"]);
+    acme.run("waybill partner preview acme --key LIST").says(4, &["BuildFailed", "data/list.csv", "data/{key}.csv"]);
     acme.tells(&acme.create("b"), "same content as the delivery a").await?;
     Ok(())
 }
@@ -186,30 +184,27 @@ async fn members_that_cannot_work_are_refused_when_the_bundle_is_read() -> anyho
     inspect("")?.says(0, &["a-{key}.csv: the query rows, built by builtin:csv"]);
     let answer = "[contract.acknowledgment]\nperiod_seconds = 60\naccept_name";
     for (more, said) in [
-        (second("name = 'A-{key}.csv'; query = 'rows'"), "could get the same name"),
+        (second("name = 'A-{key}.csv'; query = 'rows'"), "\"a-{key}.csv\" and \"A-{key}.csv\""),
         (second("name = 'b-{key}.csv'; query = 'other'"), "add [destination.queries.other]"),
-        (second("name = 'b-{key}.csv'"), "this member has no content"),
-        (second("name = 'b.csv'; query = 'rows'"), "is the same for every delivery"),
-        (second("name = 'in/{key}.csv'; query = 'rows'"), "does not match `final` under [names]"),
-        (second("name = 'b-{serial:4}.csv'; query = 'rows'"), "has no serial numbers"),
+        (second("name = 'b-{key}.csv'"), "add `query`"),
+        (second("name = 'b.csv'; query = 'rows'"), "contract.names_reused"),
+        (second("name = 'in/{key}.csv'; query = 'rows'"), "`final` under [names]"),
+        (second("name = 'b-{serial:4}.csv'; query = 'rows'"), "`serial = { first = 1 }`"),
         (second("name = 'b-{key}.pgp'; query = 'rows'"), "\"recipients\" is missing"),
-        (second("name = 'b-{key}'; list = { line = '{size}' }"), "there is no placeholder {size}"),
-        (
-            second("name = 'b-{key}'; list = {}; [[member]]; name = 'c-{key}'; query = 'rows'"),
-            "a list must leave before",
-        ),
-        (second("name = 'b-{key}'; list = {}; options = { delimiter = 'x' }"), "nothing reads the setting"),
+        (second("name = 'b-{key}'; list = { line = '{size}' }"), "placeholder {size}"),
+        (second("name = 'b-{key}'; list = {}; [[member]]; name = 'c-{key}'; query = 'rows'"), "move this [[member]]"),
+        (second("name = 'b-{key}'; list = {}; options = { delimiter = 'x' }"), "uses the setting \"delimiter\""),
         ("split = { rows = 5 }".to_owned(), "add {part} to it"),
         ("split = { rows = 0 }".to_owned(), "`rows`, `bytes` or both"),
         ("options = { delimiter = ';;' }".to_owned(), "for the member \"a-{key}.csv\""),
         ("options = { done_file = 'x' }".to_owned(), "belongs to the destination plugin"),
         ("builder = { builtin = 'template' }".to_owned(), "is missing"),
         ("builder = { file = 'own.wasm' }".to_owned(), "own.wasm cannot be read"),
-        ("[[contract.auxiliary]]\nname = '{key}.done'".to_owned(), "add a last [[member]] with `list = {}`"),
+        ("[[contract.auxiliary]]\nname = '{key}.done'".to_owned(), "`list = {}`"),
         (format!("{answer} = '{{key}}.ok'"), "does not depend on the file's name"),
         (
             second("name = 'a-{key}.txt'; list = {}") + &format!("\n{answer} = '{{final.stem}}.ok'"),
-            "could be the same for",
+            "a-KEY.csv and a-KEY.txt",
         ),
     ] {
         inspect(&more)?.says(4, &[said]);

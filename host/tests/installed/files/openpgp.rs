@@ -43,7 +43,7 @@ async fn built_and_finished_files_are_compressed_signed_and_encrypted() -> anyho
     let _host = acme.serve(&["acme"]).await?;
     acme.run("waybill partner check acme").says(4, &["signing_passphrase_file"]);
     acme.tells(&acme.create("a"), "cannot sign").await?;
-    acme.run("echo secret >phrase; waybill partner check acme; waybill destination resume acme")
+    acme.run("echo secret >phrase; waybill partner check acme; waybill partner resume acme --anyway")
         .says(0, &["signed by"]);
     acme.create("b --file file");
     acme.completes(2).await?;
@@ -56,17 +56,17 @@ async fn built_and_finished_files_are_compressed_signed_and_encrypted() -> anyho
 
     // What is kept is the encrypted file, and its clear text only on request.
     acme.ok("waybill job download b --output kept; /usr/bin/cmp kept got");
-    acme.run("waybill job preview a").says(0, &["is encrypted", "keep_clear_text = true"]);
+    acme.run("waybill job preview a").says(0, &["keep_clear_text = true"]);
     acme.run("waybill job download a --clear-text --output clear").says(4, &["NoClearText"]);
     acme.edit("partners/acme/destinations.toml", "keep_files = '1d'", "keep_files = '1d'\nkeep_clear_text = true");
-    acme.until("waybill destination show acme", "kept beside an encrypted file").await?;
+    acme.until("waybill partner show acme --full", "stored alongside").await?;
     acme.delivered("c").await?;
-    acme.run("waybill job preview c").says(0, &["2,Jürg", "This is its clear text"]);
+    acme.run("waybill job preview c").says(0, &["2,Jürg", "unencrypted"]);
     assert_eq!(acme.ok("waybill job download c --clear-text --output clear >&2; cat clear").stdout, CSV);
 
     // The rows for an approver are clear text too.
     acme.edit("partners/acme/destinations.toml", "keep_clear_text = true", "approval = true");
-    acme.until("waybill destination show acme", "not kept of an encrypted file").await?;
+    acme.until("waybill partner show acme --full", "not stored for encrypted").await?;
     acme.create("d");
     acme.until("waybill job preview d", "Total: 2 rows").await?.omits(&["Jürg"]);
     assert_eq!(acme.count("kept_files WHERE rows_upload_id IS NOT NULL"), 0);
@@ -82,7 +82,7 @@ async fn keys_are_judged_as_gnupg_judges_them() -> anyhow::Result<()> {
     for (make, code, words) in [
         (format!("key one rsa2048 encr never; {revoker}"), 0, "encrypted to"),
         (format!("key two rsa2048 encr 20200229T120000; {revoker}"), 4, "expired on 2020-02-29"),
-        ("key three ed25519 sign never".to_owned(), 4, "no part for encryption"),
+        ("key three ed25519 sign never".to_owned(), 4, "used for encryption"),
         (
             "key four ed25519 cert never; then_ --quick-add-key $key cv25519 encr 20201231T120000".to_owned(),
             4,
@@ -94,17 +94,13 @@ async fn keys_are_judged_as_gnupg_judges_them() -> anyhow::Result<()> {
             4,
             "was revoked",
         ),
-        (
-            "key six ed25519 cert never; then_ --quick-add-key $key brainpoolP256r1 encr never".to_owned(),
-            4,
-            "Brainpool do not",
-        ),
+        ("key six ed25519 cert never; then_ --quick-add-key $key brainpoolP256r1 encr never".to_owned(), 4, "ElGamal"),
     ] {
         gpg(&acme, &format!("{make}; gpg -a --export $key >partners/acme/bank.asc"));
         acme.run("waybill partner check acme").says(code, &[words]);
     }
     gpg(&acme, "gpg -a --export-secret-keys three >partners/acme/bank.asc");
-    acme.run("waybill plugin inspect partners/acme").says(4, &["no plugin may see"]);
+    acme.run("waybill plugin inspect partners/acme").says(4, &["bank.asc", "private key"]);
     Ok(())
 }
 
@@ -169,7 +165,7 @@ async fn after_a_rotation_the_usable_key_is_taken_and_the_other_is_named() -> an
         key archive future-default default never; gpg -a --export $key >archive.asc
         cat second.key third.key >our.key",
     );
-    acme.run("waybill partner check acme").says(0, &["takes the place of", "holds 2 keys"]);
+    acme.run("waybill partner check acme").says(0, &["takes the place of", "2 keys"]);
     acme.ok("cat ended.key third.key >our.key");
     let host = acme.serve(&["acme"]).await?;
     acme.delivered("a").await?;
@@ -179,15 +175,15 @@ async fn after_a_rotation_the_usable_key_is_taken_and_the_other_is_named() -> an
 
     // Another owner's key is no successor: the bank could not read its files.
     acme.ok("cat ended.asc archive.asc >partners/acme/bank.asc");
-    acme.run("waybill partner check acme").says(4, &["expired on 2020-12-31", "holds 2 keys"]);
+    acme.run("waybill partner check acme").says(4, &["expired on 2020-12-31", "2 keys"]);
     let host = acme.serve(&["acme"]).await?;
-    acme.until("waybill doctor", "an OpenPGP key of acme ended at 2020-12-31").await?;
+    acme.until("waybill doctor", "acme expired at 2020-12-31").await?;
     host.stop();
 
     acme.ok("echo no key >our.key; cp archive.asc partners/acme/bank.asc");
     let _host = acme.serve(&["acme"]).await?;
     let doctor = acme.until("waybill doctor", "cannot be used: the signing").await?;
-    assert!(!doctor.said.contains("ends at"), "{}", doctor.said);
+    assert!(!doctor.said.contains("expires at"), "{}", doctor.said);
     Ok(())
 }
 

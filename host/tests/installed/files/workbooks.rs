@@ -58,7 +58,7 @@ async fn cells_have_their_types_and_what_a_spreadsheet_would_change_is_text() ->
     let settings = format!("[options]\nsheet = 'R&D \"März\"'\ntexts = 'c{}'\ncompress = 'zip'", cells.len() - 1);
     acme.edit(MANIFEST, "[options]", &settings);
     let _host = acme.serve(&["acme"]).await?;
-    acme.run("waybill destination preview acme").says(0, &["not text"]);
+    acme.run("waybill partner preview acme").says(0, &["not text"]);
     acme.delivered("a").await?;
     std::fs::write(acme.path("got"), acme.server.read("/a.xlsx.zip").unwrap())?;
     seven_zip(&acme, "x got").says(0, &[]);
@@ -83,8 +83,8 @@ async fn a_workbook_is_tested_by_its_content_and_refused_past_the_limits_of_a_sh
     ));
     let _host = acme.serve(&["books"]).await?;
     for (key, scope, why) in [
-        ("long", "--scope rows=1 --scope length=16384", "it has 32768 characters, but a cell holds at most 32,767"),
-        ("many", "--scope rows=1048576 --scope length=0", "row 1048576 does not fit"),
+        ("long", "--scope rows=1 --scope length=16384", "32768 characters"),
+        ("many", "--scope rows=1048576 --scope length=0", "row 1048576"),
     ] {
         let job = acme.create_at("books", &format!("{key} {scope}"));
         acme.becomes(&job, "Failed/BuildFailed").await?;

@@ -54,7 +54,7 @@ async fn a_reload_applies_all_or_nothing_and_loses_neither_an_event_nor_a_delive
     };
     let chat = "[[notify]]\nname = 'chat'\nkind = 'slack'\nsecret_file = 'chat-url'\n";
     let faulty = format!("{base}{}{}{chat}[log]\nfiltr = 'warn'\n", shop(""), oidc("ops"));
-    reload(&api_host, &faulty, REFUSED, &["`filtr`", "secret_file chat-url cannot be read"]).await?;
+    reload(&api_host, &faulty, REFUSED, &["`filtr`", "secret_file chat-url"]).await?;
     api_host.ok(&format!("echo {url}/slack >chat-url"));
     let without_shop = format!("{base}{}{chat}", oidc("ops"));
     reload(&api_host, &without_shop, REFUSED, &["without webhook:shop", "events = []"]).await?;
@@ -99,7 +99,7 @@ async fn a_reload_applies_all_or_nothing_and_loses_neither_an_event_nor_a_delive
         "rm -f jar; go() {{ curl -sL -b jar -c jar -o page -w '%{{url_effective}}' \"$@\"; }}
          go -d prompt=consent $(go -d 'prompt=login&login=bob&password=x' $(go {own}/login)) >last; cat page"
     );
-    api_host.run(&sign_in).says(0, &["No rule gives bob@example.com a role"]);
+    api_host.run(&sign_in).says(0, &["Forbidden", "No rule", "bob@example.com"]);
     let last = format!("{base}{}{chat}", oidc("staff"));
     reload(&api_host, &format!("{last}{}events = []\n", shop("")), RELOADED, &[]).await?;
     api_host.run(&sign_in).says(0, &["<summary>bob@example.com"]);
@@ -138,9 +138,10 @@ async fn config_check_lists_all_faults_without_a_secret_and_without_a_connection
     );
     std::fs::write(acme.path("waybill.toml"), configuration)?;
     acme.ok("rm -rf password data");
-    acme.run(CHECK).says(0, &["Found no fault in waybill.toml and 1 bundle. Secrets were not checked"]);
-    acme.run(&format!("export WAYBILL_HTTP_LISTN=1; {CHECK}")).says(0, &["sets no key", "WAYBILL_HTTP_LISTN"]);
-    acme.run(&format!("export WAYBILL_LOG_FILTER=debgu; {CHECK}")).says(4, &["\"debgu\" is no level"]);
+    acme.run(CHECK).says(0, &["waybill.toml", "1 bundle", "--secrets"]);
+    acme.run(&format!("export WAYBILL_HTTP_LISTN=1; {CHECK}"))
+        .says(0, &["waybill config-reference", "WAYBILL_HTTP_LISTN"]);
+    acme.run(&format!("export WAYBILL_LOG_FILTER=debgu; {CHECK}")).says(4, &["\"debgu\""]);
     acme.run(&format!("export WAYBILL_PASSWORD_API_FILE=absent; {CHECK} --secrets"))
         .says(4, &["WAYBILL_PASSWORD_API_FILE"]);
 
@@ -172,21 +173,20 @@ async fn config_check_lists_all_faults_without_a_secret_and_without_a_connection
     let report = acme.run(&format!("{CHECK} --partners bundles --json")).says(4, &[]).only_json()?;
     let expected = [
         "waybill.toml line 4: unknown field `concurency`",
-        "waybill.toml line 12: invalid type: integer `5`, expected a string",
-        "[worker] max_attempts must be at least 1",
+        "waybill.toml line 12: invalid type",
+        "[worker] max_attempts",
         "[http] needs both certificate_file and key_file",
         "[[webhook]] shop: there is no event \"job.done\"",
         "[[webhook]] shop: needs either secret_file or secret_env",
-        "[[notify]] ops: \"ops\" is not one mail address",
-        "[retention] events: it needs a number and a unit",
+        "[[notify]] ops: \"ops\"",
+        "[retention] events",
     ];
     lists(&report["faults"], &expected);
-    lists(&report["bundles"][0]["faults"], &["did you mean `delimiter`?"]);
-    lists(&report["bundles"][1]["faults"], &["is already used by bundle acme"]);
+    lists(&report["bundles"][0]["faults"], &["`delimiter`"]);
+    lists(&report["bundles"][1]["faults"], &["by bundle acme"]);
     assert_eq!((&report["valid"], &report["bundles"][1]["bundle"]), (&json!(false), &json!("copy")));
-    acme.run(CHECK)
-        .says(4, &["name it with --partners", "Found 9 faults in waybill.toml. The bundles were not checked."]);
-    acme.run(&format!("echo '[worker' >waybill.toml; {CHECK}")).says(4, &["waybill.toml line 1", "Found 1 fault"]);
+    acme.run(CHECK).says(4, &["--partners", "Found 9 ", "bundles were not"]);
+    acme.run(&format!("echo '[worker' >waybill.toml; {CHECK}")).says(4, &["waybill.toml line 1", "Found 1 "]);
 
     assert_eq!(servers.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
     assert!(!acme.path("data").exists());

@@ -6,8 +6,8 @@ use waybill_tests::{Process, SftpPartner};
 use crate::files::openpgp::gpg;
 use crate::schedules::periods::{BY_PERIOD, DESTINATIONS, OFTEN, assert_one_chain, files, more_files};
 
-const DIFFERS: &str = "differs from the one in force";
-const IN_FORCE: &str = "a change of the destination is in force";
+const DIFFERS: &str = "differs from the active";
+const IN_FORCE: &str = "destination is now active";
 
 /// Starts a host with the partners directory `old`.
 async fn outdated_host(acme: &SftpPartner) -> anyhow::Result<Process> {
@@ -16,7 +16,7 @@ async fn outdated_host(acme: &SftpPartner) -> anyhow::Result<Process> {
 }
 
 fn has_a_schedule_in_force(acme: &SftpPartner) -> bool {
-    acme.ok("waybill schedule list --json").json()[0]["removed"] == false
+    acme.ok("waybill partner show acme --json").json()["destination"]["schedules"][0]["removed"] == false
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -31,7 +31,7 @@ async fn a_host_that_starts_with_an_older_file_takes_nothing_away_but_an_edit_do
     acme.edit("old/acme/destinations.toml", "scope = []", "scope = ['unseen']");
     let outdated = outdated_host(&acme).await?;
     outdated.logs(DIFFERS).await?;
-    acme.run("waybill doctor").says(4, &["hosts_disagree", "schedule.often.cron removed", "same bundle"]);
+    acme.run("waybill doctor").says(4, &["hosts_disagree", "schedule.often.cron removed"]);
     acme.run("waybill audit --target acme").says(0, &["destination.serve_other_version"]);
     acme.run("waybill job create --destination acme --file waybill.toml").says(4, &[]);
     outdated.stop();
@@ -50,11 +50,11 @@ async fn a_host_that_starts_with_an_older_file_takes_nothing_away_but_an_edit_do
     outdated.stop();
 
     // An edit under a running host takes effect. The schedule's last jobs leave, although the rules no longer list their scope.
-    acme.ok("waybill destination pause acme --reason test");
+    acme.ok("waybill partner disable acme --reason test");
     acme.until("waybill job list --status queued", "often-").await?;
     acme.ok("cp old/acme/destinations.toml partners/acme/");
     current.logs("the schedule was removed").await?;
-    acme.ok("waybill destination enable acme --reason test");
+    acme.ok("waybill partner resume acme --reason test");
     assert_one_chain(&acme, &[]).await?;
     assert_eq!(acme.count("export_jobs WHERE status <> 'Completed'"), 0);
     Ok(())
@@ -72,16 +72,16 @@ async fn neither_an_error_nor_an_outdated_copy_undoes_encryption_but_an_edit_doe
     current.logs("partner.toml.revision changed from 3").await?;
 
     acme.edit(MANIFEST, "[names]", "[names]\nfinal = '{key}.txt'");
-    acme.until("waybill destination list", "still sent").await?.says(0, &["refused"]);
-    acme.run("waybill config check").says(4, &["does not match the pattern"]);
+    acme.until("waybill partner list --tenant main", "still sent").await?.says(0, &["refused"]);
+    acme.run("waybill config check").says(4, &["{key}.csv", "{key}.txt", "`final`"]);
     acme.edit(MANIFEST, "[names]\nfinal = '{key}.txt'", "[files]\nrecipients = 'bank.asc'\n[names]");
     current.logs("jobs wait, because the change asks for encryption").await?;
     let job = acme.create("a");
-    acme.tells(&job, "until that is fixed in the bundle").await?;
+    acme.tells(&job, "until you fix the bundle").await?;
     let shown = acme.run("waybill partner show acme").says(4, &["its jobs wait", "no encryption"]);
-    assert!(shown.stdout.starts_with("A change of acme is refused"), "{}", shown.stdout);
+    assert!(shown.stdout.starts_with("A change to acme is refused"), "{}", shown.stdout);
     let outdated = outdated_host(&acme).await?;
-    acme.tells(&job, "need encryption, which no running host provides").await?;
+    acme.tells(&job, "need encryption").await?;
     acme.edit(MANIFEST, "{key}.csv", "{key}.csv.pgp");
     acme.ok("cp bank.asc partners/acme/");
     acme.becomes(&job, "Completed").await?;
@@ -137,7 +137,7 @@ async fn a_schedule_that_a_failover_lost_is_registered_again_and_waits() -> anyh
     let _postgres = postgres.restore(standby, true).await?;
     host.logs("the database had lost it").await?;
     acme.ok("waybill database accept --all --lost a-minute");
-    acme.run("waybill schedule list").says(0, &["acme daily", "waits until a person states its last run"]);
+    acme.run("waybill partner show acme").says(0, &["acme daily", "--last-run"]);
     acme.run("waybill doctor").says(4, &["schedule_stuck"]);
     Ok(())
 }
@@ -156,7 +156,7 @@ async fn sch_03_a_scheduled_job_never_runs_with_the_query_of_a_revision_that_was
         jobs.as_array().unwrap().last().unwrap()["job"].as_str().unwrap().to_owned()
     };
     acme.until("waybill job list --status failed", "often-").await?;
-    acme.ok("waybill destination pause acme --reason broken");
+    acme.ok("waybill partner disable acme --reason broken");
     acme.until("waybill job list --status running --json", "[]").await?;
     acme.until("waybill job list --status queued", "often-").await?;
     let (failed, queued) = (oldest("failed"), oldest("queued"));
@@ -165,14 +165,14 @@ async fn sch_03_a_scheduled_job_never_runs_with_the_query_of_a_revision_that_was
     // Revision 1 has no schedule, and exports a whole table.
     let rolled_back = outdated_host(&acme).await?;
     let jobs = acme.count("export_jobs");
-    acme.ok("waybill destination enable acme --reason test");
+    acme.ok("waybill partner resume acme --reason test");
     let replacement = acme.replace(&failed, "");
     acme.delivered("by-hand").await?;
     for job in [&queued, &replacement] {
-        acme.tells(job, "No running host has that query").await?.says(0, &["uses no period", "waybill job approve"]);
+        acme.tells(job, "host has the earlier query").await?.says(0, &["not filter by period", "waybill job approve"]);
     }
     acme.run("waybill doctor").says(4, &["query_changed", "has revision 1, and the database has revision 2"]);
-    acme.run("waybill schedule approve-query acme often --reason r").says(4, &["Removed"]);
+    acme.run("waybill partner resume acme --schedule often --new-query --reason r").says(4, &["Removed"]);
     assert!(acme.server.collect("/by-hand.csv"));
     assert_eq!((acme.count("export_jobs"), files(&acme).len()), (jobs + 2, 0));
     rolled_back.stop();
@@ -181,12 +181,12 @@ async fn sch_03_a_scheduled_job_never_runs_with_the_query_of_a_revision_that_was
     acme.edit(DESTINATIONS, ", 1 / 0 AS broken", "");
     let host = acme.serve(&["acme"]).await?;
     more_files(&acme, 1).await?;
-    acme.explain(&queued).says(0, &["Queued", "approves the current query"]);
+    acme.explain(&queued).says(0, &["Queued", "host has the earlier query"]);
     acme.ok(&format!("waybill job cancel {replacement} --reason test"));
     acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
-    acme.ok("waybill schedule approve-query acme often --reason corrected");
+    acme.ok("waybill partner resume acme --schedule often --new-query --reason corrected");
     acme.becomes(&queued, "Completed").await?;
-    acme.ok("waybill job replace-unsent --destination acme --reason corrected");
+    acme.ok("waybill job retry --destination acme --reason corrected");
     acme.edit(DESTINATIONS, OFTEN, "");
     host.logs("the schedule was removed").await?;
     assert_one_chain(&acme, &[]).await

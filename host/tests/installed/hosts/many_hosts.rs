@@ -143,12 +143,12 @@ async fn a_broker_without_jetstream_is_named_by_the_log_the_doctor_and_the_job()
     let api_host = ApiHost::of(acme, "").await?;
     api_host.host.logs("check that JetStream is on").await?;
     let job = api_host.admin.post("/v1/jobs", &serde_json::json!({ "destination": "acme" })).at("/job");
-    api_host.until(&format!("waybill job explain {job} --full"), "It is waiting for the broker").await?;
+    api_host.until(&format!("waybill job explain {job} --full"), "waiting for the broker").await?;
     api_host.run("waybill doctor | cat").says(0, &["cannot reach it", "`-js`"]);
     nats.restart().await?;
     api_host.completes(1).await?;
     // A broker that works is no finding.
     api_host.until("[[ $(waybill doctor) == *'cannot reach it'* ]] || echo reached", "reached").await?;
-    api_host.run("waybill doctor | cat").says(0, &["checks found nothing"]);
+    api_host.run("waybill doctor | cat").says(0, &["checks passed"]);
     Ok(())
 }

@@ -30,7 +30,7 @@ async fn three_destinations_share_the_one_consumer_of_an_account_with_tls_and_cr
          certificate_file = 'client.pem', key_file = 'client.key' }}\nplugins ="
     );
     acme.edit("waybill.toml", "plugins =", &broker);
-    acme.run("cp ca.pem login; waybill serve").says(1, &["[broker] credentials_file login has no seed of a user"]);
+    acme.run("cp ca.pem login; waybill serve").says(1, &["[broker] credentials_file login", "nsc generate creds"]);
 
     // The file is read again for each connection.
     acme.ok("cp stranger.creds login");

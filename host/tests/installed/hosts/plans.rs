@@ -17,7 +17,7 @@ fn plan(acme: &SftpPartner, edit: &str, options: &str) -> CommandOutput {
 async fn a_plan_changes_nothing_and_the_host_then_does_what_it_said() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "changes", "").await?;
     acme.ok("sed -i '1i revision = 1' partners/acme/partner.toml");
-    plan(&acme, "", "--fail-on change").says(4, &["+ acme would be added", "2 rows"]);
+    plan(&acme, "", "--fail-on change").says(4, &["+ acme ", "2 rows"]);
     assert_eq!(acme.count("destinations"), 0);
     let _host = acme.host().await?;
     acme.delivered("a").await?;
@@ -28,15 +28,15 @@ async fn a_plan_changes_nothing_and_the_host_then_does_what_it_said() -> anyhow:
         ("s/id, amount/id, amuont/", 4, "\"amuont\" does not exist"),
         ("s/keeps_seconds = 3600/keeps_seconds = 7200/", 4, "raise `revision`"),
         ("s/^url.*/url_env = 'UNSET'/", 5, "UNSET is not set"),
-        ("s/^user = .*/user = 'other'/", 0, "2 rows would leave again, if the answer is no"),
-        ("s/SELECT id,/SELECT id::text,/", 0, "has another type"),
+        ("s/^user = .*/user = 'other'/", 0, "2 rows would be sent again, if the answer is no"),
+        ("s/SELECT id,/SELECT id::text,/", 0, "changed its type"),
         ("s/SELECT id,/SELECT id + 10 AS id,/", 0, "2 rows under new keys"),
-        ("s/^row_key = .*/row_key = ['id', 'amount']/", 0, "2 rows would leave again, unless they are skipped"),
-        ("/^row_key =/d; /^send =/d", 0, "2 rows would leave again, because the query \"rows\" would withhold none"),
+        ("s/^row_key = .*/row_key = ['id', 'amount']/", 0, "2 rows would be sent again, unless"),
+        ("/^row_key =/d; /^send =/d", 0, "2 rows would be sent again, because the query \"rows\" would no longer"),
     ] {
         plan(&acme, edit, "").says(code, &[words, "0 to remove"]);
     }
-    acme.run("mkdir none; waybill config plan none").says(0, &["- acme would be removed", "partner retire"]);
+    acme.run("mkdir none; waybill config plan none").says(0, &["- acme ", "partner retire"]);
     acme.run("waybill config plan new/acme").says(2, &["is one bundle"]);
 
     let wider = "s/id, amount/id, amount, amount * 7 AS more/";
@@ -68,11 +68,11 @@ async fn a_plan_says_what_becomes_of_runs_and_waiting_jobs() -> anyhow::Result<(
     acme.host().await?.stop();
     acme.ok("waybill partner run acme");
     acme.ok("waybill job create --destination acme --key own --scope period_start=a --scope period_end=b --scope x=1");
-    plan(&acme, "s/0 6 1 3/30 7 1 3/", "").says(0, &["07:30 UTC, in place of", "2 waiting jobs", "0 warnings"]);
-    plan(&acme, "s/1 AS id/2 AS id/", "").says(0, &["--new-query", "1 waiting job (own) would run with the change"]);
+    plan(&acme, "s/0 6 1 3/30 7 1 3/", "").says(0, &["07:30 UTC, instead of", "2 waiting jobs", "0 warnings"]);
+    plan(&acme, "s/1 AS id/2 AS id/", "").says(0, &["--new-query", "1 waiting job (own) would run"]);
     plan(&acme, "/^.destination.rules/a scope = ['period_start', 'period_end']", "")
         .says(0, &["(own) would be rejected"]);
-    plan(&acme, "/^..destination.schedule/,+2d", "").says(0, &["No job of the schedule yearly would cover"]);
+    plan(&acme, "/^..destination.schedule/,+2d", "").says(0, &["No job", "yearly would cover"]);
     Ok(())
 }
 

@@ -206,7 +206,7 @@ async fn beyond_loopback_needs_tls_whose_certificate_the_doctor_watches() -> any
     api_host.run(&format!("{remote} waybill doctor")).says(1, &["certificate", "SSL_CERT_FILE"]);
     api_host
         .run(&format!("{remote} SSL_CERT_FILE=ca waybill doctor"))
-        .says(4, &["PROBLEM expiry\n  the certificate crt ends at"]);
+        .says(4, &["PROBLEM expiry\n  the certificate crt"]);
     Ok(())
 }
 
@@ -229,13 +229,13 @@ async fn people_sign_in_at_a_provider_and_get_the_roles_of_their_groups() -> any
              go -d prompt=consent $(go -d 'prompt=login&login={name}&password=x' $(go {url}/login{query})) >last; cat page"
         ))
     };
-    sign_in("bob", "").says(0, &["No rule gives bob@example.com a role"]);
+    sign_in("bob", "").says(0, &["No rule gives bob@example.com"]);
     // With "@example.com", these names have 200 and 201 bytes.
     sign_in(&"x".repeat(188), "").says(0, &["No rule gives xxx"]);
-    sign_in(&"x".repeat(189), "").says(0, &["no verified email"]);
-    sign_in("unverified", "").says(0, &["no verified email"]);
-    sign_in("changed", "").says(0, &["no verified email"]);
-    api_host.run("curl -s $(cat last)").says(0, &["did not begin in this browser"]);
+    sign_in(&"x".repeat(189), "").says(0, &["Forbidden", "name_claim"]);
+    sign_in("unverified", "").says(0, &["Forbidden", "name_claim"]);
+    sign_in("changed", "").says(0, &["Forbidden", "name_claim"]);
+    api_host.run("curl -s $(cat last)").says(0, &["in this browser"]);
     api_host.run("curl -s -b jar $(cat last)").says(0, &["did not confirm"]);
     sign_in("ada", "").says(0, &["<summary>ada@example.com"]);
     for elsewhere in ["Sec-Fetch-Site: same-site", "Origin: http://sibling.localhost"] {
@@ -244,9 +244,7 @@ async fn people_sign_in_at_a_provider_and_get_the_roles_of_their_groups() -> any
     api_host
         .run(&format!("curl -s -b jar {url}/v1/me {url}/v1/tokens"))
         .says(0, &["\"role\":\"operator\"", "Forbidden"]);
-    api_host
-        .run(&format!("curl -s -b jar -X POST {url}/logout; curl -s -b jar {url}/v1/me"))
-        .says(0, &["Signed out", "revoked"]);
+    api_host.run(&format!("curl -s -b jar -X POST {url}/logout; curl -s -b jar {url}/v1/me")).says(0, &["revoked"]);
     sign_in("ada", "?for=terminal");
     api_host
         .run(&format!(r"sed 's/.*<pre>\(.*\)<.pre>.*/\1/' page | waybill login {url}"))

@@ -39,7 +39,7 @@ async fn a_list_without_a_tenant_has_all_that_the_token_may_see_and_no_more() ->
             "waybill partner add {name}-bank --tenant {name} --to . {ROWS} --schedule '0 0 1 1 *' --no-check --json"
         );
         ids.push(acme.ok(&add).json()["tenant"].as_str().unwrap().to_owned());
-        acme.until("waybill destination list", &format!("of {name}")).await?;
+        acme.until("psql $DB -Atc 'SELECT name FROM destinations'", &format!("{name}-bank")).await?;
     }
     for (key, name) in [("b", "birch"), ("c", "cedar"), ("d", "birch")] {
         acme.ok(&format!("waybill job create --tenant {name} --destination {name}-bank --key {key}"));
@@ -76,7 +76,7 @@ async fn a_list_without_a_tenant_has_all_that_the_token_may_see_and_no_more() ->
     assert!(!new_year.text.contains("acme"));
     let status = |options: &str| acme.run(&format!("{} waybill status 2999-01-01 {options}", two.environment()));
     let text = status("").stdout;
-    assert!(text.contains("All tenants, ") && text.contains("2 files are") && !text.contains("acme"), "{text}");
+    assert!(text.contains("All tenants, ") && text.contains("2 files") && !text.contains("acme"), "{text}");
     assert_eq!(status("--json").json()["days"].as_array().unwrap().len(), 2);
     Ok(())
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 use waybill_tests::api_host::ApiClient;
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{ApiHost, SftpPartner};
+use waybill_tests::{ApiHost, SftpPartner, wait};
 
 use super::console::browse;
 use crate::kept_files::statements::zone_at_noon;
@@ -16,8 +16,9 @@ async fn with_rules(rules: &str) -> anyhow::Result<ApiHost> {
 
 /// Waits until the job's file needs an approval, and returns its checksum.
 async fn waiting(api_host: &ApiHost, key: &str) -> anyhow::Result<String> {
-    api_host.until(&format!("waybill job files {key}"), "The checksum to approve").await?;
-    Ok(api_host.admin.get(&format!("/v1/jobs/{key}/files")).at("/checksum_to_approve"))
+    let files = || api_host.admin.get(&format!("/v1/jobs/{key}/files")).json;
+    wait::until("the checksum to approve", async || Ok(files()["checksum_to_approve"].as_str().map(str::to_owned)))
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -26,7 +27,7 @@ async fn apr_01_only_a_proven_other_person_with_the_role_and_the_checksum_approv
     api_host.create("pay --as 'Ada Byron'");
     let checksum = waiting(&api_host, "pay").await?;
     let command = format!("waybill job approve pay --checksum {checksum} --reason");
-    api_host.run("waybill job explain pay").says(0, &["second person", &format!("{command} WHY\n")]);
+    api_host.run("waybill job explain pay").says(0, &[&format!("{command} WHY\n")]);
     api_host.run("waybill doctor").says(4, &["PROBLEM approval", "acme: pay"]);
     api_host.run("waybill status").says(4, &["pay"]);
     api_host.admin.get("/").is(200, &["Needs approval"]);
@@ -45,7 +46,7 @@ async fn apr_01_only_a_proven_other_person_with_the_role_and_the_checksum_approv
     api_host.run(&format!("{command} fine --as bob")).says(4, &["NotIdentified", "token create", "waybill login"]);
     let typed = by_link("waybill console --as bob");
     approve(&typed, Some(&checksum)).is(403, &["NotIdentified"]);
-    typed.get("/jobs/pay").is(200, &["A sign-in link does not prove your name"]);
+    typed.get("/jobs/pay").is(200, &["sign-in link does not"]);
     approve(&by_link(&format!("{} waybill console", typed.environment())), Some(&checksum)).is(403, &["NotIdentified"]);
     approve(&api_host.client("otto --role operator"), Some(&checksum)).is(403, &["role approver"]);
     for spelling in ["ADA.BYRON", "ada_byron+pay@example.com", "'A. B. <ada.byron@example.com>'", r"'CORP\adabyron'"] {
@@ -55,13 +56,14 @@ async fn apr_01_only_a_proven_other_person_with_the_role_and_the_checksum_approv
     let rosa = by_link(&format!("{} waybill console", api_host.admin.environment()));
     approve(&rosa, None).is(409, &["ChecksumMissing"]);
     approve(&rosa, Some(&"0".repeat(64))).is(409, &["OtherChecksum"]);
-    approve(&rosa, Some(&checksum[..12])).is(400, &["64 digits"]);
+    approve(&rosa, Some(&checksum[..12])).is(400, &["SHA-256"]);
     assert_eq!(api_host.publishes("pay"), 0);
 
     let bob = api_host.client("bob --role approver");
     api_host.run(&format!("{} {command} fine", bob.environment())).says(0, &["Approved", &checksum]);
     api_host.becomes("pay", "Completed").await?;
-    api_host.run("waybill job show pay").says(0, &[&format!("SHA-256 {checksum}"), "by bob"]);
+    let job = bob.get("/v1/jobs/pay");
+    assert_eq!([job.at("/sha256"), job.at("/kept_files/0/approved_by")], [checksum.as_str(), "bob"]);
     api_host.run("waybill audit --by bob").says(0, &["job.approve", &checksum]);
     approve(&bob, Some(&checksum)).is(409, &["NotWaiting"]);
     assert_eq!(api_host.publishes("pay"), 1);
@@ -90,14 +92,14 @@ async fn con_01_a_payment_file_is_approved_by_a_second_person_deleted_and_sent_a
     api_host.create("pay");
     let checksum = waiting(&api_host, "pay").await?;
     browse(&api_host, url, &bob, "approval");
-    api_host.run("waybill job show pay").says(0, &["by bob, with a token from the job's author rosa"]);
+    api_host.admin.get("/v1/jobs/pay").is(200, &[r#""approved_by":"bob""#, r#""token_issued_by":"rosa""#]);
     let first = api_host.server.read("/pay.csv").unwrap();
 
     assert!(api_host.server.collect("/pay.csv"));
     std::fs::write(api_host.path("approver.token"), bob)?;
     browse(&api_host, url, &api_host.admin.token, "resend");
     assert_eq!((api_host.server.read("/pay.csv"), api_host.publishes("pay")), (Some(first), 2));
-    api_host.run("waybill job show pay/resend-1").says(0, &[&format!("SHA-256 {checksum}"), "resends       job"]);
+    assert_eq!(api_host.admin.get("/v1/jobs/pay%2Fresend-1").is(200, &["\"resends\":\""]).at("/sha256"), checksum);
     api_host.admin.get("/v1/events?cursor=start").is(200, &["\"resends\":\""]);
     // These are two clicks, and three visits to a file that waits. A page's refreshes read no rows.
     assert_eq!(api_host.count("audit WHERE action IN ('job.preview', 'job.download')"), 5);
@@ -123,8 +125,8 @@ async fn a_set_is_seen_approved_downloaded_and_removed_as_a_whole() -> anyhow::R
     let approve = |job: &str| {
         bob.post(&format!("/v1/jobs/{job}/approvals"), &json!({ "reason": "complete", "checksum": checksum }))
     };
-    approve("s%2F1").is(409, &["together with its set"]);
-    approve("s").is(200, &["the files of the set"]);
+    approve("s%2F1").is(409, &["with its set"]);
+    approve("s").is(200, &["Approved"]);
     api_host.becomes("s", "Completed").await?;
     assert_eq!(api_host.read("all/rows-s.csv")?.into_bytes(), api_host.server.read("/rows-s.csv").unwrap());
     api_host.admin.get("/jobs/s").is(200, &["2 of 2 delivered", "Resend…", "Resend all"]);
@@ -135,7 +137,7 @@ async fn a_set_is_seen_approved_downloaded_and_removed_as_a_whole() -> anyhow::R
     api_host.until("waybill job remove-file s --reason done", "Removed:").await?;
     // The table of the rows goes with the files.
     assert_eq!([api_host.count("uploads"), api_host.count("uploads WHERE removed_at IS NULL")], [3, 0]);
-    bob.get("/v1/jobs/s/download?file=rows-s.csv").is(409, &["It was removed at"]);
+    bob.get("/v1/jobs/s/download?file=rows-s.csv").is(409, &["removed at"]);
     Ok(())
 }
 
@@ -160,7 +162,8 @@ async fn apr_02_the_need_for_an_independent_approval_follows_a_job_to_another_de
     assert!(!api_host.path("elsewhere/pay.csv").exists());
     api_host.client("bob --role approver --as eve").post("/v1/jobs/pay/approvals", &approval).is(200, &[]);
     api_host.becomes("pay", "Completed").await?;
-    api_host.ok("waybill job show pay").omits(&["with a token"]);
+    let job = api_host.admin.get("/v1/jobs/pay").is(200, &[r#""approved_by":"bob""#]);
+    assert!(!job.text.contains(r#""token_issued_by":""#), "{}", job.text);
     assert!(api_host.path("elsewhere/pay.csv").exists());
     Ok(())
 }

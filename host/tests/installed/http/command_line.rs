@@ -11,12 +11,13 @@ async fn cli_01_commands_print_the_same_over_the_api() -> anyhow::Result<()> {
     acme.no_looks();
     let api_host = ApiHost::of(acme, "corrections = true").await?;
     let ApiClient { url, token } = &api_host.admin;
-    api_host.run(&format!("echo wrong | waybill login {url}")).says(1, &["no token that this installation knows"]);
+    api_host.run(&format!("echo wrong | waybill login {url}")).says(1, &["no valid token"]);
     api_host.ok(&format!("echo {token} | waybill login {url} --profile there"));
     api_host.run(&format!("WAYBILL_TOKEN={token} waybill token list")).says(1, &["WAYBILL_SERVER is not"]);
-    api_host.run("waybill destination disable acme --reason r; waybill destination list").says(0, &["disabled"]);
-    api_host.ok("waybill destination enable acme --reason r");
+    api_host.run("waybill partner disable acme --reason r; waybill partner list --tenant main").says(0, &["disabled"]);
+    api_host.ok("waybill partner resume acme --reason r");
     let (done, failed, queued) = (api_host.delivered("a").await?, api_host.unsent("b").await?, api_host.admin.queued());
+    // The superseded commands are here too, because they must keep working over the API.
     let same = format!(
         "job list --wide|job list --status failed --limit 1|job show {done}|job explain {failed}|job history {done}|job watch {done}|job show {0}
          |job create --destination acme --key a|job create --destination none|job create --destination acme --idempotency-key ü --not-before 2999-01-01Z
@@ -24,7 +25,8 @@ async fn cli_01_commands_print_the_same_over_the_api() -> anyhow::Result<()> {
          |job reconcile {done} --outcome completed {DECIDED}|job correct {done} --from Completed --to failed {DECIDED} --dry-run
          |job replace-unsent --destination acme --reason r --dry-run|destination list|destination resume acme|destination sample acme
          |destination standing-order acme|partner list|partner show acme|partner check 'a/b c'|partner enable acme --reason r|tenant list
-         |database show|database accept --all --lost none --dry-run|outbox list|audit|job list --tenant nobody|doctor",
+         |job explain {done} --history|job retry {done} --reason r|job give-up {failed} --dry-run|partner resume acme --dry-run
+        |database show|database accept --all --lost none --dry-run|outbox list|audit|job list --tenant nobody|doctor",
         Uuid::new_v4()
     );
     for command in
@@ -36,12 +38,12 @@ async fn cli_01_commands_print_the_same_over_the_api() -> anyhow::Result<()> {
         assert!(direct.code != Some(1) && !direct.said.contains("Usage"), "{command}: {}", direct.said);
     }
     let remote = |command: &str| api_host.run(&format!("{} waybill {command}", api_host.admin.environment()));
-    remote("job create --destination acme --key c --wait --as mallory").says(0, &["Delivered "]);
-    remote("job watch c").says(0, &["rosa created the job"]);
+    remote("job create --destination acme --key c --wait --as mallory").says(0, &["c.csv"]);
+    remote("job watch c").says(0, &["rosa"]).omits(&["mallory"]);
     remote(&format!("job edit {queued} --version 1 --scope a=b")).says(0, &["version 2"]);
-    remote(&format!("job replace {failed} --reason again")).says(0, &["Created"]);
-    remote(&format!("job correct {done} --from completed --to failed {DECIDED}")).says(0, &["Corrected"]);
-    remote("destination standing-order acme --times 2 --reason flaky").says(0, &["of rosa"]);
+    remote(&format!("job retry {failed} --reason again --json")).says(0, &["Created"]);
+    remote(&format!("job settle {done} --outcome not-delivered --anyway {DECIDED} --json")).says(0, &["Corrected"]);
+    remote("job retry --destination acme --automatically 2 --reason flaky").says(0, &["rosa"]);
     assert!(!api_host.run("waybill profiles --json").says(0, &[url]).said.contains(token));
     api_host.run("waybill logout --profile there; waybill job list --profile there").says(2, &["no profile"]);
     Ok(())
@@ -69,7 +71,7 @@ async fn cli_01_times_states_and_ids_are_taken_as_people_type_them() -> anyhow::
     for (time, cause) in [
         ("9999-12-31T23:59:59-12:00", "out of range"),
         ("2027-01-04 06:00", "no time zone"),
-        ("04/01/2027", "ambiguous"),
+        ("04/01/2027", "2026-12-01T06:00Z"),
         ("2027-02-30T06:00Z", "day"),
     ] {
         create(time).says(2, &[cause]);
@@ -79,7 +81,7 @@ async fn cli_01_times_states_and_ids_are_taken_as_people_type_them() -> anyhow::
     acme.ok(&format!("waybill job cancel '{{{job}}}'"));
     let list = acme.run("waybill job list --status cancelled --status outcome-unknown").says(0, &[&job]).stdout;
     assert!(!list.contains("Waiting") && list.lines().all(|line| line.chars().count() <= 100), "{list}");
-    acme.run("waybill job list --status lost").says(2, &["the states are"]);
+    acme.run("waybill job list --status lost").says(2, &["Queued, Running"]);
     Ok(())
 }
 

@@ -15,25 +15,25 @@ async fn a_kept_file_is_read_only_with_its_role_and_on_record_until_it_is_remove
     let api_host = ApiHost::of(acme, "").await?;
     let (operator, dora) = (api_host.client("otto --role operator"), api_host.client("dora --role downloader"));
     let as_dora = |command: &str| api_host.run(&format!("{} waybill job {command}", dora.environment()));
-    api_host.run("waybill destination show acme").says(0, &["for 30 days after sending", "no second person"]);
+    api_host.run("waybill partner show acme --full").says(0, &["for 30 days", "no second person"]);
     let job = api_host.delivered("a").await?;
 
     let listed = operator.get("/v1/jobs/a/files").is(200, &["\"rows\":2", "\"name\":\"a.csv\""]);
     let sha256 = listed.at("/files/0/sha256");
     api_host.run("waybill job files a").says(0, &["2 rows", &sha256, "Completed", "kept until"]);
-    api_host.run("waybill job show a").says(0, &["kept file     a.csv: 2 rows"]);
-    operator.get("/v1/jobs/a/download").is(403, &["role downloader"]);
+    assert_eq!(operator.get("/v1/jobs/a").at("/kept_files/0/name"), "a.csv");
+    operator.get("/v1/jobs/a/download").is(403, &["downloader"]);
     api_host
-        .run(&format!("{} waybill destination preview acme --output whole", operator.environment()))
-        .says(4, &["role downloader"]);
+        .run(&format!("{} waybill partner preview acme --output whole", operator.environment()))
+        .says(4, &["downloader"]);
     // The page refreshes itself, so it has no content and is not in the audit.
     assert!(!dora.get("/jobs/a").is(200, &["Kept file", &sha256]).text.contains("Jürg"));
     assert_eq!(api_host.count("audit WHERE actor = 'dora'"), 0);
 
     as_dora("preview a --lines 2").says(0, &["  id,name\n  1,Ann\n  …"]);
     as_dora("download a --output saved").says(0, &[&sha256]);
-    as_dora("download a --output saved").says(2, &["nothing is overwritten"]);
-    as_dora("download a --file b.csv --output other").says(3, &["Its files are: a.csv"]);
+    as_dora("download a --output saved").says(2, &["overwritten"]);
+    as_dora("download a --file b.csv --output other").says(3, &["a.csv"]);
     api_host.ok("waybill job download a --output direct/");
     for path in ["saved", "direct/a.csv"] {
         assert_eq!(api_host.read(path)?.into_bytes(), api_host.server.read("/a.csv").unwrap());
@@ -62,11 +62,11 @@ async fn a_kept_file_is_read_only_with_its_role_and_on_record_until_it_is_remove
     api_host.create("later --not-before 2999-01-01T00:00Z");
     as_dora("preview later").says(4, &["NotBuiltYet"]);
     api_host.ok("echo text >text; waybill job create --destination plain --key b --file text --wait");
-    as_dora("download b --output none").says(4, &["never kept", "keep_files"]);
+    as_dora("download b --output none").says(4, &["keep_files"]);
     api_host.unsent("owed").await?;
     api_host.run("waybill job remove-file owed --reason early").says(4, &["StillNeeded"]);
     api_host.until("waybill job remove-file a --reason 'erasure request'", "Removed:").await?;
-    as_dora("download a/resend-1 --output none").says(4, &["It was removed at 20"]);
+    as_dora("download a/resend-1 --output none").says(4, &["removed at 20"]);
     api_host.run("waybill job files a").says(0, &[&sha256, "removed at 20"]);
     assert_eq!(api_host.ok("echo none* .waybill-*").stdout, "none* .waybill-*\n");
     Ok(())
@@ -95,9 +95,9 @@ async fn uploads_are_found_by_name_previewed_in_any_form_and_downloaded_whole_fr
     send("large", "in/Invoice-77.edi");
     api_host.ok(&format!("{remote} waybill job download large --output copy; /usr/bin/cmp copy in/Invoice-77.edi"));
     api_host.run("waybill job preview large").says(0, &["binary"]);
-    api_host.run("waybill job show large").says(0, &["uploaded as   Invoice-77.edi"]);
-    api_host.run("waybill job explain large").says(0, &["It was uploaded as Invoice-77.edi."]);
-    api_host.admin.get("/jobs/large").is(200, &["Uploaded as"]);
+    assert_eq!(api_host.admin.get("/v1/jobs/large").at("/uploaded_as"), "Invoice-77.edi");
+    api_host.run("waybill job explain large").says(0, &["Invoice-77.edi"]);
+    api_host.admin.get("/jobs/large").is(200, &["Invoice-77.edi"]);
     for text in ["invoice-77.EDI", "voice-7"] {
         api_host.run(&format!("waybill job list --search {text}")).says(0, &["large"]);
     }

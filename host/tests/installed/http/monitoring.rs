@@ -112,10 +112,8 @@ async fn out_11_a_failed_webhook_becomes_a_dead_letter_which_a_person_replays() 
         .is(200, &["max_failures_exceeded", "receiver_failed"])
         .at("/next");
     api_host.run("rm down; waybill outbox replay").says(2, &["--reason"]);
-    api_host.run("waybill outbox replay --channel mistyped --reason x").says(3, &["no dead letter has the channel"]);
-    api_host
-        .run("waybill outbox replay --limit 1 --reason 'it is back'")
-        .says(0, &["1 dead letter will", "There are more"]);
+    api_host.run("waybill outbox replay --channel mistyped --reason x").says(3, &["mistyped"]);
+    api_host.run("waybill outbox replay --limit 1 --reason 'it is back'").says(0, &["1 dead letter", "More remain"]);
     api_host
         .until(&format!("waybill outbox show {dead}"), "published")
         .await?
@@ -148,19 +146,19 @@ async fn a_host_lives_without_its_database_and_is_ready_with_it() -> anyhow::Res
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn out_02_out_08_leases_that_are_off_and_owners_that_collide_are_said() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    acme.run("waybill doctor").says(4, &["no running host has the role worker"]);
+    acme.run("waybill doctor").says(4, &["PROBLEM hosts", "role worker"]);
     let hosts = tokio::try_join!(acme.host(), acme.host())?;
     assert!(!acme.run("waybill doctor").said.contains("duplicate_workers"));
     hosts.0.stop();
     hosts.1.stop();
     acme.edit("waybill.toml", "dispatcher = {", "dispatcher = { claim_leases = false, owner = 'twin',");
     let first = acme.host().await?;
-    first.logs("claim leases are off").await?;
+    first.logs("[dispatcher] claim_leases").await?;
     acme.delivered("a").await?;
     assert!(!acme.run("waybill doctor").says(4, &["NOTE claim_leases"]).said.contains("duplicate_workers"));
     acme.edit("waybill.toml", "claim_leases = false,", "");
     let _second = acme.host().await?;
-    acme.until("waybill doctor", "shares the owner twin").await?.says(4, &["without claim leases, and not alone"]);
+    acme.until("waybill doctor", "owner twin").await?.says(4, &["duplicate_workers", "`claim_leases` is off"]);
     Ok(())
 }
 
@@ -171,6 +169,6 @@ async fn the_doctor_names_a_partners_key_that_ends_soon() -> anyhow::Result<()> 
     acme.edit("partners/acme/partner.toml", "[options]", &format!("[options]\nrecipients = '''{key}'''"));
     acme.edit("partners/acme/partner.toml", "builtin = \"csv\"", "builtin = \"openpgp\"");
     let _host = acme.serve(&["acme"]).await?;
-    acme.until("waybill doctor", "an OpenPGP key of acme ends at").await?;
+    acme.until("waybill doctor", "OpenPGP key of acme").await?;
     Ok(())
 }

@@ -29,11 +29,11 @@ async fn a_large_file_its_events_and_the_clients_address_pass_through_the_exampl
     acme.edit("waybill.conf", "/etc/nginx/", "");
     acme.edit("waybill.conf", "/var/log/nginx/", "");
 
-    acme.run("WAYBILL_HTTP_LISTEN=8470 waybill serve").says(1, &["WAYBILL_HTTP_LISTEN is invalid"]);
+    acme.run("WAYBILL_HTTP_LISTEN=8470 waybill serve").says(1, &["WAYBILL_HTTP_LISTEN"]);
     let variables =
         format!("WAYBILL_HTTP_LISTEN={inner} WAYBILL_HTTP_TRUSTED_PROXIES=127.0.0.1 WAYBILL_HTTP_READONLY=true");
     let host = acme.start(&format!("{variables} exec waybill serve"))?;
-    for line in ["this variable sets no key", "the bundle is served", "listening on"] {
+    for line in ["waybill config-reference", "the bundle is served", "listening on"] {
         host.logs(line).await?;
     }
     let program = repository().join("target/servers/nginx/usr/sbin/nginx");

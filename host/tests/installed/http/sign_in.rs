@@ -51,15 +51,16 @@ async fn the_claims_of_common_providers_give_roles_and_a_refusal_says_what_came(
     assert_eq!(roles("okta")?, ["creator"]);
     assert_eq!(roles("emptied")?, ["creator"]);
     assert_eq!(roles("google")?, ["downloader", "reconciler"]);
-    let came = "hasgroups, iat, iss, nonce, roles, sub, xms_edov. It left out the groups";
-    sign_in("overage").says(0, &["No rule gives o@example.com a role", came, "Your claim roles has: Guest."]);
+    let came = "hasgroups, iat, iss, nonce, roles, sub, xms_edov. The provider omitted";
+    sign_in("overage").says(0, &["o@example.com", came, "Guest"]);
     host.logs(came).await?;
     assert!(!host.log().contains("Guest"));
-    sign_in("unverified").says(0, &["no verified email", "neither email_verified nor xms_edov is true"]);
+    sign_in("unverified").says(0, &["name_claim", "email_verified", "xms_edov"]);
 
     acme.ok("echo >down");
     sign_in("keycloak").says(0, &["did not confirm"]);
-    host.logs("401 Unauthorized; if the ID token has the claims that you need, set userinfo = false").await?;
+    host.logs("userinfo = false").await?;
+    assert!(host.log().contains("401 Unauthorized"));
     host.stop();
     acme.edit("api.toml", "client_id =", "userinfo = false\nclient_id =");
     let host = serve().await?;

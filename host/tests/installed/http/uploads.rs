@@ -27,8 +27,8 @@ async fn a_file_posted_by_curl_arrives_unchanged_and_a_cut_or_large_one_makes_no
     post("a", "-T other").says(0, &["OtherContent"]);
     post("b", "-T large -w 'sent %{size_upload}'").says(0, &["413", "10 MiB", "sent 0"]);
     post("c", "-T file --limit-rate 3M --max-time 2").says(28, &[]);
-    post("d", "-F file=@other").says(0, &["the file itself"]);
-    post("f", "-d @other").says(0, &["drops line breaks"]);
+    post("d", "-F file=@other").says(0, &["Invalid", "-T FILE"]);
+    post("f", "-d @other").says(0, &["Invalid", "-T FILE"]);
     post("e&sha256=00", "-T other").says(0, &["Incomplete"]);
     let create =
         format!("{} waybill job create --destination acme --key f --wait --file", api_host.admin.environment());
@@ -40,8 +40,10 @@ async fn a_file_posted_by_curl_arrives_unchanged_and_a_cut_or_large_one_makes_no
     }
     wait::until("the removal", async || Ok((api_host.count("upload_chunks") == 0).then_some(()))).await?;
     assert_eq!(api_host.count("export_jobs"), 2);
-    api_host.ok(&format!("waybill job correct {job} --from completed --to failed {DECIDED}"));
-    api_host.run(&format!("waybill job replace {job} --reason lost --file-removed")).says(4, &["no longer kept"]);
+    api_host.ok(&format!("waybill job settle {job} --outcome not-delivered --anyway {DECIDED}"));
+    api_host
+        .run(&format!("waybill job retry {job} --reason lost --file-removed"))
+        .says(4, &["NotReplaceable", "no longer stored"]);
     Ok(())
 }
 
@@ -67,7 +69,7 @@ async fn a_job_waits_for_the_bucket_of_its_kept_file_which_has_a_destinations_op
     host.logs("the bundle is served").await?;
 
     let job = acme.create("a");
-    acme.tells(&job, "the store for kept files failed").await?;
+    acme.tells(&job, "file storage failed").await?;
     let claims = "export_attempt_events WHERE kind = 'Claimed'";
     wait::until("a second attempt", async || Ok((acme.count(claims) > 1).then_some(()))).await?;
     assert_eq!(acme.publishes("a"), 0);
@@ -98,7 +100,7 @@ async fn a_file_whose_chunk_the_database_has_lost_does_not_count_as_kept() -> an
     acme.ok(&format!("psql $DB -c '{lose}'"));
     let _host = acme.host().await?;
     let job = acme.create("a");
-    acme.tells(&job, "the database lost a part of it").await?;
+    acme.tells(&job, "database lost").await?;
     assert_eq!((acme.publishes("a"), acme.count("kept_files")), (0, 0));
     acme.ok("psql $DB -c 'DROP FUNCTION lose CASCADE'");
     acme.becomes(&job, "Completed").await?;
@@ -142,8 +144,9 @@ async fn a_file_can_be_the_builders_input_without_its_empty_rows() -> anyhow::Re
     acme.delivered("a --file good").await?;
     assert_eq!(acme.server.read("/a.csv").unwrap(), b"{\"id\":7,\"name\":\"Ann\"}\n");
     acme.run("waybill job create --destination acme --file bad --wait").says(4, &["Record 3", "not UTF-8"]);
-    acme.run("waybill job create --destination acme --file text --wait").says(4, &["or leave the field empty"]);
-    acme.run("waybill job create --destination plain").says(2, &["only finished files"]);
+    acme.run("waybill job create --destination acme --file text --wait")
+        .says(4, &["Record 2", "column \"id\"", "field empty"]);
+    acme.run("waybill job create --destination plain").says(2, &["--file", "/v1/files"]);
     acme.run("waybill job create --destination plain --key b --file bad --wait; /usr/bin/cmp bad out/b.txt")
         .says(0, &["3 rows"]);
     Ok(())

@@ -36,7 +36,7 @@ fn assert_names(sentence: &str, names: &[&str]) {
 #[test]
 fn bad_input_a_command_without_a_database_says_how_to_name_one() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let said = sentence(&waybill(directory.path(), &["job", "show", JOB, "--tenant", JOB], &[])?)?;
+    let said = sentence(&waybill(directory.path(), &["job", "explain", JOB, "--tenant", JOB], &[])?)?;
     assert_names(&said, &["no database", "[database] url", "WAYBILL_DATABASE_URL", "--embedded"]);
     let said = sentence(&waybill(directory.path(), &["serve"], &[])?)?;
     assert_names(&said, &["no database", "WAYBILL_DATABASE_URL"]);
@@ -48,7 +48,7 @@ fn bad_input_a_command_without_a_database_says_how_to_name_one() -> anyhow::Resu
 fn bad_input_a_misspelt_key_of_the_configuration_is_named_with_its_line() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     std::fs::write(directory.path().join("waybill.toml"), "[worker]\nconcurency = 3\n")?;
-    for arguments in [&["serve"][..], &["job", "show", JOB, "--tenant", JOB]] {
+    for arguments in [&["serve"][..], &["job", "explain", JOB, "--tenant", JOB]] {
         let arguments = [arguments, &["--config", "waybill.toml"]].concat();
         let said = sentence(&waybill(directory.path(), &arguments, &[])?)?;
         assert_names(&said, &["waybill.toml", "line 2", "`concurency`", "`concurrency`"]);

@@ -43,28 +43,22 @@ fn files_of_a_bundle() -> anyhow::Result<()> {
             "sed -i '/^builtin.*csv/d' partner.toml; truncate -s 67108865 builder.wasm",
             "builder.wasm has 67108865 bytes, and the limit is 67108864",
         ),
-        ("echo \"a = $(x 81 [)$(x 81 ])\" >>partner.toml", "max recursion depth"),
+        ("echo \"a = $(x 81 [)$(x 81 ])\" >>partner.toml", "recursion"),
         (
             "sed -i \"s/^tenant_name = .*/tenant_name = '$(x 65)'/\" destinations.toml",
-            "`tenant_name` must have 1 to 64 characters",
+            "`tenant_name` must be one line of 1 to 64",
         ),
-        (
-            "sed -i \"s/^temporary = .*/final = '$(x 1020){key}'/\" partner.toml",
-            "a pattern can have at most 1024 bytes",
-        ),
+        ("sed -i \"s/^temporary = .*/final = '$(x 1020){key}'/\" partner.toml", "1024 bytes"),
         ("sed -i \"s/^temporary = ./&$(printf {final}%.0s {1..9})/\" partner.toml", "eight placeholders"),
-        (
-            "seq -f '[[contract.auxiliary]]@name = \"{final}.%g\"' 65 | tr @ '\n' >>partner.toml",
-            "at most 64 auxiliary files",
-        ),
-        ("x 1048576 >t.j2; (echo [files]; seq -f 'f%g = \"t.j2\"' 4) >>partner.toml", "[files] can have at most 4 MiB"),
+        ("seq -f '[[contract.auxiliary]]@name = \"{final}.%g\"' 65 | tr @ '\n' >>partner.toml", "64 auxiliary"),
+        ("x 1048576 >t.j2; (echo [files]; seq -f 'f%g = \"t.j2\"' 4) >>partner.toml", "4 MiB"),
         ("sed -i \"s/^partner = .*/partner = '$(x 65)'/\" partner.toml", "the partner's name must have 1 to 64"),
-        (r#"sed -i '/^temporary = /a key = "\\\\w{256}"' partner.toml"#, "this expression is too large"),
+        (r#"sed -i '/^temporary = /a key = "\\\\w{256}"' partner.toml"#, "too large"),
         (
             "echo \"[[destination.schedule]]\nname = '$(x 41)'\ncron = '0 6 * * *'\" >>destinations.toml",
             "a schedule's name has 1 to 40",
         ),
-        ("sed -i \"s/^path = .*/bucket = '$(x 64)'/\" destinations.toml", "`bucket` must be just the bucket's name"),
+        ("sed -i \"s/^path = .*/bucket = '$(x 64)'/\" destinations.toml", "`bucket` must"),
     ] {
         refused(&installation, &changed(change), 4, words);
     }
@@ -80,18 +74,18 @@ fn arguments_and_configuration() -> anyhow::Result<()> {
     cap_resources()?;
     let installation = Installation::new()?;
     installation.ok("mkdir out");
-    refused(&installation, "waybill plugin new $(x 41) --language rust", 4, "use up to 40 lower-case letters");
+    refused(&installation, "waybill plugin new $(x 41) --language rust", 4, "up to 40");
     for (options, words) in [
-        (format!("$(x 65) {ROWS}"), "use 1 to 64 characters"),
-        (format!("c {ROWS} --file-name \"$(x 256){{key}}\""), "longer than 255 bytes"),
-        ("c --from-env DB --sql-file <(x 524289)".to_owned(), "it has more than 512 KiB"),
+        (format!("$(x 65) {ROWS}"), "1 to 64"),
+        (format!("c {ROWS} --file-name \"$(x 256){{key}}\""), "255 bytes"),
+        ("c --from-env DB --sql-file <(x 524289)".to_owned(), "512 KiB"),
     ] {
         refused(&installation, &format!("waybill partner add {options} --to out --no-check"), 2, words);
     }
     let serve = |file: &str, words: &str| refused(&installation, &format!("waybill serve --config {file}"), 1, words);
-    serve("<(echo \"webhook = [{ name = '$(x 101)', url = 'http://127.0.0.1' }]\")", "of at most 100 bytes");
-    serve("<(x 1048577 '#')", "it has more than 1 MiB");
-    serve("/dev/zero", "it has more than 1 MiB");
+    serve("<(echo \"webhook = [{ name = '$(x 101)', url = 'http://127.0.0.1' }]\")", "100 bytes");
+    serve("<(x 1048577 '#')", "1 MiB");
+    serve("/dev/zero", "1 MiB");
     for (key, least, most) in PLUGIN_LIMITS {
         let words = format!("{key} must be from {least} to {most}");
         serve(&format!("<(echo 'plugins.limits.{key} = {}')", most + 1), &words);
@@ -121,9 +115,9 @@ async fn requests() -> anyhow::Result<()> {
     }
     assert_eq!(api.post("/v1/destinations/acme/samples", &json!({})).at("/rows/0/0"), x(200) + "…");
     api.post("/v1/destinations/acme/samples", &json!({ "rows": 101 })).is(400, &["100"]);
-    refused(&api_host, "waybill token create $(x 201) --role reader", 2, "one line of at most 200 bytes");
-    refused(&api_host, "waybill destination standing-order acme --times 11 --reason more", 2, "11 is not in 0..=10");
-    refused(&api_host, "waybill outbox replay --channel broker --limit 501 --reason more", 2, "from 1 to 500");
+    refused(&api_host, "waybill token create $(x 201) --role reader", 2, "200 bytes");
+    refused(&api_host, "waybill job retry --destination acme --automatically 11 --reason more", 2, "0..=10");
+    refused(&api_host, "waybill outbox replay --channel broker --limit 501 --reason more", 2, "1 to 500");
 
     let connect = || TcpStream::connect(url.trim_start_matches("http://")).unwrap();
     let open = |token: &str, (request, headers): (&str, &str)| {
@@ -183,7 +177,7 @@ async fn rows_answers_and_secrets() -> anyhow::Result<()> {
     let host = acme.host().await?;
     (0..1001).try_for_each(|number| acme.server.put(&format!("/{number}.ack"), ""))?;
     acme.create("a");
-    host.logs("more than 1000 files match").await?;
+    host.logs("1000 files").await?;
     let create = "waybill job create --destination acme --file f --wait";
     refused(&acme, &format!("seq -s, 1665 >f; {create}"), 4, "1664 columns");
     refused(&acme, &format!("(echo a; x 16850000) >f; {create}"), 4, "16 MiB");
@@ -200,7 +194,7 @@ async fn long_lists() -> anyhow::Result<()> {
     api_host.ok("waybill partner disable acme --reason many");
     api_host.ok(&api.creating("acme", 501));
     let cancel = || api.post("/v1/cancellations", &json!({ "search": "", "reason": "many" }));
-    cancel().is(200, &["Canceled: 500 jobs", "More match"]);
+    assert_eq!(cancel().is(200, &["Canceled: 500 jobs"]).json["more"], true);
     cancel().is(200, &["Canceled: 1 job."]);
 
     let record = |rows: u32| {
@@ -232,7 +226,7 @@ async fn templates() -> anyhow::Result<()> {
         ("{{ ('9' * 39) | decimal }}", "38 digits"),
         ("{{ range(100001) | count }}", "too many elements"),
         ("{{ down(83) }}", "recursion limit"),
-        ("{{ 'a' | left(65536) }}", "at most 65535"),
+        ("{{ 'a' | left(65536) }}", "65535 characters"),
     ];
     let mut template = nested(74) + "{% macro down(n) %}{% if n %}{{ down(n - 1) }}{% endif %}{% endmacro %}";
     template += "{{ down(82) }}{{ range(100000) | count }}{{ 'a' | left(65535) }}";
@@ -279,15 +273,15 @@ async fn rounds_and_files_of_a_login() -> anyhow::Result<()> {
     cap_resources()?;
     let account = |user: &str, login: &str| at(&format!("{user}@127.0.0.1:{port}"), login);
     servers.add("four", &account("rounds4", "--password-file password")).says(0, &[]);
-    servers.add("no", &account("rounds5", "--password-file password")).says(4, &["questions do not end"]);
+    servers.add("no", &account("rounds5", "--password-file password")).says(4, &["keeps sending"]);
 
     servers.ok(&format!("{HELPERS} x 1048577 '#' >large"));
     servers
         .add("no", &account("any", "--key-file key --certificate-file large"))
-        .says(4, &["its certificate", "more than 1 MiB"]);
+        .says(4, &["its certificate", "1 MiB"]);
     servers
         .add("no", &format!("--to sftp://any@127.0.0.1:{port} --key-file key --known-hosts-file large"))
-        .says(4, &["known_hosts_file", "more than 1 MiB"]);
+        .says(4, &["known_hosts_file", "1 MiB"]);
     Ok(())
 }
 

@@ -31,7 +31,7 @@ async fn what_an_editor_or_a_paste_brought_in_is_named() -> anyhow::Result<()> {
     ] {
         let text = acme.read(file)?;
         for (line, cause) in [
-            (&b"# caf\xe9"[..], "save the file as UTF-8"),
+            (&b"# caf\xe9"[..], "as UTF-8"),
             (b"a\0", "NUL"),
             ("a = “b”".as_bytes(), "column 5 has a typographic quote"),
             ("a\u{a0}= 1".as_bytes(), "column 2 has a no-break space"),
@@ -49,9 +49,9 @@ async fn what_an_editor_or_a_paste_brought_in_is_named() -> anyhow::Result<()> {
     }
     for (host, cause) in [
         ("sftp://127.0.0.1", "a scheme"),
-        ("127.0.0.1:22", "move it to `port`"),
-        ("127.0.0.1\u{a0}", "a no-break space"),
-        (r"127.0.0.1\n", "a control character"),
+        ("127.0.0.1:22", "`port`"),
+        ("127.0.0.1\u{a0}", "no-break"),
+        (r"127.0.0.1\n", "control character"),
     ] {
         acme.edit("partners/acme/destinations.toml", "127.0.0.1", host);
         acme.run("waybill partner show acme").says(4, &["destinations.toml line", cause]);
@@ -71,8 +71,8 @@ async fn test_rows_can_be_csv() -> anyhow::Result<()> {
     };
     test("id:integer,zip,ok:boolean\n1,007,t\n2,\"a;\nb\",").says(0, &[]);
     test("\u{feff}id:INTEGER;zip;ok:boolean\r\n1;007;TRUE\r\n \r\n2;\"a;\nb\";\r\n").says(0, &[]);
-    test("id:integer\tzip\r\n1\ta\r\n1,5\tb\r\n").says(1, &["line 3", "a whole number"]);
-    test("id,zip,\n1,2,\n").says(1, &["line 1", "name every column"]);
-    test("id,zip\n1\n").says(1, &["line 2", "there are 2 columns"]);
+    test("id:integer\tzip\r\n1\ta\r\n1,5\tb\r\n").says(1, &["line 3", "\"id\"", "integer"]);
+    test("id,zip,\n1,2,\n").says(1, &["line 1", "every column"]);
+    test("id,zip\n1\n").says(1, &["line 2", "2 columns"]);
     Ok(())
 }

@@ -96,20 +96,21 @@ async fn cli_01_a_rejected_job_is_advised_only_what_works() -> anyhow::Result<()
     told.says(
         0,
         &[
-            "Rejected before anything was sent: The destination acme does not allow the scope parameter \"region\"",
+            "Rejected",
+            "\"region\"",
             "\"country\"",
-            &format!("the delivery key key-{job} is used up"),
+            &format!("key-{job} cannot be reused"),
             "[destination.rules]",
-            &format!("{create} --scope NAME=VALUE --key ANOTHER_KEY --as YOU"),
+            &format!("{create} --scope NAME=VALUE --key ANOTHER_KEY"),
         ],
     );
     told.omits(&["edit the job", "waybill job edit", "waybill job retry"]);
-    db.waybill(&["show", &job.to_string()])?.says(0, &["rejected      The destination acme does not allow"]);
+    db.waybill(&["explain", &job.to_string()])?.says(0, &["\"region\""]);
 
     // What the advice is about.
     let (id, destination) = (job.to_string(), db.destination.to_string());
     db.waybill(&["edit", &id, "--version", "1", "--scope", "country=DE"])?.says(4, &["NotChanged"]);
-    db.waybill(&["replace", &id, "--reason", "the rule is fixed"])?.says(4, &["NotReplaceable"]);
+    db.waybill(&["retry", &id, "--reason", "the rule is fixed"])?.says(4, &["NotReplaceable"]);
     let create = |key: &str| db.waybill(&["create", "--destination", &destination, "--key", key]);
     create(&format!("key-{job}"))?.says(4, &["KeyTaken"]);
     create("ANOTHER_KEY")?.says(0, &[]);
@@ -133,7 +134,7 @@ async fn cli_01_a_taken_key_is_named_with_the_job_that_has_it() -> anyhow::Resul
     let listed = db.waybill(&["list", "--key", &key, "--json"])?.only_json()?;
     assert_eq!(listed.as_array().map(Vec::len), Some(1), "{listed}");
     assert_eq!(listed[0]["job"], json!(job));
-    db.waybill(&["list", "--key", "nobodys"])?.says(0, &["no jobs found"]);
+    assert_eq!(db.waybill(&["list", "--key", "nobodys", "--json"])?.says(0, &[]).json(), json!([]));
     db.waybill(&["list", "--help"])?.says(0, &["waybill job list --key "]);
     Ok(())
 }
@@ -146,18 +147,16 @@ async fn vrd_04_the_trigger_that_is_not_confirmed_is_named_with_what_a_person_ca
     let trigger = format!("contacts-{}.csv.done", of.job);
     let parts: [&str; 8] = [
         "Status: ",
-        &format!(
-            "The upload of the trigger file {trigger} was refused by the server with status 4 (the name is taken)."
-        ),
-        "The partner accepted it (answers/4711.ack",
+        &format!("{trigger} was refused by the server with status 4 (the name is taken)"),
+        "accepted it (answer answers/4711.ack",
         "Tell the partner: ",
-        &format!("We could not confirm its trigger file {trigger}."),
+        &format!("{trigger}."),
         "What you can do next",
-        "The partner accepted it (answers/4711.ack",
+        "accepted it (answer answers/4711.ack",
         "--outcome delivered",
     ];
     in_order(&told, &parts);
-    told.omits(&["Ask the partner whether they have the file"]);
+    told.omits(&["whether they have the file"]);
     let next = db.waybill(&["explain", &of.job.to_string(), "--json"])?.only_json()?;
     let first = next["next"][0]["command"].as_str().unwrap_or_default();
     assert!(first.contains("--outcome delivered"), "{next}");
@@ -166,10 +165,10 @@ async fn vrd_04_the_trigger_that_is_not_confirmed_is_named_with_what_a_person_ca
     let told = db.explain(of.job)?;
     let trigger = format!("contacts-{}.csv.done", of.job);
     let parts: [&str; 6] = [
-        &format!("The upload of the trigger file {trigger} was refused by the server"),
+        &format!("{trigger} was refused"),
         "Tell the partner: ",
-        &format!("We could not confirm its trigger file {trigger}: please check whether you have that, too."),
-        "Ask the partner whether they have the file",
+        &format!("{trigger}: please check"),
+        "whether they have the file",
         "create it there yourself",
         "waybill job settle",
     ];
@@ -183,21 +182,13 @@ async fn cli_01_a_pause_names_no_cause_that_is_not_known() -> anyhow::Result<()>
     let waiting = db.queued().await?;
     let job = handed_back(&db, "the database of the query \"rows\" could not be reached at db.test:5432").await?;
     let told = db.explain(job)?;
-    let stands = "the last try failed, and the next is in ";
-    in_order(
-        &told,
-        &[
-            "Status: Its destination ",
-            stands,
-            "last attempt returned it",
-            "the database of the query \"rows\" could not be reached",
-        ],
-    );
-    told.omits(&["times in a row", "the destination could not be reached"]);
+    let stands = "last try failed, and the next is in ";
+    in_order(&told, &["Status: Its destination ", stands, "last attempt returned it", "db.test:5432"]);
+    told.omits(&["tries failed", "the destination could not be reached"]);
     let told = db.explain(waiting)?;
     told.says(0, &[stands]);
     told.omits(&["last attempt returned it"]);
-    db.program("destination", &["list"])?.says(0, &[stands]);
+    db.program("partner", &["list", "--tenant", &db.tenant.to_string()])?.says(0, &[stands]);
     Ok(())
 }
 
@@ -211,9 +202,9 @@ async fn rpl_01_a_file_that_could_not_be_built_is_not_built_by_the_same_scope() 
     );
     let told = db.explain(of.job)?;
     let parts = [
-        "also has the same scope",
+        "same parameters",
         "waybill job retry",
-        "To use a different scope",
+        "different scope",
         "a new key",
         "waybill job create --destination",
         "--scope NAME=VALUE",
@@ -232,12 +223,9 @@ async fn cre_04_a_job_for_later_is_said_to_wait_for_its_time_first() -> anyhow::
     let job: Uuid = made["job"].as_str().unwrap_or_default().parse()?;
     let told = db.explain(job)?;
     in_order(&told, &["Status: It does not start before 2130-01-02 03:04:05Z", "--no-not-before"]);
-    db.waybill(&["show", &job.to_string()])?.says(0, &["not before    2130-01-02 03:04:05Z"]);
+    db.waybill(&["explain", &job.to_string()])?.says(0, &["not start before"]);
     db.program("partner", &["disable", &destination, "--reason", "they move"])?.says(0, &[]);
-    in_order(
-        &db.explain(job)?,
-        &["It does not start before 2130-01-02 03:04:05Z", "was disabled by rosa at ", "they move"],
-    );
+    in_order(&db.explain(job)?, &["2130-01-02 03:04:05Z", "disabled by rosa", "they move"]);
 
     // A time that has passed holds nothing up.
     let past = db
@@ -256,14 +244,14 @@ async fn cli_01_a_long_reason_breaks_no_table_and_stays_readable() -> anyhow::Re
         .bind(&why)
         .execute(&db.database.pool(Role::Worker.login()).await?)
         .await?;
-    let listed = db.program("destination", &["list"])?;
+    let listed = db.program("partner", &["list", "--tenant", &db.tenant.to_string()])?;
     listed.says(0, &["needs attention", "the server refused this and that", "…", "the end of it"]);
     for line in listed.said.lines().filter(|line| line.contains("needs attention") && line.starts_with(' ')) {
         assert!(line.chars().count() < 220, "{line}");
     }
     let row = listed.said.lines().find(|line| line.contains("partner") && line.contains("needs attention"));
     assert!(row.is_some_and(|row| row.chars().count() < 220), "{}", listed.said);
-    let json: Value = db.program("destination", &["list", "--json"])?.only_json()?;
+    let json: Value = db.program("partner", &["list", "--tenant", &db.tenant.to_string(), "--json"])?.only_json()?;
     assert!(json[0]["why"].as_str().is_some_and(|said| said.ends_with(&why)), "{json}");
     Ok(())
 }
@@ -282,10 +270,10 @@ async fn cli_01_others_words_bring_no_second_mark() -> anyhow::Result<()> {
     );
     let id = of.job.to_string();
     let words = ["--cannot-upload", "it is off", "--reason", "was it lost?", "--overwrite-agreement", "mail of 3 May."];
-    db.waybill(&[&["replace", &id], &words[..]].concat())?.says(0, &["as agreed in mail of 3 May."]);
+    db.waybill(&[&["resend", &id, "--anyway"], &words[..]].concat())?.says(0, &["mail of 3 May."]);
     let settle =
         ["--outcome", "not-delivered", "--reason", "they looked, nothing there.", "--evidence", "ticket 4711."];
-    let settled = db.waybill(&[&["reconcile", &id], &settle[..]].concat())?;
+    let settled = db.waybill(&[&["settle", &id], &settle[..]].concat())?;
     let mut said = settled.said + &db.explain(of.job)?.said;
     for job in db.waybill(&["list", "--json"])?.only_json()?.as_array().into_iter().flatten() {
         said += &db.explain(job["job"].as_str().unwrap_or_default().parse()?)?.said;

@@ -54,12 +54,14 @@ async fn cor_01_a_refusal_of_what_is_completed_comes_first_and_its_steps_work_in
     let told = db.explain(of.job)?.says(
         0,
         &[
-            "Status: The partner refused it (answers/4711.ack, seen ",
-            "which contradicts our record. Recorded as delivered. The test says so. When we checked at",
-            "was sent to you, and you refused it (your answer answers/4711.ack",
-            "our file was under its name",
-            "create a new job, which gets its own key",
-            "have the partner remove the file first",
+            "Status: The partner refused it (answer answers/4711.ack",
+            "contradicts",
+            "Recorded as delivered",
+            "The test says so.",
+            "and you refused it (your answer answers/4711.ack",
+            "had our file",
+            "waybill job create",
+            "remove the file first",
             &format!("waybill job settle {id} --attempt {} --outcome not-delivered --anyway", of.attempt),
             &format!("waybill job retry {id} --file-removed"),
         ],
@@ -70,14 +72,14 @@ async fn cor_01_a_refusal_of_what_is_completed_comes_first_and_its_steps_work_in
     for (name, value) in answer.as_object().unwrap() {
         assert_eq!(&json["answer"][name], value, "{json}");
     }
-    db.waybill(&["show", &id])?.says(0, &["refused it (answers/4711.ack, seen ", "contrary to the record"]);
+    db.waybill(&["show", &id])?.says(0, &["refused it (answer answers/4711.ack", "contradicts"]);
     assert_eq!(db.waybill(&["show", &id, "--json"])?.only_json()?["answer"]["says"], "refused");
     db.waybill(&["list", "--wide"])?.says(0, &["refused it", &format!("key-{id}")]);
 
-    db.waybill(&[&["correct", &id, "--from", "completed", "--to", "failed"], &WORDS[..]].concat())?
-        .says(0, &["The job can then be replaced", "Corrected"]);
-    let told = db.explain(of.job)?.says(0, &["Recorded as not delivered", "was not delivered: you refused it"]);
-    told.omits(&["contradicts our record"]);
+    db.waybill(&[&["settle", &id, "--outcome", "not-delivered", "--anyway"], &WORDS[..]].concat())?
+        .says(0, &["can then be retried", "Failed/NotDelivered"]);
+    let told = db.explain(of.job)?.says(0, &["code Failed/NotDelivered", "not delivered: you refused it"]);
+    told.omits(&["which contradicts"]);
     db.replaced(of.job, &["--file-removed", "--cannot-upload", "its upload had ended"])?;
     Ok(())
 }
@@ -90,31 +92,32 @@ async fn rpl_01_no_replacement_is_made_in_passing_while_the_refused_file_lies_th
     let told = db.explain(of.job)?.says(
         0,
         &[
-            "Status: The partner refused it (answers/4711.ack",
-            "and you refused it",
-            "have the partner remove the file first",
+            "Status: The partner refused it (answer answers/4711.ack",
+            "you refused",
+            "remove the file first",
             "--outcome not-delivered",
             "--file-removed",
-            "Have the partner delete it first, with its trigger and checksum files, or this delivery can never be sent again",
+            "can never be sent again",
         ],
     );
     told.omits(&["Ask the partner whether", "Please check whether"]);
     let id = of.job.to_string();
     let replace = |more: &[&str]| {
         db.waybill(
-            &[&["replace", &id, "--reason", "corrected", "--cannot-upload", "its host was scrapped"], more].concat(),
+            &[&["resend", &id, "--anyway", "--reason", "corrected", "--cannot-upload", "its host was scrapped"], more]
+                .concat(),
         )
     };
     let refused = replace(&["--overwrite-agreement", "case 1"])?;
-    refused.says(4, &["FileStillThere", "our file was under its name", "--file-removed"]);
+    refused.says(4, &["FileStillThere", "had our file", "--file-removed"]);
     assert_eq!(db.waybill(&["list", "--json"])?.only_json()?.as_array().map(Vec::len), Some(1), "nothing was created");
-    replace(&["--file-removed"])?.says(0, &["You confirm that the file has been removed", "Created"]);
+    replace(&["--file-removed", "--json"])?.says(0, &["has been removed", "\"Created\""]);
 
     // A look that finds it gone lets the plain command through.
     let gone = db.unknown(true).await?;
     seen(&db, gone, Some("refused"), gone.job, ours(gone.job)).await?;
     seen(&db, gone, Some("refused"), gone.job, Found::Absent).await?;
-    let told = db.explain(gone.job)?.says(0, &["there was no file under its name", "waybill job resend"]);
+    let told = db.explain(gone.job)?.says(0, &["had no such file", "waybill job resend"]);
     told.omits(&["--file-removed", "remove the file first"]);
     db.replaced(gone.job, &["--cannot-upload", "its host was scrapped"])?;
     Ok(())
@@ -139,7 +142,7 @@ async fn rpl_03_what_the_partner_is_told_follows_a_replacement_that_found_the_fi
     seen(&db, of, Some("refused"), of.job, ours(of.job)).await?;
     db.explain(replacement.job)?.says(0, &["was sent to you, and you refused it"]);
 
-    let settle = ["reconcile", &of.job.to_string(), "--outcome", "not-delivered"];
+    let settle = ["settle", &of.job.to_string(), "--json", "--outcome", "not-delivered"];
     db.waybill(&[&settle[..], &WORDS[..]].concat())?.says(0, &["Reconciled"]);
     for job in [of.job, replacement.job] {
         let told = db.explain(job)?.says(0, &["was not delivered"]);
@@ -153,22 +156,18 @@ async fn rec_04_an_answer_that_was_agreed_is_awaited_until_its_time_is_over() ->
     let db = SeededDatabase::new().await?;
     agree(&db, CONTRACT).await?;
     let of = db.ended(DeliveryOutcome::Completed).await?;
-    let told = db
-        .explain(of.job)?
-        .says(0, &["The partner has until ", "We expect your answer by ", "A host checks for it until "]);
+    let told = db.explain(of.job)?.says(0, &["has until", "your answer by", "that answer until"]);
     told.omits(&["did not answer"]);
     let shown = db.waybill(&["show", &of.job.to_string(), "--json"])?.only_json()?;
     assert!(shown["awaited"].as_str().is_some_and(|said| said.contains("has until")), "{shown}");
 
     agree(&db, &CONTRACT.replace("3600", "0")).await?;
-    let over = db
-        .explain(of.job)?
-        .says(0, &["The partner did not answer within the agreed 0 seconds", "Ask the partner for the agreed answer"]);
-    over.omits(&["The partner has until"]);
+    let over = db.explain(of.job)?.says(0, &["did not answer", "0 seconds", "agreed answer"]);
+    over.omits(&["has until"]);
 
     agree(&db, CONTRACT).await?;
     seen(&db, of, Some("accepted"), of.job, ours(of.job)).await?;
-    let told = db.explain(of.job)?.says(0, &["The partner accepted it", "was delivered, and you accepted it"]);
+    let told = db.explain(of.job)?.says(0, &["partner accepted", "was delivered, and you accepted it"]);
     told.omits(&["did not answer", "has until", "contradicts"]);
     Ok(())
 }
@@ -184,13 +183,13 @@ async fn cli_01_attention_names_the_command_that_ends_it() -> anyhow::Result<()>
     .bind(destination)
     .execute(&db.database.pool(Role::Worker.login()).await?)
     .await?;
-    let command = format!("waybill partner resume {destination} --as YOU");
+    let command = format!("waybill partner resume {destination}");
     db.explain(job)?.says(0, &["our key was refused", &command]);
-    db.program("destination", &["list"])?.says(0, &["needs attention", &command]);
-    let listed: Value = db.program("destination", &["list", "--json"])?.only_json()?;
-    assert_eq!(listed[0]["next"], command.replace("--as", &format!("--tenant {} --as", db.tenant)));
+    db.program("partner", &["list", "--tenant", &db.tenant.to_string()])?.says(0, &["needs attention", &command]);
+    let listed: Value = db.program("partner", &["list", "--tenant", &db.tenant.to_string(), "--json"])?.only_json()?;
+    assert_eq!(listed[0]["next"], format!("{command} --tenant {} --as YOU", db.tenant));
     db.program("destination", &["resume", &destination.to_string()])?.says(0, &["Resumed"]);
-    let told = db.explain(job)?.says(0, &["It is waiting for a free host that serves"]);
+    let told = db.explain(job)?.says(0, &["free host"]);
     told.omits(&["partner resume"]);
     Ok(())
 }
@@ -200,8 +199,8 @@ async fn cli_01_one_failure_is_one_time() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     store::pause_destination(&db.worker, db.destination, job).await?;
-    db.explain(job)?.says(0, &["the last try failed"]);
-    db.program("destination", &["list"])?.says(0, &["the last try failed"]);
+    db.explain(job)?.says(0, &["last try"]);
+    db.program("partner", &["list", "--tenant", &db.tenant.to_string()])?.says(0, &["last try"]);
     Ok(())
 }
 
@@ -211,8 +210,8 @@ async fn cli_01_a_watch_ends_when_only_a_person_can_settle_the_outcome() -> anyh
     let of = db.unknown(true).await?;
     seen(&db, of, Some("refused"), of.job, ours(of.job)).await?;
     let id = of.job.to_string();
-    let next = format!("Only a person can settle it now: waybill job explain {id}");
-    db.waybill(&["watch", &id])?.says(4, &["The partner refused it", &next]);
+    let next = format!("waybill job explain {id}");
+    db.waybill(&["watch", &id])?.says(4, &["refused it", &next]);
     let script = db.waybill(&["watch", &id, "--json"])?;
     script.says(4, &[]);
     let last: Value = serde_json::from_str(script.said.lines().last().unwrap_or_default())?;

@@ -45,36 +45,36 @@ async fn plg_02_the_list_says_what_is_not_served_as_it_lies_there() -> anyhow::R
     };
     said("ready", "").await?;
     edit(&manifest, "revision = 1", "revision = 2")?;
-    said("older version serves", "still use revision 1, not 2").await?;
+    said("older version serves", "revision 1, not 2").await?;
     edit(&manifest, "publishes_whole = true\n", "")?;
-    said("refused", "already in use with a different partner.toml").await?;
+    said("refused", "different partner.toml").await?;
     edit(&manifest, "revision = 1", "revision = 0")?;
     let listed = waybill(&host, &["partner", "list"]).await?;
     listed.says(0, &["refused", "partner.toml line 2"]);
     mend()?;
     edit(&destinations, "directory = '.'", "directory = 'in'")?;
-    said("not joined", "no host has applied the latest changes to destinations.toml").await?;
+    said("not joined", "destinations.toml").await?;
     edit(&destinations, "name = 'acme'", "name = 'other'")?;
-    said("not joined", "no host has applied the latest changes to destinations.toml").await?;
+    said("not joined", "destinations.toml").await?;
     std::fs::write(acme.join("builder.wasm"), "#!/bin/sh\n")?;
     said("refused", "builder.wasm is not WebAssembly").await?;
     std::fs::copy(plugins()?.join("csv-builder.wasm"), acme.join("builder.wasm"))?;
     edit(&destinations, &DESTINATION.to_string(), &Uuid::from_u128(9).to_string())?;
-    said("refused", "already has a destination named \"acme\"").await?;
+    said("refused", "named \"acme\"").await?;
     edit(&manifest, "partner = 'acme'", "partner = 'beta'")?;
-    said("refused", "belongs to another tenant or partner").await?;
+    said("refused", "another tenant or partner").await?;
     sqlx::query("UPDATE destinations SET revision = 7").execute(&host.admin).await?;
-    said("older than the database's", "the database has revision 7").await?;
+    said("older than the database's", "revision 7").await?;
     sqlx::query("UPDATE destinations SET revision = 1").execute(&host.admin).await?;
 
     // Gone, as when it was taken away.
     let aside = host.partners().join(".acme");
     std::fs::rename(&acme, &aside)?;
     let none = waybill(&host, &["partner", "list"]).await?;
-    none.says(0, &["none", &DESTINATION.to_string(), "no bundle here", "its jobs wait until the bundle is back"]);
+    none.says(0, &["none", &DESTINATION.to_string(), "no bundle here", "jobs wait"]);
     let job = host.create().await?.to_string();
     let explained = waybill(&host, &["job", "explain", &job, "--full"]).await?;
-    explained.says(0, &["a free host that serves acme", "waybill partner list"]);
+    explained.says(0, &["serves acme", "waybill partner list"]);
     std::fs::rename(&aside, &acme)?;
 
     // A neighbour has its names.
@@ -86,12 +86,12 @@ async fn plg_02_the_list_says_what_is_not_served_as_it_lies_there() -> anyhow::R
     }
     said("ready", "").await?;
     let (how, why) = stands(&host, "twin").await?;
-    assert!(how == "refused" && why.contains("already used by bundle acme"), "{how}: {why}");
+    assert!(how == "refused" && why.contains("used by bundle acme"), "{how}: {why}");
     let problems = waybill(&host, &["partner", "show", "twin", "--json"]).await?;
     assert_eq!(problems.code, Some(4), "{}", problems.said);
     edit(&twin.join("partner.toml"), "partner = 'acme'", "partner = 'twin'")?;
     let (how, why) = stands(&host, "twin").await?;
-    assert!(how == "refused" && why.contains("already served by bundle acme"), "{how}: {why}");
+    assert!(how == "refused" && why.contains("served by bundle acme"), "{how}: {why}");
     Ok(())
 }
 
@@ -100,7 +100,7 @@ async fn plg_02_what_hosts_refuse_is_neither_shown_nor_checked_as_if_it_were_in_
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let acme = host.partners().join("acme");
-    let goes_on = "running hosts continue with the previous version (revision 1 in the database)";
+    let goes_on = "previous version (revision 1";
     let contract = "publishes_whole = true";
     for (file, from, to, problem) in [
         ("partner.toml", contract, "publishes_whole = false", "raise `revision`"),
@@ -116,9 +116,8 @@ async fn plg_02_what_hosts_refuse_is_neither_shown_nor_checked_as_if_it_were_in_
         waybill(&host, &["partner", "show", "acme"]).await?.says(4, &["REFUSED", problem, goes_on]);
         for asked in [DESTINATION.to_string(), "acme".to_owned()] {
             let checked = waybill(&host, &["partner", "check", &asked]).await?;
-            let again = "then run: waybill partner check acme --as YOU".to_owned();
-            checked
-                .says(4, &["Refused: hosts refuse the bundle acme", problem, goes_on, "nothing was recorded", &again]);
+            let again = "waybill partner check acme";
+            checked.says(4, &["Refused: ", problem, goes_on, again]);
             assert!(!checked.said.contains("Agrees") && !checked.said.contains("NotFound"), "{}", checked.said);
         }
         let json = waybill(&host, &["partner", "check", "acme", "--json"]).await?.only_json()?;
@@ -139,14 +138,11 @@ async fn plg_01_an_older_revision_put_back_is_told_with_what_the_database_has() 
     sqlx::query("UPDATE destinations SET revision = 3").execute(&host.admin).await?;
     let (how, why) = stands(&host, "acme").await?;
     assert_eq!(how, "older than the database's");
-    assert!(why.contains("hosts with this directory deliver under its contract, revision 1"), "{why}");
-    let shown = waybill(&host, &["partner", "show", "acme"]).await?;
-    shown.says(0, &["acme, revision 1", "in database  revision 3", "raise `revision` above it"]);
+    assert!(why.contains("contract, revision 1"), "{why}");
+    let shown = waybill(&host, &["partner", "show", "acme", "--full"]).await?;
+    shown.says(0, &["acme, revision 1", "in database  revision 3", "`revision`"]);
     let checked = waybill(&host, &["partner", "check", "acme"]).await?;
-    checked.says(
-        0,
-        &["This check used revision 1 of the bundle, which is in this directory; the database has revision 3"],
-    );
+    checked.says(0, &["used revision 1", "has revision 3"]);
     Ok(())
 }
 
@@ -154,7 +150,7 @@ async fn plg_01_an_older_revision_put_back_is_told_with_what_the_database_has() 
 async fn plg_01_a_long_reason_is_shortened_in_the_list_and_whole_in_the_bundles_own_view() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
-    let command = "waybill partner resume acme --as YOU";
+    let command = "waybill partner resume acme";
     let stored = format!("waybill partner resume {DESTINATION} --tenant {TENANT} --as YOU");
     let why =
         format!("{}its end. Fix it, then run: {stored}", "the partner's server refused with status 2. ".repeat(12));
@@ -163,13 +159,13 @@ async fn plg_01_a_long_reason_is_shortened_in_the_list_and_whole_in_the_bundles_
         .execute(&host.admin)
         .await?;
     let listed = waybill(&host, &["partner", "list"]).await?;
-    listed.says(0, &["needs attention", " …", "`waybill partner show BUNDLE`", command]);
+    listed.says(0, &["needs attention", " …", "`waybill partner show BUNDLE --full`", command]);
     let longest = listed.said.lines().map(|line| line.chars().count()).max();
     assert!(longest.is_some_and(|longest| longest < 260), "{longest:?}: {}", listed.said);
-    let shown = waybill(&host, &["partner", "show", "acme"]).await?;
+    let shown = waybill(&host, &["partner", "show", "acme", "--full"]).await?;
     shown.says(0, &["its end. Fix it, then run: ", command]);
     let times = |said: &str| said.matches("waybill partner resume").count();
-    // `partner show` has the destination, and then its bundle.
+    // `partner show --full` has the destination, and then its bundle.
     assert_eq!((times(&listed.said), times(&shown.said)), (1, 2), "{}\n{}", listed.said, shown.said);
     assert!(stands(&host, "acme").await?.1.contains(&stored));
     Ok(())
@@ -207,8 +203,8 @@ async fn plg_01_a_host_that_is_told_to_end_while_it_compiles_ends_in_good_order(
     let output = tokio::task::spawn_blocking(move || serving.wait_with_output()).await??;
     reached?;
     let said = String::from_utf8(output.stdout)?;
-    assert!(said.contains("bundle acme is still compiling; it will be served when ready"), "{said}");
-    assert!(output.status.success() && said.ends_with("stopped; no work in progress\n"), "{said}");
+    assert!(said.contains("acme is still compiling"), "{said}");
+    assert!(output.status.success() && said.ends_with("no work in progress\n"), "{said}");
     drop(turn);
     Ok(())
 }

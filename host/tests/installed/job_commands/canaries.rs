@@ -159,12 +159,12 @@ async fn plg_08_planted_secrets_and_personal_data_are_in_nothing_that_comes_out(
     let mut printed = String::new();
     for arguments in [
         &["partner", "list"][..],
-        &["partner", "show", "acme"],
-        &["partner", "show", "telling"],
+        &["partner", "show", "acme", "--full"],
+        &["partner", "show", "telling", "--full"],
         &["partner", "check", &DESTINATION.to_string()],
         &["partner", "check", &TELLING.to_string()],
         &["plugin", "inspect", &host.partners().join("telling").display().to_string()],
-        &["destination", "list"],
+        &["partner", "list", "--tenant", &TENANT.to_string()],
         &["job", "show", &delivered.to_string()],
         &["job", "explain", &delivered.to_string(), "--full"],
         &["job", "explain", &told.to_string(), "--full"],

@@ -18,25 +18,19 @@ async fn del_05_a_server_that_replaces_or_lies_about_links_is_found_out_and_not_
     };
     let server = SftpServer::start(replaces.clone()).await?;
     let host = before(&server, directory.path(), "publishes_whole = true").await?;
-    check(&host).await?.says(
-        4,
-        &[
-            "Contradicts",
-            "CONTRADICTS  publish:",
-            "hard links are not offered, and RENAME replaces an existing file",
-            "exclusive_create",
-        ],
-    );
-    enable(&host).await?.says(4, &["Refused", "the contract promises more than the server does", "RENAME replaces"]);
+    check(&host)
+        .await?
+        .says(4, &["Contradicts", "CONTRADICTS  publish:", "not offered", "RENAME replaces", "exclusive_create"]);
+    enable(&host).await?.says(4, &["Refused", "CONTRADICTS  publish:", "RENAME replaces"]);
 
     server.set_behaviour(Behaviour { hard_link: HardLink::Lies, ..replaces });
     let lies = waybill(&host, &["partner", "check", &DESTINATION.to_string(), "--json"]).await?;
     assert_eq!((lies.code, against(&lies.only_json()?)), (Some(4), vec!["publish".to_owned()]), "{}", lies.said);
-    lies.says(4, &["a hard link is confirmed but not created", "so they are never used here"]);
-    enable(&host).await?.says(4, &["confirmed but not created"]);
+    lies.says(4, &["but not created", "never used"]);
+    enable(&host).await?.says(4, &["but not created"]);
 
     server.set_behaviour(Behaviour { hard_link: HardLink::Lies, ..Behaviour::default() });
-    check(&host).await?.says(0, &["Agrees", "by RENAME, which refused an existing name", "does not create them"]);
+    check(&host).await?.says(0, &["Agrees", "by RENAME", "does not create them"]);
     enable(&host).await?.says(0, &["Enabled"]);
     assert_eq!(server.names_in("/"), [""; 0], "scratch files are left");
     Ok(())
@@ -56,7 +50,7 @@ async fn plg_01_an_attempts_check_looks_at_all_that_a_persons_does() -> anyhow::
     let (worker, dispatcher) = (host.worker_named("the-worker").await?, host.dispatcher().await?);
     host.create().await?;
     let why = host.until_attention().await?;
-    assert!(why.contains("reading back: our files cannot be read back"), "{why}");
+    assert!(why.contains("reading back:"), "{why}");
     assert!(worker.stop().await? && dispatcher.stop().await?, "something was under way");
     waybill(&host, &["partner", "list"])
         .await?
@@ -94,7 +88,7 @@ async fn del_05_what_a_contract_counts_on_and_a_server_does_not_tell_enables_not
     assert_eq!(found().await?, ["acknowledgment", "time_proves_overwrite"]);
     enable(&host).await?.says(
         4,
-        &["Refused", "the folder of answers/{key}.txt cannot be listed", "does not report modification times"],
+        &["Refused", "CONTRADICTS  acknowledgment", "answers/{key}.txt", "CONTRADICTS  time_proves_overwrite"],
     );
     // An attempt holds back too, and asks for a person.
     let (worker, dispatcher) = (host.worker().await?, host.dispatcher().await?);
@@ -108,7 +102,7 @@ async fn del_05_what_a_contract_counts_on_and_a_server_does_not_tell_enables_not
     server.set_behaviour(Behaviour { sizes: false, ..Behaviour::default() });
     let sizes = found().await?;
     assert!(sizes.contains(&"name_and_size_identify".to_owned()), "{sizes:?}");
-    enable(&host).await?.says(4, &["Refused", "does not report the size of a file that we wrote"]);
+    enable(&host).await?.says(4, &["Refused", "CONTRADICTS  name_and_size_identify"]);
     server.set_behaviour(Behaviour::default());
     assert_eq!(found().await?, [""; 0]);
     enable(&host).await?.says(0, &["Enabled"]);
@@ -132,9 +126,11 @@ async fn plg_01_each_query_is_prepared_by_its_database_and_none_is_run() -> anyh
     check(&host).await?.says(
         0,
         &[
-            "Agrees: the server does not contradict",
-            "agrees       query not_run: valid; it returns never integer",
-            "agrees       query rows: valid; it returns id integer, name text, email text",
+            "Agrees:",
+            "agrees       query not_run",
+            "never integer",
+            "agrees       query rows",
+            "id integer, name text, email text",
         ],
     );
     let broken = [
@@ -148,30 +144,30 @@ async fn plg_01_each_query_is_prepared_by_its_database_and_none_is_run() -> anyh
     checked.says(
         4,
         &[
-            "QueryRefused: 2 of its queries cannot run",
+            "QueryRefused: 2 ",
             "CONTRADICTS  query typo: ",
             "column \"nam\" does not exist, in line 2 at \"nam = $2\"",
-            "correct the query's `sql`",
+            "`sql`",
             "unverified   query unset: ",
-            "the environment variable WAYBILL_TEST_NOT_SET is not set",
-            "set it where this command and the host run",
+            "WAYBILL_TEST_NOT_SET",
+            "`url_env`",
             "unverified   query away: ",
-            "QueryNotAsked: the database of query away and of query unset of acme could not be reached",
-            "127.0.0.1:1/none cannot be reached",
+            "QueryNotAsked:",
+            "query away and of query unset",
+            "127.0.0.1:1/none",
             "CONTRADICTS  query money: ",
-            "cast the column to text",
+            "to text",
             "agrees       query rows",
-            "The server does not contradict the contract.",
+            "does not contradict",
         ],
     );
     let away = query("away", "url = 'postgres://nobody@127.0.0.1:1/none'", "select :tenant::uuid");
     std::fs::write(&entry, format!("{first}{away}"))?;
     let checked = check(&host).await?;
-    let again = "then check again: waybill partner check acme --as YOU".to_owned();
-    checked.says(5, &["the database of query away of acme could not be reached", "return to the queue", &again]);
-    assert!(!checked.said.contains("Agrees:") && !checked.said.contains("fails before"), "{}", checked.said);
+    checked.says(5, &["QueryNotAsked:", "query away", "waybill partner check acme"]);
+    assert!(!checked.said.contains("Agrees:") && !checked.said.contains("QueryRefused"), "{}", checked.said);
     std::fs::write(&entry, first.replace(":tenant::uuid", "id::text::uuid"))?;
-    check(&host).await?.says(4, &["Refused", "acme", "a query without :tenant would read every tenant's rows"]);
+    check(&host).await?.says(4, &["Refused", "acme", "without :tenant"]);
     Ok(())
 }
 
@@ -184,14 +180,14 @@ async fn del_05_a_missing_folder_is_named_and_answers_in_a_folder_of_the_final_n
     let host = InProcessHost::simulated(&server, plan).await?;
     server.make_directory("answers")?;
     let missing = check(&host).await?;
-    missing.says(4, &["NotPossible", "the folder \"in\" does not exist in \"/\": have the partner create it"]);
+    missing.says(4, &["NotPossible", "\"in\" does not exist in \"/\""]);
     server.make_directory("in")?;
-    let note = "`accept_name`) are in answers/in, because final names are in in; for files in answers write \"answers/{final.name}.ok\"";
+    let note = "\"answers/{final.name}.ok\"";
     // Where the answers will lie is what must be there.
     check(&host).await?.says(4, &["CONTRADICTS  acknowledgment: ", "(answers/in: ", note]);
     server.make_directory("answers/in")?;
     check(&host).await?.says(0, &["Agrees", "note         acknowledgment: ", note]);
-    waybill(&host, &["partner", "show", "acme"]).await?.says(0, &["notes", note]);
+    waybill(&host, &["partner", "show", "acme"]).await?.says(0, &[note]);
 
     // What a check found mended does not release what deliveries found.
     sqlx::query(
@@ -199,11 +195,8 @@ async fn del_05_a_missing_folder_is_named_and_answers_in_a_folder_of_the_final_n
     )
     .execute(&host.admin)
     .await?;
-    let command = "waybill partner resume acme --as YOU".to_owned();
-    check(&host).await?.says(
-        0,
-        &["Agrees", "The destination still counts as unreachable, and is tried again automatically in 3", &command],
-    );
+    let command = "waybill partner resume acme\n";
+    check(&host).await?.says(0, &["Agrees", "unreachable", "automatically in 3", command]);
     let json = waybill(&host, &["partner", "check", "acme", "--json"]).await?.only_json()?;
     assert_eq!(json["next"], format!("waybill partner resume {DESTINATION} --tenant {TENANT} --as YOU"));
     Ok(())

@@ -35,9 +35,9 @@ async fn a_delivery_key_that_no_file_can_bear_is_refused_before_anything_is_crea
     let db = SeededDatabase::new().await?;
     let destination = db.destination.to_string();
     let create = |key: &str| db.waybill(&["create", "--destination", &destination, "--key", key]);
-    create("LF 8/../x")?.says(2, &["--key", "it is part of the file's name", "has a slash"]);
-    create("..")?.says(2, &["the name of a folder"]);
-    create(&"k".repeat(201))?.says(2, &["has 201 bytes"]);
+    create("LF 8/../x")?.says(2, &["--key", "slash"]);
+    create("..")?.says(2, &["folder"]);
+    create(&"k".repeat(201))?.says(2, &["201 bytes"]);
     let jobs = "SELECT count(*) FROM export_jobs";
     let jobs: i64 = sqlx::query_scalar(jobs).fetch_one(&db.database.admin().await?).await?;
     assert_eq!(jobs, 0);
@@ -56,10 +56,10 @@ async fn cre_03_a_key_that_the_partner_does_not_accept_creates_nothing_and_a_job
     first.says(0, &["delivery_key"]);
     db.accept_keys(db.destination, "[0-9]{6}").await?;
 
-    let told = ["KeyForbidden", &destination, "`[0-9]{6}`", "nothing was created", "--key"];
-    create(&["--key", "0047110"])?.says(4, &[&told[..], &["\"0047110\" does not"]].concat());
+    let told = ["KeyForbidden", &destination, "`[0-9]{6}`", "--key"];
+    create(&["--key", "0047110"])?.says(4, &[&told[..], &["\"0047110\""]].concat());
     for more in [&[][..], &["--idempotency-key", "order-4712"]] {
-        create(more)?.says(4, &[&told[..], &["a generated one does not"]].concat());
+        create(more)?.says(4, &[&told[..], &["generated"]].concat());
     }
     assert_eq!(create(&["--json"])?.only_json()?["outcome"], "KeyForbidden");
     let again = create(&before)?;
@@ -76,14 +76,14 @@ async fn cre_03_a_key_that_the_partner_does_not_accept_creates_nothing_and_a_job
 async fn ops_04_what_waits_is_shown_and_a_persons_words_set_it_free() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?.to_string();
-    db.program("database", &["show"])?.says(0, &["held back  no jobs"]);
+    db.program("database", &["show"])?.says(0, &["no jobs"]);
     let lost = ["--lost", "nothing: the partner was asked", "--fences-intact"];
     let accept = |of: &[&str]| db.program("database", &[&["accept"], of, &lost[..]].concat());
     accept(&["--job", &job])?.says(4, &["NothingLost", "waybill database show"]);
     let mut admin = db.database.admin().await?.acquire().await?.detach();
     sqlx::query("SET session_replication_role = replica").execute(&mut admin).await?;
     sqlx::query("UPDATE export_jobs SET known_timeline = known_timeline + 1").execute(&mut admin).await?;
-    db.program("database", &["show"])?.says(0, &["1 job since", "1 queued", "waybill database accept"]);
+    db.program("database", &["show"])?.says(0, &["1 job ", "1 queued", "waybill database accept"]);
     let shown = db.program("database", &["show", "--json"])?;
     assert_eq!(shown.only_json()?["waiting"]["queued"], 1);
     accept(&["--job", "0190a6c4-0000-7000-8000-000000000001"])?.says(3, &["NotFound"]);
@@ -91,6 +91,6 @@ async fn ops_04_what_waits_is_shown_and_a_persons_words_set_it_free() -> anyhow:
     accept(&["--job", &job, "--all"])?.says(2, &["--all"]);
     accept(&["--job", &job, "--standing"])?.says(2, &["--standing"]);
     accept(&["--job", &job])?.says(0, &["Recorded", &job, "count as not delivered"]);
-    db.program("database", &["show"])?.says(0, &["held back  no jobs"]);
+    db.program("database", &["show"])?.says(0, &["no jobs"]);
     Ok(())
 }

@@ -10,22 +10,25 @@ async fn can_08_a_delivery_under_way_is_neither_canceled_nor_delivered() -> anyh
     let of = db.intended().await?;
     let id = of.job.to_string();
     let late = db.waybill(&["cancel", &id, "--reason", "wrong region"])?;
-    late.says(4, &["TooLate", "It is too late"]);
+    late.says(4, &["TooLate"]);
     assert!(!late.said.contains("canceled"), "{}", late.said);
     let told = db.waybill(&["explain", &id, "--full"])?;
     told.says(
         0,
         &[
-            "olga created the job",
-            "Worker worker-1 claimed the job (version 1)",
-            "Delivery was authorized",
-            "is about to publish the file (a rename that refuses an existing name)",
-            "rosa requested a cancellation (wrong region). It is too late",
+            "olga created",
+            "worker-1 claimed",
+            "(version 1)",
+            "was authorized",
+            "about to publish",
+            "rename",
+            "rosa requested",
+            "(wrong region). It is too late",
             "is being sent right now",
             "waybill job watch",
         ],
     );
-    for said in ["is canceled", "was delivered", "not delivered", "waybill job cancel", "waybill job retry"] {
+    for said in ["canceled", "was delivered", "not delivered", "waybill job cancel", "waybill job retry"] {
         assert!(!told.said.contains(said), "{said:?} is in: {}", told.said);
     }
     Ok(())
@@ -40,8 +43,10 @@ async fn can_08_an_unknown_outcome_is_neither_delivered_nor_not() -> anyhow::Res
     told.says(
         0,
         &[
-            "lease expired during the delivery. Recovery recorded OutcomeUnknown. Nothing was seen.",
-            "may have reached you. Please check whether you have it, and do not delete it",
+            "lease expired",
+            "OutcomeUnknown. Nothing was seen.",
+            "may have reached you",
+            "do not delete",
             &format!("waybill job settle {id} --attempt {} --outcome delivered", of.attempt),
             "--outcome not-delivered",
             &format!("waybill job resend {id} --anyway"),
@@ -70,12 +75,12 @@ async fn cli_01_a_job_that_a_rule_puts_off_says_which_and_until_when() -> anyhow
         .execute(&db.database.pool(Role::Worker.login()).await?)
         .await?;
     let waiting = db.queued().await?.to_string();
-    let rate = "accepts at most 2 jobs in 3600 seconds. It is tried again soon after ";
+    let rate = "2 jobs in 3600 seconds";
     for _ in 0..2 {
         assert!(!db.waybill(&["explain", &waiting, "--full"])?.said.contains(rate));
         db.running().await?;
     }
-    db.waybill(&["explain", &waiting, "--full"])?.says(0, &[rate]);
+    db.waybill(&["explain", &waiting, "--full"])?.says(0, &[rate, "soon after "]);
     Ok(())
 }
 
@@ -95,9 +100,6 @@ async fn cli_01_evidence_that_this_version_does_not_know_is_shown_as_it_stands()
         .await?;
     }
     let told = db.waybill(&["explain", &of.job.to_string(), "--full"])?;
-    told.says(
-        0,
-        &["run-9 recorded evidence of a kind that this version does not know", "\"phase\":\"full\"", "Fix the cause"],
-    );
+    told.says(0, &["run-9", "does not know", "\"phase\":\"full\"", "Fix the cause"]);
     Ok(())
 }

@@ -20,7 +20,7 @@ async fn a_key_names_its_latest_job_and_never_changes_one_that_was_not_meant() -
     for change in ["replace PO-1", "cancel PO-1", "cancel-many PO-1"] {
         api_host.run(&format!("waybill job {change} --reason r")).says(4, &["SeveralJobs", &original, &second]);
     }
-    api_host.run("waybill job show PO-1").says(0, &[&second, "destination   acme"]);
+    api_host.run("waybill job explain PO-1 --full").says(0, &[&format!("Job {second}:"), "acme"]);
     api_host.run("waybill job list").says(0, &[&format!("replacement {second}"), &format!("job {original}")]);
     assert_eq!((api_host.count("export_jobs"), api_host.publishes("PO-1")), (2, 0));
 
@@ -28,14 +28,14 @@ async fn a_key_names_its_latest_job_and_never_changes_one_that_was_not_meant() -
     let queue = |key: &str| api_host.create(&format!("'{key}' --not-before 2999-01-01T00:00Z"));
     let (like_an_id, like_a_beginning) = (uuid::Uuid::new_v4().to_string(), &original[..30]);
     let [first, _, odd, _] = [&like_an_id, like_a_beginning, "a b+ü#", &second].map(queue);
-    api_host.run(&format!("waybill job show {second}")).says(0, &["PO-1"]);
-    api_host.run(&format!("waybill job show {like_a_beginning}")).says(0, &["PO-1"]);
-    api_host.run(&format!("waybill job cancel {like_a_beginning}")).says(4, &["both a delivery key and"]);
+    api_host.run(&format!("waybill job explain {second}")).says(0, &["PO-1"]);
+    api_host.run(&format!("waybill job explain {like_a_beginning}")).says(0, &["PO-1"]);
+    api_host.run(&format!("waybill job cancel {like_a_beginning}")).says(4, &["SeveralJobs"]);
     api.get("/jobs/a%20b+%C3%BC%23").is(200, &[&odd]);
-    let many = format!("{} waybill job cancel-many --reason r {like_an_id}", api.environment());
-    api_host.run(&format!("{many} PO-2")).says(3, &["no job with the id or key PO-2"]);
+    let many = format!("{} waybill job cancel --reason r {like_an_id}", api.environment());
+    api_host.run(&format!("{many} PO-2")).says(3, &["PO-2"]);
     api_host.run(&format!("{many} 'a b+ü#'")).says(0, &[&first, &odd, "Canceled: 2 jobs"]);
-    api_host.run("waybill job cancel ..").says(2, &["no delivery key"]);
+    api_host.run("waybill job cancel ..").says(2, &["delivery key"]);
     Ok(())
 }
 
@@ -49,17 +49,17 @@ async fn waiting_is_quiet_and_lists_and_the_audit_say_when_why_and_what_they_und
     let wait = |more: &str| api_host.run(&format!("waybill job create --destination acme --wait --key {more}"));
     let delivered = wait("sent --scope divisor=1 --not-before 2020-01-01Z").says(0, &["Delivered ", "has passed"]);
     assert_eq!(delivered.stdout.lines().count(), 2, "{}", delivered.stdout);
-    wait("broken --scope divisor=0").says(4, &["division by zero"]);
-    wait("later --scope divisor=1 --not-before 2999-01-01Z --timeout 1s").says(5, &["The time is up"]);
+    wait("broken --scope divisor=0").says(4, &["SQLSTATE 22012"]);
+    wait("later --scope divisor=1 --not-before 2999-01-01Z --timeout 1s").says(5, &["waybill job watch"]);
     api_host.edit(
         "partners/acme/destinations.toml",
         "host_keys = [",
         &format!("host_keys = ['SHA256:{}'] # ", "A".repeat(43)),
     );
     api_host.host.logs("the changed bundle is served").await?;
-    wait("locked --scope divisor=1").says(4, &["until a person acts"]);
+    wait("locked --scope divisor=1").says(4, &["waybill job explain"]);
 
-    let reasons = ["division by zero", "It starts at", "Its destination needs attention"];
+    let reasons = ["division by zero", "It starts at", "destination needs attention"];
     api_host.run("waybill job list").says(0, &reasons).says(0, &["DESTINATION", "DELIVERED"]);
     api.get("/jobs").is(200, &reasons).is(200, &["Delivered"]);
     let sent = api.get("/v1/jobs/sent");
@@ -70,7 +70,7 @@ async fn waiting_is_quiet_and_lists_and_the_audit_say_when_why_and_what_they_und
     api_host
         .run(&format!("waybill job list --search 'partner:acme on:{day}'"))
         .says(0, &["Jobs for acme, created on ", "sent"]);
-    api_host.run("waybill job list --search 'acme tuesday'").says(0, &["no jobs found", "partner:acme on:tuesday"]);
+    api_host.run("waybill job list --search 'acme tuesday'").says(0, &["no jobs", "partner:acme on:tuesday"]);
     api.get("/v1/jobs?search=on:2020-03-29&time_zone=Europe/Berlin")
         .is(200, &["on Sunday 29 March 2020 (Europe/Berlin)"]);
 

@@ -1,5 +1,47 @@
 //! Help and wrong arguments.
 
+use std::collections::HashSet;
+use std::process::Stdio;
+
+use waybill_tests::CommandOutput;
+
+const SUPERSEDED: &str = "job show, job history, job files, job cancel-many, job dismiss, job release, job replace, \
+                          job replace-unsent, job reconcile, job correct, row release, row balance, row confirm, \
+                          partner enable, doctor acknowledge, destination, schedule";
+
+/// The indented and blank lines that follow a heading of a help text.
+fn section<'a>(help: &'a str, heading: &str) -> Vec<&'a str> {
+    let below = help.lines().skip_while(|line| *line != heading).skip(1);
+    below.take_while(|line| line.is_empty() || line.starts_with(' ')).collect()
+}
+
+#[test]
+fn the_help_of_every_command_is_current() -> anyhow::Result<()> {
+    let mut pending: Vec<_> = SUPERSEDED.rsplit(", ").map(|command| format!("waybill {command}")).collect();
+    pending.push("waybill".to_owned());
+    let (mut pages, mut seen) = (Vec::new(), HashSet::new());
+    while let Some(command) = pending.pop() {
+        // Without an environment and a terminal, the help has the same values and width everywhere.
+        let mut program = waybill_tests::program::command();
+        program.args(command.split(' ').skip(1)).arg("--help").stdin(Stdio::null());
+        let printed = CommandOutput::from(program.output()?).says(0, &[]).stdout;
+        let mut help = printed.lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
+
+        let listed = section(&help, "Commands:");
+        let names = listed.iter().rev().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        pending.extend(names.filter(|name| !["", "help"].contains(name)).map(|name| format!("{command} {name}")));
+
+        // Every command repeats these options, so they are kept only where they first appear.
+        let common = format!("\nCommon options:\n{}", section(&help, "Common options:").join("\n"));
+        if !seen.insert(common.trim_end().to_owned()) {
+            help = help.replace(&common, "");
+        }
+        pages.push(format!("$ {command} --help\n{}\n", help.trim_end()));
+    }
+    waybill_tests::files::is_current("host/tests/installed/job_commands/golden/help.txt", &pages.join("\n"));
+    Ok(())
+}
+
 #[test]
 fn cli_01_every_job_command_has_help_with_an_example() -> anyhow::Result<()> {
     let commands = [
@@ -57,20 +99,19 @@ fn cli_01_wrong_arguments_end_with_code_2_and_say_what_is_right() -> anyhow::Res
         (&["edit", id, "--version", "1"][..], "--scope"),
         (&["edit", id, "--version", "1", "--not-before", "2030-01-01T00:00:00Z", "--no-not-before"], "--no-not-before"),
         (&["edit", id, "--scope", "a=b"], "--version"),
-        (&["replace", id], "--reason"),
+        (&["retry", id], "--reason"),
         // Left of a command that `job explain` suggested.
-        (&["replace", id, "--reason", "WHY"], "placeholder"),
+        (&["retry", id, "--reason", "WHY"], "placeholder"),
         (&["cancel", id, "--reason", "WHY"], "placeholder"),
-        (&["reconcile", id, "--outcome", "completed", "--reason", "r", "--evidence", "WHERE"], "placeholder"),
-        (&["reconcile", id, "--outcome", "lost", "--reason", "r", "--evidence", "e"], "not-delivered"),
+        (&["settle", id, "--outcome", "delivered", "--reason", "r", "--evidence", "WHERE"], "placeholder"),
+        (&["settle", id, "--outcome", "lost", "--reason", "r", "--evidence", "e"], "not-delivered"),
         (
             &[
-                "correct",
+                "settle",
                 id,
-                "--from",
-                "completed",
-                "--to",
-                "failed",
+                "--outcome",
+                "not-delivered",
+                "--anyway",
                 "--reason",
                 "r",
                 "--evidence",
@@ -93,11 +134,8 @@ fn cli_01_wrong_arguments_end_with_code_2_and_say_what_is_right() -> anyhow::Res
 #[test]
 fn each_superseded_command_still_exists_and_has_left_the_help() -> anyhow::Result<()> {
     let help = |words: &[&str]| waybill_tests::program::command().args(words).arg("--help").output();
-    let superseded = "job show, job history, job files, job cancel-many, job dismiss, job release, job replace, job replace-unsent, \
-                      job reconcile, job correct, row release, row balance, row confirm, partner enable, doctor acknowledge, \
-                      destination, schedule";
     let table = std::fs::read_to_string(waybill_tests::repository().join("docs/reference/stability.md"))?;
-    for command in superseded.split(", ") {
+    for command in SUPERSEDED.split(", ") {
         let words: Vec<_> = command.split(' ').collect();
         let (last, above) = words.split_last().unwrap();
         assert!(help(&words)?.status.success(), "{command}");

@@ -20,7 +20,7 @@ async fn a_delivery_has_a_receipt_that_claims_only_what_is_on_record() -> anyhow
     let _host = acme.host().await?;
 
     let plain = acme.delivered("PO-1").await?;
-    let told = in_short(&acme, &plain, 80, &["It went to acme with the delivery key PO-1."]);
+    let told = in_short(&acme, &plain, 80, &["to acme", "key PO-1"]);
     let receipt = acme.ok(&format!("waybill job receipt {plain} --json")).json();
     let when = acme.ok(&format!("TZ=JST-9 /bin/date -d {} '+%A %-d %B, %R'", receipt["delivered_at"])).stdout;
     let sentence = format!("Delivered {} JST, to /PO-1.csv: 2 rows, checksum verified.", when.trim());
@@ -30,21 +30,21 @@ async fn a_delivery_has_a_receipt_that_claims_only_what_is_on_record() -> anyhow
 
     // A failed job has no receipt until a replacement has delivered its key.
     let failed = acme.unsent("PO-2").await?;
-    in_short(&acme, &failed, 80, &["PO-2.csv was not delivered to acme.\nThe upload failed: ", "waybill job retry"]);
+    in_short(&acme, &failed, 80, &["PO-2.csv was not delivered", "upload failed: ", "waybill job retry"]);
     acme.run(&format!("waybill job receipt {failed}")).says(4, &["NoReceipt"]);
     let replacement = acme.replace(&failed, "--only-if-unsent");
     acme.becomes(&replacement, "Completed").await?;
-    in_short(&acme, &failed, 80, &["to /PO-2.csv: 2 rows", "A replacement delivered it"]).omits(&["Next:"]);
-    acme.explain(&failed).omits(&["our file was under its name"]);
+    in_short(&acme, &failed, 80, &["to /PO-2.csv: 2 rows", "retry delivered"]).omits(&["Next:"]);
+    acme.explain(&failed).omits(&["had our file"]);
     acme.run(&format!("waybill job receipt {failed}")).says(0, &[&replacement, "SHA-256"]);
 
     acme.collects(".csv");
     let unknown = acme.create("PO-3");
     acme.becomes(&unknown, "OutcomeUnknown").await?;
     let settle = "waybill job settle PO-3 --outcome delivered --reason WHY";
-    in_short(&acme, &unknown, 150, &["PO-3.csv may have reached acme.", "do not send it another way", settle]);
-    acme.run(&format!("waybill job replace {unknown} --reason r --only-if-unsent")).says(4, &["NeedsDecision"]);
-    acme.ok(&format!("waybill job reconcile {unknown} --outcome completed {DECIDED}"));
+    in_short(&acme, &unknown, 150, &["PO-3.csv may have reached acme.", "another way", settle]);
+    acme.run(&format!("waybill job resend {unknown} --anyway --reason r --only-if-unsent")).says(4, &["NeedsDecision"]);
+    acme.ok(&format!("waybill job settle {unknown} --outcome delivered {DECIDED}"));
     in_short(&acme, &unknown, 80, &["to /PO-3.csv: 2 rows, confirmed by rosa."]).omits(&["verified"]);
 
     // The receipt names the folder of that day.
@@ -60,10 +60,10 @@ async fn the_short_form_and_the_receipt_never_leave_out_a_refusal() -> anyhow::R
     let acme = SftpPartner::new(&[KEEPS, &answers]).await?;
     let _host = acme.host().await?;
     let job = acme.delivered("PO-1").await?;
-    in_short(&acme, &job, 80, &["checksum verified", "The partner has until "]);
+    in_short(&acme, &job, 80, &["checksum verified", "has until"]);
     acme.server.put("/PO-1.csv.ack", "NO PO-1 wrong totals")?;
     acme.tells(&job, "refused it").await?;
-    let told = in_short(&acme, &job, 100, &["contradicts our record", "waybill job create --destination acme"]);
+    let told = in_short(&acme, &job, 100, &["contradicts", "waybill job create --destination acme"]);
     assert_eq!(told.stdout.lines().next(), Some("acme refused PO-1.csv: wrong totals."));
     acme.run(&format!("waybill job receipt {job}"))
         .says(0, &["verified. The partner refused this file: wrong totals."]);
@@ -81,7 +81,7 @@ async fn a_job_that_was_given_up_says_why_and_can_be_sent_without_a_question() -
     let of = db.running().await?;
     let release = Release { why: "the spool is full".to_owned(), max_attempts: 1, ..SeededDatabase::release(of) };
     assert!(store::release(&db.worker, release, true).await?.is_written());
-    db.explain(of.job)?.says(0, &["Nothing was sent. The last one failed: the spool is full."]);
+    db.explain(of.job)?.says(0, &["AttemptsExhausted", "failed: the spool is full."]);
     let story = db.waybill(&["explain", &of.job.to_string(), "--json"])?.only_json()?;
     assert!(story["notes"][0] == "The spool is full." && story["recommended"]["is_first_sending"] == true, "{story}");
     db.replaced(of.job, &["--only-if-unsent"])?;

@@ -45,14 +45,14 @@ async fn rec_02_a_person_has_a_host_look_now_and_is_told_what_it_found() -> anyh
     let db = SeededDatabase::new().await?;
     let of = db.unknown(true).await?;
     let id = of.job.to_string();
-    let command = format!("waybill job look {id} --as YOU");
-    db.waybill(&["explain", &id, "--full"])?.says(0, &["A host checks the partner's server again at ", &command]);
+    let command = format!("waybill job look {id}");
+    db.waybill(&["explain", &id, "--full"])?.says(0, &["server again at ", &command]);
     assert_eq!(looks(&db, of.job)?["next"], "at");
     assert!(taken(&db).await?.is_none(), "it is not due yet");
 
     db.waybill(&["look", &id, "--wait", "0"])?.says(0, &["Due: ", "waybill job explain"]);
-    db.waybill(&["explain", &id, "--full"])?.says(0, &["A check of the partner's server is due"]);
-    db.waybill(&["look", &id, "--wait", "1"])?.says(5, &["StillDue", "No host has finished the check within 1 s"]);
+    db.waybill(&["explain", &id, "--full"])?.says(0, &["as soon as a host"]);
+    db.waybill(&["look", &id, "--wait", "1"])?.says(5, &["StillDue", "1 s"]);
     let asked: i64 = sqlx::query_scalar(
         "SELECT count(*) FROM audit WHERE action = 'request_look' AND actor = 'rosa' AND target = $1",
     )
@@ -62,7 +62,7 @@ async fn rec_02_a_person_has_a_host_look_now_and_is_told_what_it_found() -> anyh
     assert_eq!(asked, 2);
 
     let look = taken(&db).await?.context("it is due")?;
-    db.waybill(&["look", &id])?.says(5, &["UnderWay", "right now"]);
+    db.waybill(&["look", &id])?.says(5, &["UnderWay"]);
     assert_eq!(looks(&db, of.job)?["next"], "under_way");
     looked(&db, &look, NextLook::After(SOON)).await?;
     db.waybill(&["explain", &id, "--full"])?.says(0, &["server again at ", "(1 check so far)"]);
@@ -77,7 +77,7 @@ async fn rec_02_a_person_has_a_host_look_now_and_is_told_what_it_found() -> anyh
     let mut said = String::new();
     asking.stdout.take().context("no output")?.read_to_string(&mut said)?;
     assert_eq!(asking.wait()?.code(), Some(0), "{said}");
-    for part in ["run-9 checked again: the host found no file at contacts.csv", "Looked: The job is OutcomeUnknown."] {
+    for part in ["run-9", "no file at contacts.csv", "Looked: ", "OutcomeUnknown"] {
         assert!(said.contains(part), "{part:?} is not in: {said}");
     }
     Ok(())
@@ -88,13 +88,12 @@ async fn rec_04_the_end_of_watching_for_an_answer_is_told() -> anyhow::Result<()
     let db = SeededDatabase::new().await?;
     let of = watched(&db, DeliveryOutcome::Completed, Duration::from_secs(3600)).await?;
     let id = of.job.to_string();
-    db.waybill(&["explain", &id, "--full"])?.says(0, &["server again at ", ", and watches for an answer until "]);
+    db.waybill(&["explain", &id, "--full"])?.says(0, &["server again at ", "an answer until "]);
     assert!(looks(&db, of.job)?["until"].is_string());
     db.waybill(&["look", &id, "--wait", "0"])?.says(0, &["Due: "]);
     let look = taken(&db).await?.context("it is due")?;
     looked(&db, &look, NextLook::Never).await?;
-    db.waybill(&["explain", &id, "--full"])?
-        .says(0, &["No further check of the partner's server is planned (1 check so far)."]);
+    db.waybill(&["explain", &id, "--full"])?.says(0, &["No further check", "(1 check so far)"]);
 
     // The partner calls weeks later: what is under its name is looked at once more.
     db.waybill(&["look", &id, "--wait", "0"])?.says(0, &["Due: "]);
@@ -104,7 +103,7 @@ async fn rec_04_the_end_of_watching_for_an_answer_is_told() -> anyhow::Result<()
     assert_eq!(looks(&db, of.job)?["so_far"], 2);
 
     let last = watched(&db, DeliveryOutcome::Completed, Duration::ZERO).await?;
-    db.waybill(&["explain", &last.job.to_string(), "--full"])?.says(0, &["server for the last time at "]);
+    db.waybill(&["explain", &last.job.to_string(), "--full"])?.says(0, &["last time at "]);
     Ok(())
 }
 
@@ -113,20 +112,20 @@ async fn rec_02_where_nothing_is_to_be_found_no_look_is_asked_for() -> anyhow::R
     let db = SeededDatabase::new().await?;
     let look = |job: Uuid| db.waybill(&["look", &job.to_string()]);
     let queued = db.queued().await?;
-    look(queued)?.says(4, &["NothingSent", "The job is Queued"]);
+    look(queued)?.says(4, &["NothingSent", "Queued"]);
     let of = db.attempt(queued).await?;
-    look(of.job)?.says(4, &["NothingSent", "The job is Running"]);
+    look(of.job)?.says(4, &["NothingSent", "Running"]);
     assert_eq!(db.authorize(of).await?, waybill_store::Authorization::Authorized);
-    look(of.job)?.says(4, &["NotEnded", "The job is Delivering"]);
+    look(of.job)?.says(4, &["NotEnded", "Delivering"]);
     assert!(db.finish(of, DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?.is_written());
     let unbuilt = db.running().await?;
     let reason = FailureReason::BuildFailed;
     let ended = store::finish_failed(&db.worker, unbuilt.job, unbuilt.attempt, reason, "no rows").await?;
     assert!(ended.is_written());
-    look(unbuilt.job)?.says(4, &["NothingSent", "ended as Failed/BuildFailed"]);
+    look(unbuilt.job)?.says(4, &["NothingSent", "Failed/BuildFailed"]);
     let canceled = db.queued().await?;
     db.waybill(&["cancel", &canceled.to_string()])?.says(0, &[]);
-    look(canceled)?.says(4, &["NothingSent", "ended as Canceled"]);
+    look(canceled)?.says(4, &["NothingSent", "Canceled"]);
     assert!(looks(&db, canceled)?.is_null());
     look(Uuid::new_v4())?.says(3, &["NotFound"]);
     Ok(())

@@ -46,20 +46,19 @@ async fn plg_01_a_partner_is_checked_shown_and_enabled() -> anyhow::Result<()> {
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     waybill(&host, &["partner", "disable", "acme", "--reason", "not yet"]).await?.says(0, &[]);
     enable(&host).await?.says(0, &["Enabled"]);
-    waybill(&host, &["partner", "list"])
-        .await?
-        .says(0, &["acme", &DESTINATION.to_string(), "ready", "not since its last change"]);
+    waybill(&host, &["partner", "list"]).await?.says(0, &["acme", &DESTINATION.to_string(), "ready", "not checked"]);
 
     let checked = check(&host).await?;
     checked.says(
         0,
         &[
-            "Agrees: the server does not contradict the contract",
+            "Agrees:",
             "SSH-2.0-OpenSSH",
             "hardlink@openssh.com",
             "free space",
             "0 entries",
-            "agrees       publish: files get their final name by a hard link",
+            "agrees       publish:",
+            "name by a hard link",
             "agrees       publishes_whole",
             "agrees       may_remove_temporaries",
             "agrees       reading back",
@@ -90,17 +89,10 @@ async fn plg_01_a_partner_is_checked_shown_and_enabled() -> anyhow::Result<()> {
     );
 
     waybill(&host, &["partner", "list"]).await?.says(0, &["agrees ("]);
-    let shown = waybill(&host, &["partner", "show", "acme"]).await?;
+    let shown = waybill(&host, &["partner", "show", "acme", "--full"]).await?;
     shown.says(
         0,
-        &[
-            "acme, revision 1",
-            "final names appear only on complete files",
-            "builder.wasm",
-            "key in the file",
-            "agrees (",
-            "rows",
-        ],
+        &["acme, revision 1", "only on complete files", "builder.wasm", "key in the file", "agrees (", "rows"],
     );
     let json = waybill(&host, &["partner", "show", "acme", "--json"]).await?.only_json()?;
     assert_eq!(
@@ -118,20 +110,21 @@ async fn plg_01_a_directory_is_checked_shown_and_enabled_as_a_server_is() -> any
     let outbox = around.path().join("outbox");
     let host =
         InProcessHost::at(&format!("path = '{}'\nmarker = '.mounted'", outbox.display()), Plan::default()).await?;
-    check(&host).await?.says(4, &["NotPossible", "outbox cannot serve", "does not exist; create it"]);
+    check(&host).await?.says(4, &["NotPossible", "outbox", "does not exist"]);
     std::fs::create_dir(&outbox)?;
-    check(&host).await?.says(5, &["NotPossible", "outbox cannot be reached", ".mounted", "is not mounted"]);
+    check(&host).await?.says(5, &["NotPossible", "outbox", ".mounted"]);
     enable(&host).await?.says(4, &["Refused", "is not mounted"]);
     std::fs::write(outbox.join(".mounted"), b"")?;
     let checked = check(&host).await?;
     checked.says(
         0,
         &[
-            "Agrees: the server does not contradict the contract",
+            "Agrees:",
             "a directory on ",
             "free space",
-            "1 entries",
-            "agrees       publish: files get their final name by RENAME",
+            "1 entry",
+            "agrees       publish:",
+            "name by RENAME",
             "agrees       may_remove_temporaries",
             "agrees       reading back",
         ],
@@ -139,7 +132,7 @@ async fn plg_01_a_directory_is_checked_shown_and_enabled_as_a_server_is() -> any
     assert!(!checked.said.contains("extensions"), "{}", checked.said);
     assert_eq!(std::fs::read_dir(&outbox)?.count(), 1, "scratch files are left");
     enable(&host).await?.says(0, &["Enabled"]);
-    let shown = waybill(&host, &["partner", "show", "acme"]).await?;
+    let shown = waybill(&host, &["partner", "show", "acme", "--full"]).await?;
     shown.says(0, &["acme, revision 1", &format!("{}", outbox.display()), "agrees (", "rows"]);
     assert!(!shown.said.contains("login  "), "{}", shown.said);
     let json = waybill(&host, &["partner", "show", "acme", "--json"]).await?.only_json()?;
@@ -154,21 +147,21 @@ async fn del_05_a_store_that_replaces_all_the_same_is_found_out_and_one_that_ref
     let host = InProcessHost::at(&store.place(), Plan::default()).await?;
     store.set_manners(Manners { keeps_condition: false, ..Manners::default() });
     let replaces = check(&host).await?;
-    replaces.says(4, &["CONTRADICTS  publish:", "existing objects are not protected", "If-None-Match"]);
+    replaces.says(4, &["CONTRADICTS  publish:", "If-None-Match"]);
     assert!(!replaces.said.contains("exclusive_create"), "{}", replaces.said);
-    enable(&host).await?.says(4, &["Refused", "existing objects are not protected"]);
+    enable(&host).await?.says(4, &["Refused", "CONTRADICTS  publish:"]);
     store.set_manners(Manners { has_bucket: false, ..Manners::default() });
-    check(&host).await?.says(4, &["NotPossible", "it has no bucket", "correct `bucket`"]);
+    check(&host).await?.says(4, &["NotPossible", "no bucket", "`bucket`"]);
 
     store.set_manners(Manners::default());
     let checked = check(&host).await?;
     checked.says(
         0,
         &[
-            "Agrees: the server does not contradict the contract",
+            "Agrees:",
             "an S3 store (waybill-test)",
-            "agrees       publish: one request creates the complete file under its final name",
-            "agrees       publishes_whole: an object appears complete or not at all",
+            "agrees       publish: one request",
+            "agrees       publishes_whole",
             "agrees       may_remove_temporaries",
             "agrees       reading back",
         ],
@@ -189,14 +182,14 @@ async fn plg_01_the_switch_is_recorded_with_who_and_why_and_holds_jobs() -> anyh
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let id = DESTINATION.to_string();
     let disabled = waybill(&host, &["partner", "disable", &id, "--reason", "they move their server"]).await?;
-    disabled.says(0, &["Disabled: its jobs wait in the queue"]);
+    disabled.says(0, &["Disabled"]);
     for list in ["partner", "destination"] {
         waybill(&host, &[list, "list"]).await?.says(0, &["disabled", "by rosa at ", "they move their server"]);
     }
-    let whole = "waybill partner resume acme --reason WHY --as YOU";
-    waybill(&host, &["destination", "resume", &id]).await?.says(4, &["is disabled", whole]);
+    let whole = "waybill partner resume acme --reason WHY";
+    waybill(&host, &["partner", "resume", &id]).await?.says(4, &["is disabled", whole]);
     check(&host).await?.says(0, &["Agrees", whole]);
-    enable(&host).await?.says(0, &["Enabled: Its jobs can start again"]);
+    enable(&host).await?.says(0, &["Enabled"]);
     waybill(&host, &["partner", "list"]).await?.says(0, &["ready"]);
     let rows: Vec<(String, String, String, Value)> =
         sqlx::query_as("SELECT actor, action, target, detail FROM audit WHERE origin IS NULL ORDER BY id")
@@ -209,9 +202,7 @@ async fn plg_01_the_switch_is_recorded_with_who_and_why_and_holds_jobs() -> anyh
     for command in ["enable", "disable"] {
         let other = uuid::Uuid::nil().to_string();
         waybill(&host, &["partner", command, &other, "--reason", "why"]).await?.says(3, &["NotFound"]);
-        waybill(&host, &["partner", command, &id, "--reason", " "])
-            .await?
-            .says(2, &["must not be empty; it is recorded"]);
+        waybill(&host, &["partner", command, &id, "--reason", " "]).await?.says(2, &["empty"]);
         waybill(&host, &["partner", command, &id]).await?.says(2, &["--reason"]);
     }
     Ok(())
@@ -221,15 +212,15 @@ async fn plg_01_the_switch_is_recorded_with_who_and_why_and_holds_jobs() -> anyh
 async fn cli_01_what_needs_attention_is_told_with_the_command_that_ends_it() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
+    let command = "waybill partner resume acme\n";
     let silent = check(&host).await?;
-    assert!(!silent.said.contains("partner resume acme --as"), "{}", silent.said);
+    assert!(!silent.said.contains(command), "{}", silent.said);
     sqlx::query("UPDATE destinations SET attention_since = clock_timestamp(), attention_why = 'our key was refused'")
         .execute(&host.admin)
         .await?;
-    let command = "waybill partner resume acme --as YOU".to_owned();
-    check(&host).await?.says(0, &["Agrees", "still needs attention", &command]);
-    waybill(&host, &["partner", "list"]).await?.says(0, &["our key was refused", &command]);
-    waybill(&host, &["partner", "show", "acme"]).await?.says(0, &[&command]);
+    check(&host).await?.says(0, &["Agrees", "still needs attention", command]);
+    waybill(&host, &["partner", "list"]).await?.says(0, &["our key was refused", command]);
+    waybill(&host, &["partner", "show", "acme"]).await?.says(0, &[command]);
     Ok(())
 }
 
@@ -244,21 +235,19 @@ async fn plg_01_a_destination_is_named_by_its_id_or_by_its_name() -> anyhow::Res
         let nobodys = waybill(&host, &["partner", command, "nobody's", "--reason", "why", "--json"]).await?;
         nobodys.says(3, &["NotFound", "nobody's", "waybill partner list"]);
     }
-    waybill(&host, &["destination", "resume", name]).await?.says(0, &["It was already ready"]);
+    waybill(&host, &["destination", "resume", name]).await?.says(0, &["already ready"]);
     waybill(&host, &["destination", "resume", "nobody's"]).await?.says(3, &["NotFound", "nobody's"]);
     let created = waybill(&host, &["job", "create", "--destination", name, "--json"]).await?;
     created.says(0, &["delivery_key"]);
     let job = created.only_json()?["job"].as_str().context("it has no id")?.to_owned();
     waybill(&host, &["job", "create", "--destination", "nobody's"])
         .await?
-        .says(3, &["NoSuchDestination", "nobody's", "waybill partner list", "start a host that has it first"]);
+        .says(3, &["NoSuchDestination", "nobody's", "waybill partner list", "start a host"]);
     waybill(&host, &["job", "list", "--wide", "--destination", name]).await?.says(0, &[&job]);
     waybill(&host, &["job", "list", "--destination", "nobody's"]).await?.says(3, &["NoSuchDestination", "nobody's"]);
-    waybill(&host, &["destination", "resume", name, "--as", " "])
-        .await?
-        .says(2, &["must not be empty; it is recorded"]);
+    waybill(&host, &["partner", "resume", name, "--as", " "]).await?.says(2, &["empty"]);
     let edit = async |to: &str| waybill(&host, &["job", "edit", &job, "--version", "1", "--destination", to]).await;
-    edit("nobody's").await?.says(4, &["NoSuchDestination", "nobody's", "Nothing was changed"]);
+    edit("nobody's").await?.says(4, &["NoSuchDestination", "nobody's"]);
     edit(name).await?.says(0, &["Changed", "destination  acme"]);
     Ok(())
 }
@@ -289,8 +278,8 @@ async fn plg_01_a_check_of_another_server_enables_nothing() -> anyhow::Result<()
         Ok(())
     };
     join(&moved).await?;
-    waybill(&host, &["partner", "list"]).await?.says(0, &["disabled", "not since its last change"]);
-    enable(&host).await?.says(4, &["Refused", "the server in destinations.toml has not been checked yet"]);
+    waybill(&host, &["partner", "list"]).await?.says(0, &["disabled", "not checked"]);
+    enable(&host).await?.says(4, &["Refused", "not been checked", "waybill partner check"]);
     check(&host).await?.says(4, &["CONTRADICTS  publish:", "RENAME replaces"]);
     enable(&host).await?.says(4, &["Refused", "RENAME replaces"]);
 
@@ -311,7 +300,7 @@ async fn plg_08_a_check_that_is_not_possible_says_why_and_no_secret() -> anyhow:
     std::fs::write(&password, "canary-password-4711")?;
     std::fs::set_permissions(&password, std::fs::Permissions::from_mode(0o600))?;
     let refused = check(&host).await?;
-    refused.says(4, &["NotPossible", "rejects the login of user", &password.display().to_string()]);
+    refused.says(4, &["NotPossible", "rejects the login", &password.display().to_string()]);
     drop(server);
     let unreachable = check(&host).await?;
     unreachable.says(5, &["NotPossible", "cannot be reached"]);
@@ -319,7 +308,7 @@ async fn plg_08_a_check_that_is_not_possible_says_why_and_no_secret() -> anyhow:
         .fetch_all(&host.admin)
         .await?;
     assert_eq!(problems.len(), 2, "{problems:?}");
-    enable(&host).await?.says(4, &["Refused", "the last check (", ") failed: ", "cannot be reached"]);
+    enable(&host).await?.says(4, &["Refused", "last check", "cannot be reached"]);
     for said in [&refused.said, &unreachable.said].into_iter().chain(&problems) {
         assert!(!said.contains("canary"), "a secret was told: {said}");
     }
@@ -342,12 +331,12 @@ async fn plg_02_inspect_tells_what_a_bundle_is_and_everything_that_is_wrong_with
         &[
             "bundle acme",
             "acme, revision 1",
-            "delivery keys match [0-9]{6}",
-            "built for waybill:partner 0.6.0",
+            "[0-9]{6}",
+            "waybill:partner 0.6.0",
             "waybill:partner/remote@0.6.0",
             "memory 256 MiB",
             "Sound",
-            "Not checked: the queries and columns",
+            "Not checked",
             "`waybill plugin test`",
         ],
     );
@@ -359,11 +348,11 @@ async fn plg_02_inspect_tells_what_a_bundle_is_and_everything_that_is_wrong_with
     let broken = inspect(&["--json"])?;
     let problems = broken.only_json()?["bundle"]["problems"].clone();
     assert_eq!((broken.code, problems.as_array().map(Vec::len)), (Some(4), Some(2)), "{}", broken.said);
-    broken.says(4, &["builder.wasm is not WebAssembly", "does not export `final-name`", "Refused"]);
+    broken.says(4, &["builder.wasm is not WebAssembly", "`final-name`", "Refused"]);
     waybill(&host, &["partner", "list"]).await?.says(0, &["acme", "refused", "destinations.toml cannot be read"]);
     waybill(&host, &["partner", "show", "acme"]).await?.says(4, &["problems"]);
     std::fs::write(bundle.join("partner.toml"), "partner = 'acme'\nrevision = 0\n")?;
-    inspect(&[])?.says(4, &["partner.toml line 1", "`final` under [names] is missing"]);
+    inspect(&[])?.says(4, &["partner.toml line 1", "`final` under [names]"]);
     Ok(())
 }
 
@@ -386,9 +375,9 @@ async fn clm_06_a_job_that_waits_at_a_disabled_destination_runs_once_that_is_ena
         Ok(row.filter(|(deferred,)| *deferred))
     })
     .await?;
-    let resumed = waybill(&host, &["destination", "resume", &id]).await?;
+    let resumed = waybill(&host, &["partner", "resume", &id]).await?;
     resumed.says(4, &["is disabled"]);
-    enable(&host).await?.says(0, &["Enabled: Its jobs can start again. 1 waiting job is tried now."]);
+    waybill(&host, &["partner", "resume", &id, "--reason", "they have moved"]).await?.says(0, &["1 waiting job"]);
     assert_eq!(host.until_ended(job).await?.status, Status::Completed);
     Ok(())
 }

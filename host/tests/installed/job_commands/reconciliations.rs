@@ -1,4 +1,4 @@
-//! `waybill job reconcile`.
+//! `waybill job settle`, and the superseded `waybill job reconcile`.
 
 use uuid::Uuid;
 use waybill_rules::job::status::Role;
@@ -14,28 +14,18 @@ async fn rec_01_a_person_sees_the_record_settles_it_and_settles_it_once() -> any
     let run = |arguments: &[&str]| db.waybill(&[&["reconcile", &id], &WORDS[..], arguments].concat());
 
     let shown = run(&["--outcome", "completed", "--dry-run"])?;
-    shown.says(
-        0,
-        &[
-            &format!("Using the job's current attempt, {attempt}"),
-            "Recorded so far (OutcomeUnknown)",
-            "This step records, in your name,",
-            "Nothing was written",
-        ],
-    );
+    shown.says(0, &[&attempt, "(OutcomeUnknown)", "in your name", "DryRun"]);
     assert_eq!(db.state(of.job).await?, "OutcomeUnknown");
 
     let other = run(&["--outcome", "completed", "--attempt", &Uuid::new_v4().to_string()])?;
     other.says(4, &["AnotherAttempt", &attempt]);
-    run(&["--outcome", "completed"])?
-        .says(0, &["Nothing was seen.", "Reconciled: The job is now recorded as Completed, in your name"]);
+    run(&["--outcome", "completed"])?.says(0, &["Nothing was seen.", "Reconciled"]);
     assert_eq!(db.state(of.job).await?, "Completed");
 
     let second = run(&["--outcome", "not-delivered"])?;
-    second.says(4, &["AlreadyReconciled", "settled by rosa at", "possible only once", "waybill job explain"]);
+    second.says(4, &["AlreadyReconciled", "by rosa", "waybill job explain"]);
     assert_eq!(db.state(of.job).await?, "Completed");
-    db.waybill(&["explain", &id, "--full"])?
-        .says(0, &["rosa settled the outcome: Completed. Reason: their log names it. Evidence: case 4711."]);
+    db.waybill(&["explain", &id, "--full"])?.says(0, &["rosa settled", "their log names it", "case 4711"]);
     Ok(())
 }
 
@@ -44,8 +34,8 @@ async fn rec_01_what_never_published_is_not_completed_by_a_person() -> anyhow::R
     let db = SeededDatabase::new().await?;
     let of = db.unknown(false).await?;
     let id = of.job.to_string();
-    let run = |outcome: &str| db.waybill(&[&["reconcile", &id, "--json", "--outcome", outcome], &WORDS[..]].concat());
-    let refused = run("completed")?;
+    let run = |outcome: &str| db.waybill(&[&["settle", &id, "--json", "--outcome", outcome], &WORDS[..]].concat());
+    let refused = run("delivered")?;
     refused.says(4, &[]);
     assert_eq!(refused.only_json()?["outcome"], "NeverPublished");
     let recorded = run("not-delivered")?;
@@ -62,15 +52,15 @@ async fn rec_01_what_never_published_is_not_completed_by_a_person() -> anyhow::R
 async fn rec_01_a_job_without_an_unknown_outcome_is_refused_with_what_it_is() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let run = |job: Uuid, words: &[&str]| {
-        db.waybill(&[&["reconcile", &job.to_string(), "--outcome", "completed"], words].concat())
+        db.waybill(&[&["settle", &job.to_string(), "--outcome", "delivered"], words].concat())
     };
     let queued = db.queued().await?;
-    run(queued, &WORDS)?.says(4, &["NoAttempt", "The job is Queued"]);
+    run(queued, &WORDS)?.says(4, &["NoAttempt", "Queued"]);
     let running = db.attempt(queued).await?;
     run(running.job, &WORDS)?.says(4, &["NotEnded", "Running"]);
     run(Uuid::new_v4(), &WORDS)?.says(3, &["NotFound"]);
     let words_missing = run(running.job, &["--reason", " ", "--evidence", "case 1"])?;
-    words_missing.says(4, &["WordsMissing", "the reason is empty"]);
+    words_missing.says(4, &["WordsMissing", "reason is empty"]);
     Ok(())
 }
 
@@ -87,7 +77,7 @@ async fn rec_04_the_contracts_acknowledgments_are_looked_for_after_a_person_sett
             .await?;
         let of = db.unknown(true).await?;
         let id = of.job.to_string();
-        db.waybill(&[&["reconcile", &id, "--outcome", "completed"], &WORDS[..]].concat())?.says(0, &[]);
+        db.waybill(&[&["settle", &id, "--outcome", "delivered"], &WORDS[..]].concat())?.says(0, &[]);
         let looks_on: bool = sqlx::query_scalar(
             "SELECT purpose = 'acknowledgment' AND ended_at IS NULL AND until > clock_timestamp() + interval '50 minutes'
              FROM looks WHERE job_id = $1",

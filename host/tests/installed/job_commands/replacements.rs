@@ -1,4 +1,4 @@
-//! `waybill job replace`.
+//! `waybill job retry` and `job resend --anyway`, and the superseded `waybill job replace`.
 
 use uuid::Uuid;
 use waybill_rules::job::status::FailureReason;
@@ -15,22 +15,21 @@ async fn rpl_09_open_attempts_are_named_with_what_the_words_would_state() -> any
     let db = SeededDatabase::new().await?;
     let unknown = db.unknown(true).await?;
     let id = unknown.job.to_string();
-    let refused = db.waybill(&["replace", &id, "--reason", "they lost it"])?;
+    let refused = db.waybill(&["resend", &id, "--anyway", "--reason", "they lost it"])?;
     refused.says(
         4,
-        &[
-            "EarlierAttemptsOpen",
-            &unknown.attempt.to_string(),
-            &id,
-            "it was cleared to publish",
-            "With --cannot-upload WORDS, you state",
-        ],
+        &["EarlierAttemptsOpen", &unknown.attempt.to_string(), &id, "may still do so", "--cannot-upload WORDS"],
     );
-    let made = db.waybill(&["replace", &id, "--reason", "they lost it", "--cannot-upload", "its host was scrapped"])?;
-    made.says(
-        0,
-        &["You state that these can no longer upload", &unknown.attempt.to_string(), "Created: ", "overwrites nothing"],
-    );
+    let made = db.waybill(&[
+        "resend",
+        &id,
+        "--anyway",
+        "--reason",
+        "they lost it",
+        "--cannot-upload",
+        "its host was scrapped",
+    ])?;
+    made.says(0, &["can no longer upload", &unknown.attempt.to_string(), "Failed/FinalNameOccupied"]);
     Ok(())
 }
 
@@ -42,14 +41,7 @@ async fn rpl_01_a_replacement_of_a_replacement_is_resolved_to_its_original() -> 
     let first = db.replaced(original, &words)?;
 
     let taken = db.waybill(&["replace", &first.to_string(), "--reason", "again", words[0], words[1]])?;
-    taken.says(
-        4,
-        &[
-            &format!("{first} is itself a replacement, so its original is replaced: {original}"),
-            "SlotTaken",
-            &format!("It is {first}, which is Queued. See: waybill job explain {first}"),
-        ],
-    );
+    taken.says(4, &[&format!("retried: {original}"), "SlotTaken", "Queued", &format!("waybill job explain {first}")]);
     db.waybill(&["cancel", &first.to_string()])?.says(0, &["CanceledWhileQueued"]);
     let again = db.waybill(&["replace", &first.to_string(), "--reason", "again", words[0], words[1], "--json"])?;
     again.says(0, &[]);
@@ -62,7 +54,7 @@ async fn rpl_01_a_replacement_of_a_replacement_is_resolved_to_its_original() -> 
     let row = store::find_job(&db.api, second).await?.unwrap();
     assert_eq!((row.replaces, row.created_by.as_str()), (Some(original), "rosa"));
     db.waybill(&["explain", &second.to_string(), "--full"])?
-        .says(0, &["rosa created the job to replace", "again", "It overwrites nothing"]);
+        .says(0, &["rosa created", &format!("of job {original}"), "Reason: again", "overwrites nothing"]);
     Ok(())
 }
 
@@ -71,7 +63,7 @@ async fn rpl_01_what_cannot_be_replaced_is_refused_in_plain_words() -> anyhow::R
     let db = SeededDatabase::new().await?;
     let completed = db.ended(DeliveryOutcome::Completed).await?.job.to_string();
     let refused = db.waybill(&["replace", &completed, "--reason", "once more", "--cannot-upload", "no"])?;
-    refused.says(4, &["NotReplaceable", "The original is Completed", "waybill job explain"]);
+    refused.says(4, &["NotReplaceable", "is Completed", "waybill job explain"]);
     let occupied = db.ended(DeliveryOutcome::Failed(FailureReason::FinalNameOccupied)).await?.job.to_string();
     let refused = db.waybill(&["replace", &occupied, "--reason", "once more", "--cannot-upload", "no"])?;
     refused.says(4, &["Failed (FinalNameOccupied)"]);
@@ -99,9 +91,9 @@ async fn rpl_07_an_overwrite_is_not_agreed_on_for_a_server_that_cannot_replace()
         let agreed = [&["job", "replace", &id, "--overwrite-agreement", "mail of 3 March"], &words[..]].concat();
         let answered = waybill(&host, &agreed).await?;
         if offered {
-            answered.says(0, &["Created: ", "as agreed in mail of 3 March"]);
+            answered.says(0, &["Created: ", "mail of 3 March"]);
         } else {
-            answered.says(4, &["CannotOverwrite", "cannot replace a file in one step", "waybill partner check"]);
+            answered.says(4, &["CannotOverwrite", "waybill partner check"]);
             waybill(&host, &[&["job", "replace", &id], &words[..]].concat()).await?.says(0, &["Created: "]);
         }
     }

@@ -10,7 +10,7 @@ async fn cli_01_one_tenant_is_never_typed_and_one_of_two_is_never_guessed() -> a
     let installation = Installation::on(&database)?;
     let add =
         |more: &str| installation.run(&format!("mkdir -p out; waybill partner add {more} --to out {ROWS} --json"));
-    installation.run("waybill job list").says(2, &["no tenant yet", "partner add"]);
+    installation.run("waybill job list").says(2, &["no tenant", "partner add"]);
     let alder = add("first --tenant alder").json()["tenant"].clone();
     assert_eq!(add("second").json()["tenant"], alder);
     let host = installation.serve(&["first", "second"]).await?;
@@ -20,14 +20,15 @@ async fn cli_01_one_tenant_is_never_typed_and_one_of_two_is_never_guessed() -> a
     host.logs("served bundle=\"third\"").await?;
     add("fourth").says(2, &["alder", "birch", "--tenant"]);
     installation.run("waybill job create --destination first").says(2, &["alder", "birch", "--tenant"]);
-    installation.run("waybill job list --tenant cedar").says(2, &["no tenant named \"cedar\"", "alder"]);
-    installation.ok(&format!("waybill job show {job} --tenant alder; waybill job show {job} --tenant {alder}"));
+    installation.run("waybill job list --tenant cedar").says(2, &["\"cedar\"", "alder"]);
+    installation.ok(&format!("waybill job explain {job} --tenant alder; waybill job explain {job} --tenant {alder}"));
     installation
-        .run(&format!("waybill job show {job} --tenant birch"))
-        .says(3, &["the tenant birch has no job", "`waybill job list --tenant birch`"]);
-    installation.run(&format!("waybill job show {job}")).says(0, &["destination   first"]);
-    installation.run(&format!("waybill job cancel-many {job} --reason r --dry-run")).says(0, &["1 job"]);
-    installation.run("waybill destination disable third --tenant birch --reason r; waybill destination resume third --tenant birch")
+        .run(&format!("waybill job explain {job} --tenant birch"))
+        .says(3, &["NotFound", "`waybill job list --tenant birch`"]);
+    installation.run(&format!("waybill job explain {job}")).says(0, &["first"]);
+    installation.run(&format!("waybill job cancel {job} --reason r --dry-run")).says(0, &["1 job"]);
+    installation
+        .run("waybill partner disable third --tenant birch --reason r; waybill partner resume third --tenant birch")
         .says(4, &["waybill partner resume third --tenant birch --reason WHY"]);
     // The console's first tenant is one of these two, and each job's address works without naming one.
     let other = installation.ok("waybill job create --destination third --tenant birch --json").json()["job"].clone();

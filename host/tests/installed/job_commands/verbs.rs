@@ -10,7 +10,7 @@ async fn retry_sends_only_what_has_not_arrived_and_give_up_lets_nothing_leave() 
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     acme.unsent("a").await?;
-    acme.run("waybill job retry a --dry-run").says(0, &["Nothing was changed"]);
+    acme.run("waybill job retry a --dry-run").says(0, &["--confirm"]);
     acme.ok("waybill job retry a --reason mended --wait");
     acme.run("waybill job retry a --reason again").says(4, &["AlreadyDelivered", "job resend"]);
     assert_eq!(acme.publishes("a"), 1);
@@ -18,9 +18,9 @@ async fn retry_sends_only_what_has_not_arrived_and_give_up_lets_nothing_leave() 
     for key in ["b", "c"] {
         acme.unsent(key).await?;
     }
-    acme.run(&format!("waybill job settle b --outcome not-delivered {DECIDED}")).says(4, &["recorded already"]);
+    acme.run(&format!("waybill job settle b --outcome not-delivered {DECIDED}")).says(4, &["AlreadySettled"]);
     acme.ok("waybill job give-up b --reason withdrawn");
-    acme.run("waybill job retry --destination acme --reason mended --wait").says(0, &["1 job replaced"]);
+    acme.run("waybill job retry --destination acme --reason mended --wait").says(0, &["Created: 1 job "]);
     assert_eq!((acme.publishes("b"), acme.publishes("c")), (0, 1));
 
     acme.unsent("d").await?;
@@ -32,10 +32,10 @@ async fn retry_sends_only_what_has_not_arrived_and_give_up_lets_nothing_leave() 
     acme.ok("waybill job create --destination acme --key e --not-before 2999-01-01T00:00:00Z");
     acme.run("waybill job retry e --reason early").says(4, &["NotReplaceable"]);
     acme.ok("waybill job give-up e --reason withdrawn");
-    acme.run("waybill job retry e --reason late").says(4, &["cannot be retried", "job create"]);
+    acme.run("waybill job retry e --reason late").says(4, &["NotReplaceable", "job create"]);
 
     acme.ok("waybill job retry --destination acme --automatically 2 --reason flaky");
-    acme.run("waybill partner show acme").says(0, &["up to 2 times", "Server"]);
+    acme.run("waybill partner show acme").says(0, &["2 times", "Server"]);
     Ok(())
 }
 
@@ -48,13 +48,13 @@ async fn an_unknown_outcome_is_settled_or_resent_on_purpose_and_never_retried() 
         acme.becomes(&acme.create(key), "OutcomeUnknown").await?;
     }
     acme.run("waybill job retry a --reason r").says(4, &["OutcomeUnknown", "job settle"]);
-    acme.run("waybill job give-up a --reason r").says(4, &["may have this file"]);
+    acme.run("waybill job give-up a --reason r").says(4, &["OutcomeUnknown:"]);
     acme.run("waybill job resend a --reason r").says(4, &[]);
     assert_eq!(acme.publishes("a"), 1);
 
     acme.ok(&format!("waybill job settle a --outcome delivered {DECIDED}"));
     let opposite = format!("waybill job settle a --outcome not-delivered {DECIDED}");
-    acme.run(&opposite).says(4, &["The opposite is recorded", "--anyway"]);
+    acme.run(&opposite).says(4, &["AlreadySettled", "--anyway"]);
     acme.run(&format!("{opposite} --anyway")).says(0, &["Failed/NotDelivered"]);
 
     let resend = "waybill job resend b --anyway --reason 'they ignore copies' --cannot-upload 'its session has ended'";
@@ -73,9 +73,9 @@ async fn later_jobs_pass_an_unknown_outcome_only_on_an_explicit_word() -> anyhow
     acme.becomes(&acme.create("a"), "OutcomeUnknown").await?;
     acme.create("b");
     for option in ["--dry-run", "--reason late"] {
-        acme.run(&format!("waybill job give-up a {option}")).says(4, &["may have this file", "--anyway"]);
+        acme.run(&format!("waybill job give-up a {option}")).says(4, &["OutcomeUnknown:", "--anyway"]);
     }
-    acme.run("waybill job give-up a --reason late --anyway").says(0, &["until you settle"]);
+    acme.run("waybill job give-up a --reason late --anyway").says(0, &["settle"]);
     acme.becomes("b", "Completed").await
 }
 

@@ -5,7 +5,7 @@ use waybill_tests::{ApiHost, SftpPartner};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_limits_of_a_server_and_the_hold_are_named_everywhere() -> anyhow::Result<()> {
-    const RATE: &str = "accepts at most 1 jobs in 9000 seconds";
+    const RATE: &str = "1 jobs in 9000 seconds";
     let acme = SftpPartner::with_clock(&[KEEPS]).await?;
     acme.rule("acme", "endpoint_rate = { jobs = 1, seconds = 9000 }\nsessions = 1");
     let acme = ApiHost::of(acme, "").await?;
@@ -27,11 +27,9 @@ async fn the_limits_of_a_server_and_the_hold_are_named_everywhere() -> anyhow::R
     acme.create("third");
     upload.reached().await?;
     acme.create("fourth");
-    acme.explain("fourth").says(0, &["All sessions with the server of acme are in use"]);
+    acme.explain("fourth").says(0, &["All sessions"]);
     acme.ok("waybill database restored --reason backup");
-    assert_eq!(
-        acme.ok("waybill job show fourth --json").json()["reason"],
-        "It is held back after a restore or failover."
-    );
+    let listed = acme.ok("waybill job list --key fourth --json").json();
+    assert!(listed[0]["reason"].as_str().is_some_and(|reason| reason.contains("recovery mode")), "{listed}");
     Ok(())
 }

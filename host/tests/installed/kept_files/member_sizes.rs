@@ -27,7 +27,7 @@ async fn an_emptied_member_waits_although_the_set_has_hardly_shrunk() -> anyhow:
     let _host = acme.host().await?;
     acme.delivered("monday").await?;
     sql(&acme, "DELETE FROM few");
-    acme.tells(&acme.create("tuesday"), "The member few.csv is empty, and had 2 rows").await?;
+    acme.tells(&acme.create("tuesday"), "few.csv is empty").await?.says(0, &["had 2 rows"]);
     assert_eq!(acme.server.read("/few.csv"), Some("id\r\n1\r\n2\r\n".into()));
     acme.until("waybill job approve tuesday --reason meant", "Approved").await?;
     acme.becomes("tuesday", "Completed").await?;
@@ -45,8 +45,8 @@ async fn a_name_that_our_own_earlier_set_has_is_not_blamed_on_a_stranger() -> an
     let _host = acme.host().await?;
     acme.ok("waybill job create --destination acme --key monday --scope week=1 --wait");
     acme.create("tuesday --scope week=1");
-    acme.until("waybill job explain tuesday", "monday").await?.omits(&["Find out with the partner", "remove the file"]);
-    acme.ok("waybill job explain tuesday/1").omits(&["Find out with the partner", "remove the file"]);
+    acme.until("waybill job explain tuesday", "monday").await?.omits(&["came from", "remove the file"]);
+    acme.ok("waybill job explain tuesday/1").omits(&["came from", "remove the file"]);
     Ok(())
 }
 
@@ -57,12 +57,12 @@ async fn a_halved_member_of_an_archive_waits_although_the_set_has_hardly_shrunk(
     let host = acme.host().await?;
     acme.delivered("monday").await?;
     sql(&acme, "DELETE FROM few WHERE id = 2");
-    acme.tells(&acme.create("tuesday"), "The member few.csv has 1 rows, less than 80 % of the 2").await?;
+    acme.tells(&acme.create("tuesday"), "few.csv has 1 row").await?.says(0, &["80 % of the 2"]);
     acme.ok("waybill job give-up tuesday --reason small");
     host.stop();
     acme.edit(MANIFEST, "few.csv", "some.csv");
     let _host = acme.serve(&["acme"]).await?;
-    acme.tells(&acme.create("wednesday"), "delivered last, as few.csv").await?;
+    acme.tells(&acme.create("wednesday"), "as few.csv").await?;
     assert_eq!(acme.server.names_in("/"), ["monday.zip"]);
     Ok(())
 }

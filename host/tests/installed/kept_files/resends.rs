@@ -51,14 +51,14 @@ async fn a_resend_has_the_same_bytes_and_number_and_overwrites_nothing() -> anyh
     acme.ok("waybill partner disable acme --reason later");
     let again = resend(&acme, &too_early);
     acme.run("waybill job resend a --reason twice").says(4, &["ResendOpen", &again]);
-    acme.run(&format!("waybill job edit {again} --version 1 --scope x=1")).says(4, &["built already"]);
-    acme.ok("waybill partner enable acme --reason now");
+    acme.run(&format!("waybill job edit {again} --version 1 --scope x=1")).says(4, &["NotChanged", "already built"]);
+    acme.ok("waybill partner resume acme --reason now");
     acme.becomes(&again, "Completed").await?;
     let said = acme.explain(&too_early).says(0, &["a/resend-2, which was delivered"]).said;
     assert!(!said.contains("job resend") && !said.contains("job retry"), "{said}");
     let said = acme.run(&format!("waybill status --time-zone {}", zone_at_noon(&acme))).said;
     assert!(said.contains("resend of a.csv") && !said.contains("Failed"), "{said}");
-    acme.run("waybill job resend a --name ../up.csv --reason lost").says(2, &["cannot be used"]);
+    acme.run("waybill job resend a --name ../up.csv --reason lost").says(2, &["`..`"]);
     acme.ok("waybill job resend a --name copy.csv --reason lost --wait");
 
     assert_eq!(["/a.csv", "/copy.csv"].map(|name| acme.server.read(name).unwrap()), [ONE_ROW; 2]);
@@ -66,11 +66,11 @@ async fn a_resend_has_the_same_bytes_and_number_and_overwrites_nothing() -> anyh
     let (first_shown, again_shown) = (show(&acme, "a"), show(&acme, &again));
     assert_eq!((&first_shown["status"], &first_shown["resent_by"][1]), (&"Completed".into(), &again.as_str().into()));
     assert_eq!((&again_shown["resends"], &again_shown["serial"]), (&first.into(), &7.into()));
-    acme.run(&format!("waybill job explain {again}")).says(0, &["resend of the delivery a", "they lost it"]);
+    acme.run(&format!("waybill job explain {again}")).says(0, &["resend of", "“a”", "they lost it"]);
     assert_eq!(show(&acme, &acme.delivered("b").await?)["serial"], 8);
 
     let failed = acme.unsent("c").await?;
-    acme.run(&format!("waybill job resend {failed} --reason lost")).says(4, &["Retry a file that did not arrive"]);
+    acme.run(&format!("waybill job resend {failed} --reason lost")).says(4, &["NotDelivered"]);
     Ok(())
 }
 
@@ -116,7 +116,7 @@ async fn a_resend_is_answered_under_the_first_key_and_is_not_sent_in_clear_once_
     assert!(acme.server.read("/b.csv").unwrap().starts_with(b"PK"));
     let in_clear = resend(&acme, "a --name clear.csv");
     acme.becomes(&in_clear, "Failed/BuildFailed").await?;
-    acme.explain(&in_clear).says(0, &["the kept file is not encrypted"]);
+    acme.explain(&in_clear).says(0, &["not encrypted"]);
     assert_eq!(acme.publishes("clear"), 0);
     Ok(())
 }
@@ -129,17 +129,17 @@ async fn a_replacement_sends_the_kept_file_unless_it_is_built_anew_and_then_says
     acme.ok("sed -i '1i revision = 12' partners/acme/partner.toml");
     acme.until("psql $DB -Atc 'SELECT revision FROM destinations'", "12").await?;
     add_row(&acme);
-    acme.explain(&kept).says(0, &["It sends the kept file"]);
+    acme.explain(&kept).says(0, &["sent unchanged"]);
     let same = acme.replace(&kept, "");
     acme.becomes(&same, "Completed").await?;
     assert_eq!(acme.server.read("/kept.csv").unwrap(), ONE_ROW);
     assert_eq!(show(&acme, &same)["differs_from_earlier"], false);
 
     acme.server.collect("/anew.csv");
-    acme.ok(&format!("waybill job correct {anew} --from completed --to failed {DECIDED}"));
-    acme.run(&format!("waybill job replace {anew} --reason lost --cannot-upload over --file-removed --build-anew"))
-        .says(0, &["built anew with today's data"]);
-    acme.until("waybill job explain anew", "it has 2 rows, and that had 1").await?;
+    acme.ok(&format!("waybill job settle {anew} --outcome not-delivered --anyway {DECIDED}"));
+    acme.run(&format!("waybill job retry {anew} --reason lost --cannot-upload over --file-removed --build-anew"))
+        .says(0, &["from current data"]);
+    acme.until("waybill job explain anew", "2 rows instead of 1").await?;
     acme.until("waybill job show anew --json", "\"status\": \"Completed\"").await?;
     assert_eq!(show(&acme, "anew")["differs_from_earlier"], true);
 
@@ -165,7 +165,7 @@ async fn the_same_content_under_a_new_key_waits_and_names_the_earlier_delivery()
     let [rows, file] = ["rows-again", "file-again --file invoice.edi"].map(|key| acme.create(key));
     acme.tells(&rows, &format!("same content as the delivery rows (job {first})")).await?;
     acme.tells(&file, "same content as the delivery file ").await?;
-    acme.run("waybill job explain file-again").says(0, &["Give it up, unless", "waybill job give-up"]);
+    acme.run("waybill job explain file-again").says(0, &["Give it up.", "waybill job give-up"]);
     acme.ok(&format!("waybill job cancel {file}"));
     add_row(&acme);
     acme.delivered("other").await?;
@@ -182,11 +182,11 @@ async fn an_edit_discards_the_file_that_waits_and_a_small_export_leaves_as_it_wa
     let acme = with_table(&[KEEPS, "min_rows = 5"], "keep_files = '1h'").await?;
     let _host = acme.host().await?;
     let job = acme.create("small");
-    acme.tells(&job, "The export has 1 rows").await?;
+    acme.tells(&job, "export has 1 row").await?;
     acme.becomes(&job, "Queued").await?;
     add_row(&acme);
     acme.ok(&format!("waybill job edit {job} --version 1 --scope region=emea"));
-    acme.tells(&job, "The export has 2 rows").await?;
+    acme.tells(&job, "export has 2 rows").await?;
     add_row(&acme);
     acme.ok(&format!("waybill job approve {job} --reason holiday"));
     acme.becomes(&job, "Completed").await?;

@@ -14,11 +14,11 @@ async fn a_file_outlasts_its_time_while_it_is_needed_and_a_purge_waits_for_it() 
         wait::until("the sweep", async || Ok((acme.count("upload_chunks") == chunks).then_some(()))).await
     };
     let (needed, dismissed) = (acme.unsent("needed").await?, acme.unsent("dismissed").await?);
-    acme.ok(&format!("waybill job dismiss {dismissed} --reason 'sent by mail'"));
+    acme.ok(&format!("waybill job give-up {dismissed} --reason 'sent by mail'"));
     acme.delivered("done").await?;
     stored(1).await?;
     acme.run("waybill job resend done --reason lost").says(4, &["NotKept"]);
-    acme.explain(&dismissed).says(0, &["built anew with today's data"]);
+    acme.explain(&dismissed).says(0, &["from current data"]);
 
     add_row(&acme);
     acme.becomes(&acme.replace(&needed, ""), "Completed").await?;
@@ -28,7 +28,7 @@ async fn a_file_outlasts_its_time_while_it_is_needed_and_a_purge_waits_for_it() 
     acme.until("psql $DB -Atc 'SELECT rules FROM destinations'", "3600").await?;
     acme.delivered("long").await?;
     let later = acme.unsent("later").await?;
-    acme.ok(&format!("waybill job dismiss {later} --reason 'not needed'"));
+    acme.ok(&format!("waybill job give-up {later} --reason 'not needed'"));
     acme.until("waybill purge --admin-url $DB; waybill job explain later", "purged").await?;
     acme.ok("waybill job resend long --name copy.csv --reason lost --wait");
 
@@ -54,7 +54,7 @@ async fn a_job_waits_while_the_store_is_full_and_keeps_its_attempts() -> anyhow:
     let _host = acme.host().await?;
     let job = acme.create("a");
     acme.until(&format!("waybill job show {job} --json"), "\"attempts\": 2").await?;
-    acme.tells(&job, "the store for kept files failed").await?;
+    acme.tells(&job, "file storage failed").await?;
     assert_eq!(acme.publishes("a"), 0);
     acme.ok("psql $DB -c 'DROP TRIGGER is_full ON upload_chunks'");
     acme.becomes(&job, "Completed").await
@@ -68,7 +68,7 @@ async fn nothing_is_kept_unless_the_rules_say_so() -> anyhow::Result<()> {
     assert_eq!([acme.count("uploads"), acme.count("kept_files"), acme.count("content_digests")], [0; 3]);
     acme.run("waybill job resend a --reason lost").says(4, &["NotKept", "keep_files"]);
     for (rule, says) in [
-        ("keep_files = '30'", "such as \"30d\""),
+        ("keep_files = '30'", "\"30d\""),
         ("keep_clear_text = true", "needs `keep_files`"),
         ("same_content = 'no'", "wait"),
     ] {

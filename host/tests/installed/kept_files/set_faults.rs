@@ -54,14 +54,12 @@ async fn set_01_one_command_completes_a_set_whose_worker_was_killed_while_the_so
     add_row(&acme);
 
     let _host = acme.serve(&["acme"]).await?;
-    acme.until("waybill job explain a", "a-items.csv was not delivered")
-        .await?
-        .says(0, &["2 of 4 files were delivered to acme."]);
-    acme.explain("a").says(0, &["The set is not complete", "Delivered: a-customers.csv, a-orders.csv."]);
+    acme.until("waybill job explain a", "a-items.csv was not delivered").await?.says(0, &["2 of 4 files"]);
+    acme.explain("a").says(0, &["not complete", "Delivered: a-customers.csv, a-orders.csv."]);
     assert_eq!([publishes(&acme, "a"), publishes(&acme, "b")], [[1, 1, 0, 0], [0; 4]]);
     assert_eq!(acme.ok("waybill job list --json").json().as_array().unwrap().len(), 2);
-    acme.run("waybill job replace a --reason died --build-anew").says(4, &["cannot be built anew"]);
-    acme.run("waybill job replace a --reason died").says(0, &["This replaces a-items.csv"]);
+    acme.run("waybill job retry a --reason died --build-anew").says(4, &["NotReplaceable", "rebuilt"]);
+    acme.run("waybill job retry a --reason died").says(0, &["replaces a-items.csv"]);
     acme.becomes(&next, "Completed").await?;
 
     assert_eq!([publishes(&acme, "a"), publishes(&acme, "b")], [[1; 4]; 2]);
@@ -110,14 +108,12 @@ async fn set_02_a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Resu
     at_upload_of(&acme, "half-orders.csv", Fault::Cut);
     let (half, next) = (acme.create("half"), acme.create("next"));
     acme.until("waybill job explain half", "half-orders.csv was not delivered").await?;
-    acme.run("waybill job cancel half").says(4, &["TooLate", "1 of 4 files was delivered", "only a part"]);
+    acme.run("waybill job cancel half").says(4, &["TooLate", "1 of 4 files", "only a part"]);
     acme.becomes(&half, "Rejected").await?;
-    let said = acme
-        .run("waybill job explain half; waybill status")
-        .says(4, &["1 of 4 files was delivered to acme.", "only a part of the set"])
-        .said;
+    let said =
+        acme.run("waybill job explain half; waybill status").says(4, &["1 of 4 files", "only part of the set"]).said;
     assert!(!said.contains("half was canceled"), "{said}");
-    acme.run("waybill job replace half --reason again").says(4, &["Its set has ended"]);
+    acme.run("waybill job replace half --reason again").says(4, &["set of files has ended"]);
     acme.run("waybill job release half --reason dropped").says(0, &["is not used again"]);
     acme.becomes(&next, "Completed").await?;
     acme.ok("waybill job dismiss half --reason 'they removed it'");
@@ -127,17 +123,36 @@ async fn set_02_a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_partly_delivered_set_can_be_given_up_once_its_partner_is_retired() -> anyhow::Result<()> {
+    let acme = with_members("").await?;
+    let _host = acme.host().await?;
+    let upload = Gate::default();
+    at_upload_of(&acme, "a-customers.csv", Fault::Wait(upload.clone()));
+    let set = acme.create("a");
+    upload.reached().await?;
+    acme.ok("waybill partner disable acme --reason leaving");
+    upload.open();
+    acme.becomes("a/1", "Completed").await?;
+
+    acme.run("waybill job give-up a --reason leaving").says(4, &["TooLate", "retire"]);
+    acme.ok("waybill partner retire acme --reason left; waybill job give-up a --reason left");
+    acme.becomes(&set, "Rejected").await?;
+    assert_eq!(publishes(&acme, "a"), [1, 0, 0, 0]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_standing_order_completes_a_set_and_a_restore_holds_each_of_its_files() -> anyhow::Result<()> {
     let acme = with_members("keep_files = '1h'").await?;
     let host = acme.host().await?;
-    acme.ok("waybill destination standing-order acme --times 1 --reason flaky");
+    acme.ok("waybill job retry --destination acme --automatically 1 --reason flaky");
     at_upload_of(&acme, "a-orders.csv", Fault::Cut);
     acme.delivered("a").await?;
 
     // A stranger's file is in the way, and the backup is made while the set waits.
     acme.server.put("/b-orders.csv", "theirs")?;
     let set = acme.create("b");
-    acme.until("waybill job explain b", "Once the file that is in the way is gone").await?;
+    acme.until("waybill job explain b", "--file-removed").await?;
     acme.server.collect("/b-orders.csv");
     acme.ok("waybill partner disable acme --reason backup");
     let orders = acme.replace("b", "--file-removed");
@@ -145,7 +160,7 @@ async fn a_standing_order_completes_a_set_and_a_restore_holds_each_of_its_files(
     let look = Gate::default();
     let mut wait = Some(Fault::Wait(look.clone()));
     acme.server.hook(move |event| wait.take_if(|_| event.path.ends_with("b-items.csv")));
-    acme.ok("waybill partner enable acme --reason backup");
+    acme.ok("waybill partner resume acme --reason backup");
     look.reached().await?;
     host.stop();
     look.open();
@@ -155,7 +170,7 @@ async fn a_standing_order_completes_a_set_and_a_restore_holds_each_of_its_files(
     acme.ok("waybill partner enable acme --reason restored");
     acme.run("waybill database show").says(0, &[&orders, &set]);
     acme.run(&format!("waybill job look {orders}")).says(0, &["b-orders.csv"]);
-    acme.ok(&format!("waybill job reconcile {orders} --outcome completed {DECIDED}"));
+    acme.ok(&format!("waybill job settle {orders} --outcome delivered {DECIDED}"));
     acme.ok("waybill database accept --all --lost a-minute");
     acme.becomes(&set, "Completed").await?;
     assert_eq!(publishes(&acme, "a"), [1; 4]);
@@ -164,9 +179,9 @@ async fn a_standing_order_completes_a_set_and_a_restore_holds_each_of_its_files(
     // A person says that the partner has a whole set whose files are held. They stay kept, and none leaves.
     acme.server.put("/c-customers.csv", "theirs")?;
     let closed = acme.create("c");
-    acme.until("waybill job explain c", "Once the file that is in the way is gone").await?;
+    acme.until("waybill job explain c", "--file-removed").await?;
     acme.ok(&format!(
-        "waybill database restored --reason backup; waybill job reconcile {closed} --outcome completed {DECIDED}"
+        "waybill database restored --reason backup; waybill job settle {closed} --outcome delivered {DECIDED}"
     ));
     acme.ok("waybill database accept --all --lost a-minute");
     acme.becomes("c/3", "Rejected").await?;
@@ -187,10 +202,10 @@ async fn a_part_that_is_no_longer_needed_does_not_stay_behind_unnoticed() -> any
     acme.delivered("two").await?;
     acme.ok("psql $DB -c 'DELETE FROM source.rows WHERE n = 2'");
     let one = acme.create("one");
-    acme.tells(&one, "\"part-2.csv\" of the delivery \"two\" is still at the partner").await?;
+    acme.tells(&one, "\"part-2.csv\" of the delivery \"two\" is still").await?;
     assert_eq!([acme.publishes("part-1"), acme.publishes("done")], [1, 1]);
     acme.server.collect("/part-2.csv");
-    acme.ok("waybill destination resume acme");
+    acme.ok("waybill partner resume acme");
     acme.becomes(&one, "Completed").await?;
     assert_eq!([acme.publishes("part-1"), acme.publishes("done")], [2, 2]);
 
@@ -200,7 +215,7 @@ async fn a_part_that_is_no_longer_needed_does_not_stay_behind_unnoticed() -> any
     for name in ["/part-1.csv", "/done.csv"] {
         acme.server.collect(name);
     }
-    acme.tells(&resend(&acme, "one"), "of the delivery \"two-again\" is still at the partner").await?;
+    acme.tells(&resend(&acme, "one"), "of the delivery \"two-again\" is still").await?;
     assert_eq!([acme.publishes("part-1"), acme.publishes("done")], [3, 3]);
     Ok(())
 }
@@ -218,7 +233,9 @@ async fn a_set_that_may_overwrite_nothing_waits_until_all_of_the_last_one_is_tak
     acme.ok("psql $DB -c 'DELETE FROM source.rows WHERE n = 2'");
     let one = acme.create("one");
     for name in ["done.csv", "part-2.csv", "part-1.csv"] {
-        acme.until("waybill job list --json", &format!("\\\"{name}\\\"")).await?.says(0, &["once they have taken"]);
+        acme.until("waybill job list --json", &format!("\\\"{name}\\\""))
+            .await?
+            .says(0, &["once the partner collects"]);
         assert_eq!(acme.publishes("part-1"), 1);
         assert!(acme.server.collect(&format!("/{name}")));
     }

@@ -60,15 +60,13 @@ async fn replacements_resends_unknown_outcomes_and_purges_leave_a_months_totals_
     assert_eq!(totals(&acme, "--month last"), json!([]));
     let month = acme.ok("waybill partner statement acme --json").json()["month"].clone();
     assert_eq!(totals(&acme, &format!("--month {month} --time-zone UTC")), json!([]));
-    acme.run("waybill partner statement acme").says(
-        0,
-        &["(Asia/Tokyo)", "1,210 EUR + 10 USD", "not over yet", "not known whether 1 delivery arrived", "counted once"],
-    );
+    acme.run("waybill partner statement acme")
+        .says(0, &["(Asia/Tokyo)", "1,210 EUR + 10 USD", "not over yet", "whether 1 delivery", "counted once"]);
     let csv = acme.ok("waybill partner statement acme --csv");
     csv.says(0, &[r#""'=a","Delivered","'=a.csv","",2,,,"rows","EUR",10,"#, r#""'=a.csv","",,,,"rows","USD",10,"#]);
-    acme.run("waybill partner statement acme --month december").says(2, &["write 2026-12"]);
+    acme.run("waybill partner statement acme --month december").says(2, &["2026-12"]);
 
-    acme.ok(&format!("waybill job reconcile {open} --outcome not-delivered {DECIDED}"));
+    acme.ok(&format!("waybill job settle {open} --outcome not-delivered {DECIDED}"));
     assert_eq!(totals(&acme, ""), json!([delivered, resent]));
 
     acme.database.pass("2 days").await?;

@@ -18,7 +18,7 @@ async fn answers_that_a_reused_name_cannot_tie_are_refused_at_load() -> anyhow::
         agreed = next;
         let said = acme.run("waybill plugin inspect partners/acme");
         assert_eq!(said.code == Some(0), is_sound, "{answers}: {}", said.said);
-        assert_eq!(said.said.contains("under `names_reused`"), !is_sound, "{answers}: {}", said.said);
+        assert_eq!(said.said.contains("`names_reused`"), !is_sound, "{answers}: {}", said.said);
     }
     Ok(())
 }
@@ -29,17 +29,17 @@ async fn an_answer_that_names_no_delivery_is_shown_and_one_about_another_deliver
     let host = acme.host().await?;
     let (job, other) = (acme.delivered("a").await?, acme.delivered("b").await?);
     acme.server.put("/status-1.txt", "OK b")?;
-    acme.tells(&other, "The partner accepted it").await?;
+    acme.tells(&other, "partner accepted").await?;
     let look = format!("waybill job look {job}");
-    assert!(!acme.until(&look, "The job is Completed").await?.said.contains("ALERT"));
+    assert!(!acme.until(&look, "is Completed").await?.said.contains("ALERT"));
 
     acme.server.put("/status-2.txt", "NO ALDER-000001")?;
-    let told = "\"status-2.txt\" is there, but cannot be tied to a delivery: it says refused of \"ALDER-000001\"";
+    let told = "refused for \"ALDER-000001\"";
     acme.until(&look, told).await?;
-    acme.explain(&job).says(0, &["ALERT: The partner's answer is not known", told]);
+    acme.explain(&job).says(0, &["ALERT", "status-2.txt", told]);
     let doctor = acme.run("waybill doctor").says(4, &["unclear_answer", told]);
     assert_eq!(doctor.said.matches("status-2.txt").count(), 1, "{}", doctor.said);
-    host.logs("cannot be tied to a delivery").await?;
+    host.logs("cannot be matched").await?;
 
     assert!(acme.server.collect("/status-2.txt"));
     let is_clear = "if [[ $(waybill doctor) != *status-2* ]]; then echo clear; fi";
@@ -58,16 +58,16 @@ async fn a_refusal_that_the_plugin_reports_is_shown_and_holds_back_completed() -
     let _host = acme.host().await?;
     let job = acme.create("refused");
     acme.becomes(&job, "OutcomeUnknown").await?;
-    acme.explain(&job).says(0, &["the plugin reports that the answer refused says refused (refused: refused)"]);
-    acme.run(&format!("waybill job show {job}")).says(0, &["as the plugin reads it: refused: refused"]);
+    acme.explain(&job).says(0, &["plugin reports", "says refused (refused: refused)"]);
+    acme.run(&format!("waybill job show {job}")).says(0, &["plugin: refused: refused"]);
 
     // Neither the checksum nor an acceptance that the host reads settles it.
     acme.server.put("/contacts-refused.csv.ack", "OK refused")?;
     acme.tells(&job, "says accepted").await?;
     let look = format!("waybill job look {job}");
-    acme.until(&look, "The job is OutcomeUnknown. The partner refused it").await?;
-    acme.ok(&format!("waybill job reconcile {job} --outcome completed {DECIDED}"));
-    acme.until(&look, "The job is Completed").await?;
+    acme.until(&look, "OutcomeUnknown. The partner refused").await?;
+    acme.ok(&format!("waybill job settle {job} --outcome delivered {DECIDED}"));
+    acme.until(&look, "is Completed").await?;
     assert!(!acme.run("waybill doctor").said.contains("contradiction"));
     Ok(())
 }

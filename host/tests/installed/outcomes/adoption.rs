@@ -19,7 +19,7 @@ async fn a_file_that_a_restore_has_forgotten_is_adopted_and_the_failed_delivery_
     acme.becomes(&forgotten, "Completed").await?;
     host.stop();
     acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
-    acme.ok(&format!("waybill job reconcile {forgotten} --outcome completed {DECIDED}"));
+    acme.ok(&format!("waybill job settle {forgotten} --outcome delivered {DECIDED}"));
     acme.ok("waybill database accept --all --lost asked");
 
     let _host = acme.host().await?;
@@ -27,13 +27,13 @@ async fn a_file_that_a_restore_has_forgotten_is_adopted_and_the_failed_delivery_
     acme.becomes(&blocked, OCCUPIED).await?;
     acme.run("waybill doctor").says(4, &["unknown_file", &blocked, "waybill job adopt"]);
     acme.explain(&blocked).says(0, &[&format!("waybill job adopt {blocked}")]);
-    acme.run(&format!("waybill job replace {blocked} --reason again")).says(4, &["NotReplaceable"]);
+    acme.run(&format!("waybill job retry {blocked} --reason again")).says(4, &["NotReplaceable"]);
     acme.run(&format!("waybill job adopt {first} --reason ours")).says(4, &["NothingToAdopt"]);
     acme.run(&format!("waybill job adopt {blocked} --reason 'ours, forgotten'")).says(0, &["feed.csv", "job retry"]);
     acme.run("waybill audit").says(0, &["job.adopt", "rosa", "ours, forgotten"]);
     // Its file is still owed.
     acme.run("waybill doctor").says(4, &["PROBLEM undelivered", &blocked]).omits(&["unknown_file"]);
-    acme.explain(&blocked).says(0, &["adopted by rosa", "overwrites the adopted file"]).omits(&["not delete"]);
+    acme.explain(&blocked).says(0, &["rosa adopted", "overwrites the adopted"]).omits(&["not delete"]);
     assert_eq!(acme.publishes("feed"), 2);
 
     acme.becomes(&acme.replace(&blocked, ""), "Completed").await?;
@@ -64,7 +64,7 @@ async fn another_tools_file_is_adopted_in_the_console_and_only_that_very_file_is
     api_host.becomes(&uploaded, OCCUPIED).await?;
     api_host.ok(&format!("waybill job adopt {replacement} --reason moved"));
     api_host.delivered("c --file newer").await?;
-    api_host.explain(&uploaded).says(0, &["adopted by rosa", "would put older data in its place"]);
+    api_host.explain(&uploaded).says(0, &["rosa adopted", "older data"]);
     // The delivered upload is removed, and the one that failed on the adopted file is kept.
     api_host.until("psql $DB -Atc \"SELECT 'removed' FROM uploads WHERE removed_at IS NOT NULL\"", "removed").await?;
     api_host.becomes(&api_host.replace(&uploaded, ""), "Completed").await?;

@@ -23,10 +23,11 @@ async fn changed(acme: &SftpPartner, host: Process, old: &str, new: &str) -> any
 
 /// Creates a job as if at this time, so that the test need not wait for midnight.
 fn created_at(acme: &SftpPartner, key: &str, time: &str) -> String {
-    acme.ok("waybill destination disable acme --reason clock");
+    acme.ok("waybill partner disable acme --reason clock");
     let job = acme.create(key);
     let moved = format!("UPDATE export_jobs SET created_at = '{time}' WHERE id = '{job}'");
     acme.ok(&format!("psql $DB -v ON_ERROR_STOP=1 -c 'SET session_replication_role = replica' -c \"{moved}\""));
+    // Unlike `partner resume`, this succeeds while the counter is still held.
     acme.ok("waybill destination enable acme --reason clock");
     job
 }
@@ -37,10 +38,10 @@ async fn a_counter_starts_again_by_the_date_in_the_name_and_each_date_is_stated_
     let acme = numbered("N{date}.{serial:1}", "{ first = 1, last = 3, reset = 'daily' }").await?;
     acme.edit(DESTINATIONS, "\nuser =", "\ntime_zone = 'Asia/Tokyo'\nuser =");
     acme.edit(MANIFEST, "{date}", "{date:%Y%m}");
-    acme.run("waybill partner show acme").says(4, &["put {date} or {key}", "names_reused"]);
+    acme.run("waybill partner show acme").says(4, &["{date} or {key}", "names_reused"]);
     acme.edit(MANIFEST, "{date:%Y%m}", "{date}");
     let host = acme.host().await?;
-    let serial = |options: &str| acme.run(&format!("waybill destination serial acme {options}"));
+    let serial = |options: &str| acme.run(&format!("waybill partner serial acme {options}"));
 
     // Midnight in Tokyo is at 15:00 UTC. The third job is dated before the second.
     let (late, early) = ("2026-03-01 14:59:59Z", "2026-03-01 15:00:00Z");
@@ -50,33 +51,32 @@ async fn a_counter_starts_again_by_the_date_in_the_name_and_each_date_is_stated_
     acme.server.once(When::Before, Action::Write, Fault::Cut);
     let dropped = created_at(&acme, "dropped", late);
     acme.becomes(&dropped, "Failed/NotDelivered").await?;
-    acme.run(&format!("waybill job release {dropped} --reason dropped"))
-        .says(0, &["Its number, 3, goes to the next job"]);
+    acme.run(&format!("waybill job give-up {dropped} --reason dropped")).says(0, &["3, goes to"]);
     acme.becomes(&created_at(&acme, "d", late), "Completed").await?;
 
     // A day does not go round.
     let fourth = created_at(&acme, "e", late);
     acme.becomes(&fourth, "Failed/BuildFailed").await?;
-    acme.explain(&fourth).says(0, &["no serial number is left for a job of 2026-03-01"]);
-    serial("--date 2026-03-01").says(0, &["No number is left"]);
+    acme.explain(&fourth).says(0, &["left for a job of 2026-03-01"]);
+    serial("--date 2026-03-01").says(0, &["No number"]);
     let host = changed(&acme, host, "last = 3", "last = 9").await?;
     acme.becomes(&acme.replace(&fourth, ""), "Completed").await?;
 
     acme.ok("waybill database restored --reason snapshot; waybill database accept --all --lost asked");
     let waiting = created_at(&acme, "f", early);
-    serial("--last 8 --reason asked").says(0, &["forgotten numbers of 2026-03-02"]);
-    acme.explain(&waiting).says(0, &["states the last one"]);
-    serial("--last 0 --date 2026-03-02 --reason asked").says(4, &["TooLow", "State 1"]);
+    serial("--last 8 --reason asked").says(0, &["Held:", "2026-03-02"]);
+    acme.explain(&waiting).says(0, &["waybill partner serial"]);
+    serial("--last 0 --date 2026-03-02 --reason asked").says(4, &["TooLow", "Enter 1 "]);
     serial("--last 5 --date 2.3.2026 --reason asked").says(2, &["2026-12-01"]);
-    serial("--last 5 --date 2026-03-02 --reason asked").says(0, &["of 2026-03-02 gets the number"]);
+    serial("--last 5 --date 2026-03-02 --reason asked").says(0, &["Counting:", "2026-03-02", "number 6."]);
     acme.becomes(&waiting, "Completed").await?;
 
     // A longer period goes on from its highest number, and so does a counter without periods.
     let host = changed(&acme, host, "'daily'", "'monthly'").await?;
     acme.becomes(&created_at(&acme, "g", late), "Completed").await?;
-    serial("--date 2026-04-30").says(0, &["April 2026 gets the number 1."]);
+    serial("--date 2026-04-30").says(0, &["April 2026", "number 1."]);
     let _host = changed(&acme, host, ", reset = 'monthly'", "").await?;
-    serial("").says(0, &["gets the number 9. After 9"]);
+    serial("").says(0, &["number 9.", "After 9"]);
     let names = ["01.1", "01.2", "01.3", "01.4", "01.7", "02.1", "02.6"].map(|end| format!("N202603{end}.csv"));
     assert_eq!(acme.server.names_in("/"), names);
     Ok(())
@@ -88,12 +88,12 @@ async fn a_counter_that_has_run_out_is_announced_and_goes_on_once_it_may_start_a
     let acme = numbered("N{date:%Y}.{serial:3}", "{ first = 1 }").await?;
     let host = acme.host().await?;
     acme.run("waybill doctor").omits(&["PROBLEM serial_runs_out"]);
-    acme.ok("waybill destination serial acme --last 998 --reason moved");
-    acme.run("waybill doctor").says(4, &["serial_runs_out", "1 number left, up to 999", "last = 999"]);
+    acme.ok("waybill partner serial acme --last 998 --reason moved");
+    acme.run("waybill doctor").says(4, &["serial_runs_out", " 1 number", "to 999", "last = 999"]);
     acme.delivered("a").await?;
     let stuck = acme.create("b");
     acme.becomes(&stuck, "Failed/BuildFailed").await?;
-    acme.run("waybill destination serial acme").says(0, &["only numbers up to 999 fit"]);
+    acme.run("waybill partner serial acme").says(0, &["to 999"]);
 
     let _host = changed(&acme, host, "first = 1", "first = 1, reset = 'yearly'").await?;
     acme.becomes(&acme.replace(&stuck, ""), "Completed").await?;
@@ -107,31 +107,31 @@ async fn a_counter_that_has_run_out_is_announced_and_goes_on_once_it_may_start_a
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_number_that_comes_round_waits_for_its_name() -> anyhow::Result<()> {
     let acme = numbered("N{serial:1}", "{ first = 1, last = 10 }").await?;
-    acme.run("waybill partner show acme").says(4, &["does not fit {serial:1}"]);
+    acme.run("waybill partner show acme").says(4, &["number 10", "{serial:1}"]);
     acme.edit(DESTINATIONS, "last = 10", "last = 3");
-    acme.run("waybill partner show acme").says(4, &["would get a name that was used before", "names_reused = true"]);
+    acme.run("waybill partner show acme").says(4, &["names_reused = true"]);
     acme.edit(MANIFEST, "[contract]", "[contract]\nnames_reused = true");
     let acme = ApiHost::of(acme, "").await?;
     for key in ["a", "b", "c"] {
         acme.delivered(key).await?;
     }
     let [canceled, next] = ["d", "e"].map(|key| acme.create(key));
-    acme.tells(&canceled, "has not taken our previous file \"N1.csv\"").await?;
+    acme.tells(&canceled, "previous file \"N1.csv\"").await?;
     acme.ok(&format!("waybill job cancel {canceled}"));
-    acme.tells(&next, "has not taken our previous file \"N1.csv\"").await?;
+    acme.tells(&next, "previous file \"N1.csv\"").await?;
     assert!(acme.server.collect("/N1.csv"));
     acme.becomes(&next, "Completed").await?;
     assert_eq!(["N1", "N2", "N3"].map(|name| acme.publishes(name)), [2, 1, 1]);
 
-    let state = |options: &str| acme.run(&format!("waybill destination serial acme --reason asked --last {options}"));
-    state("4").says(4, &["above the counter's `last`"]);
+    let state = |options: &str| acme.run(&format!("waybill partner serial acme --reason asked --last {options}"));
+    state("4").says(4, &["`last`, 3"]);
     state("0").says(4, &["TooLow", "--started-again"]);
     state("2 --date 2026-03-01").says(2, &["no `reset`"]);
-    state("3").says(0, &["gets the number 1."]);
+    state("3").says(0, &["number 1."]);
     let form = "known=%7B%22destination%22:%22acme%22%7D&last=0&started_again=on&reason=asked";
     acme.admin
         .send("POST", "/actions/destination.state_serial", form, &["Idempotency-Key: again"])
-        .is(200, &["gets the number 1."]);
-    state("1").says(0, &["gets the number 2."]);
+        .is(200, &["number 1."]);
+    state("1").says(0, &["number 2."]);
     Ok(())
 }

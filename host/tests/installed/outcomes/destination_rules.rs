@@ -39,11 +39,11 @@ async fn a_file_is_judged_at_the_claim_and_a_repeated_request_gets_its_first_ans
     create("--destination acme --file file --idempotency-key 4").says(4, &["FilesRefused"]);
 
     acme.ok(&format!("waybill job edit {later} --version 1 --no-not-before"));
-    acme.ok("waybill partner check renamed; waybill destination enable renamed --reason now");
+    acme.ok("waybill partner check renamed; waybill partner resume renamed --reason now");
     for (job, why) in [
         (later.as_str(), "files = false"),
         (&acme.replace(&unsent, ""), "files = false"),
-        (first[1]["job"].as_str().unwrap(), "limit is 1 MiB"),
+        (first[1]["job"].as_str().unwrap(), "1 MiB (`output_mib`"),
     ] {
         acme.becomes(job, "Rejected").await?;
         acme.explain(job).says(0, &[why]);

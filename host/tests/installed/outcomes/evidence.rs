@@ -14,9 +14,9 @@ async fn a_confirmed_link_never_ends_as_not_delivered() -> anyhow::Result<()> {
     let job = acme.create("a");
     acme.becomes(&job, "OutcomeUnknown").await?;
     for _ in 0..2 {
-        acme.run(&format!("waybill job look {job}")).says(0, &["The job is OutcomeUnknown"]);
+        acme.run(&format!("waybill job look {job}")).says(0, &["is OutcomeUnknown"]);
     }
-    acme.explain(&job).says(0, &["the file now has its final name", "may have reached you"]);
+    acme.explain(&job).says(0, &["has its final name", "may have reached"]);
     assert_eq!(acme.publishes("a"), 1);
     Ok(())
 }
@@ -29,10 +29,10 @@ async fn a_temporary_file_that_the_partner_took_leaves_the_outcome_unknown() -> 
     acme.collects(".part");
     let job = acme.create("a");
     acme.becomes(&job, "OutcomeUnknown").await?;
-    acme.run("waybill destination list").says(0, &["needs attention", "vanished"]);
-    acme.ok("waybill destination resume acme");
-    acme.run(&format!("waybill job look {job}")).says(0, &["The job is OutcomeUnknown", "may have taken it"]);
-    acme.ok(&format!("waybill job reconcile {job} --outcome completed {DECIDED}"));
+    acme.run("waybill partner list --tenant main").says(0, &["needs attention", "vanished"]);
+    acme.ok("waybill partner resume acme --anyway");
+    acme.run(&format!("waybill job look {job}")).says(0, &["is OutcomeUnknown", "may have taken"]);
+    acme.ok(&format!("waybill job settle {job} --outcome delivered {DECIDED}"));
     assert_eq!(acme.publishes("a"), 0);
     Ok(())
 }
@@ -85,7 +85,7 @@ async fn an_answer_that_is_rewritten_counts() -> anyhow::Result<()> {
     acme.server.put("/feed.csv.ack", "OK week1")?;
     let job = acme.delivered("week2").await?;
     acme.server.put("/feed.csv.ack", "NO week2")?;
-    acme.tells(&job, "The partner refused it").await?;
+    acme.tells(&job, "partner refused it").await?;
     assert_eq!(acme.publishes("feed"), 2);
     Ok(())
 }
@@ -102,7 +102,7 @@ async fn only_a_look_that_read_the_answers_ends_the_wait_for_them() -> anyhow::R
     acme.tells(&job, "checked again").await?.says(0, &["ALERT: The partner's answer is not known"]);
     acme.server.put("/a.csv.ack", "NO a")?;
     acme.server.clear_hooks();
-    acme.tells(&job, "The partner refused it").await?;
+    acme.tells(&job, "partner refused it").await?;
     assert_eq!(acme.publishes("a"), 1);
     Ok(())
 }
@@ -116,8 +116,8 @@ async fn an_answer_that_is_too_large_or_not_understood_is_reported_as_that() -> 
     let filling = "line\n".repeat(13_106) + "x\n";
     for (key, answer, told) in [
         ("a", format!("NO a\n{filling}"), "The partner refused it"),
-        ("b", format!("OK b\n{filling}"), "is not known: \"b.csv.ack\" is there, but has more than"),
-        ("c", "ERROR\0bad header".to_owned(), "is not known: \"c.csv.ack\" is there, but matches no"),
+        ("b", format!("OK b\n{filling}"), "is not known: \"b.csv.ack\" exists, but exceeds"),
+        ("c", "ERROR\0bad header".to_owned(), "is not known: \"c.csv.ack\" exists, but matches no"),
     ] {
         let job = acme.delivered(key).await?;
         acme.server.put(&format!("/{key}.csv.ack"), answer)?;
@@ -136,11 +136,11 @@ async fn a_delivered_file_that_changed_or_went_early_leads_the_advice() -> anyho
     acme.server.put("/a.csv", "")?;
     assert!(acme.server.collect("/b.csv"));
     for job in [&emptied, &gone] {
-        acme.run(&format!("waybill job look {job}")).says(0, &["The job is Completed. ALERT"]);
-        acme.explain(job).says(0, &["Did you receive all of it?", "whether they received the whole file"]);
+        acme.run(&format!("waybill job look {job}")).says(0, &["Completed. ALERT"]);
+        acme.explain(job).says(0, &["all of it?", "received the whole"]);
     }
-    acme.ok(&format!("waybill job correct {emptied} --from completed --to failed {DECIDED}"));
-    acme.run(&format!("waybill job replace {emptied} --reason empty")).says(4, &["--overwrite-agreement"]);
+    acme.ok(&format!("waybill job settle {emptied} --outcome not-delivered --anyway {DECIDED}"));
+    acme.run(&format!("waybill job retry {emptied} --reason empty")).says(4, &["--overwrite-agreement"]);
     acme.becomes(&acme.replace(&emptied, "--overwrite-agreement mail"), "Completed").await?;
     assert_eq!((acme.publishes("a"), acme.server.read("/a.csv")), (2, Some(CSV.into())));
     Ok(())
@@ -171,7 +171,7 @@ async fn a_buckets_yes_and_no_are_taken_at_their_word() -> anyhow::Result<()> {
         acme.becomes(&acme.create_at("bucket", &status.to_string()), state).await?;
         assert_eq!(store.asked("PUT", &name).len(), 1);
     }
-    acme.run("waybill destination list").says(0, &["needs attention"]);
+    acme.run("waybill partner list --tenant main").says(0, &["needs attention"]);
     Ok(())
 }
 
@@ -180,7 +180,7 @@ async fn a_server_that_sends_nul_bytes_can_be_checked_and_enabled() -> anyhow::R
     let (acme, server) = (SftpPartner::new(&[]).await?, PartnerServer::start(Product::AsyncSsh).await?);
     acme.add("python", &waybill_tests::sftp_partner::login(&server.reach()), &[]);
     let _host = acme.serve(&["python"]).await?;
-    acme.ok("waybill partner disable python --reason new; waybill partner check python; waybill partner enable python --reason checked");
+    acme.ok("waybill partner disable python --reason new; waybill partner check python; waybill partner resume python --reason checked");
     acme.becomes(&acme.create_at("python", "a"), "Completed").await?;
     assert_eq!(std::fs::read_to_string(server.files().join("a.csv"))?, CSV);
     Ok(())

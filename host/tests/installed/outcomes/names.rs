@@ -35,10 +35,10 @@ async fn two_accounts_are_two_name_spaces_unless_declared_shared() -> anyhow::Re
     };
     deliver("main", "acme", "a").says(0, &[]);
     deliver("second", "second", "a").says(0, &[]);
-    deliver("third", "third", "a").says(4, &["its final name was already taken"]);
+    deliver("third", "third", "a").says(4, &["Another tenant"]);
     // A shared name is stored as 0.1.0 stored all of them.
     deliver("third", "third", "b").says(0, &[]);
-    deliver("second", "second", "b").says(4, &["its final name was already taken"]);
+    deliver("second", "second", "b").says(4, &["Another tenant"]);
     assert_eq!((acme.publishes("a"), acme.publishes("b")), (2, 1));
     Ok(())
 }
@@ -54,7 +54,7 @@ async fn jobs_wait_their_turn_for_a_reused_name() -> anyhow::Result<()> {
     upload.reached().await?;
     let waiting = [acme.create("b"), acme.create("c")];
     for job in &waiting {
-        acme.tells(job, &format!("in use until our delivery \"a\" (job {first}) is settled")).await?;
+        acme.tells(job, &format!("\"a\" (job {first})")).await?;
     }
     upload.open();
     for job in &waiting {
@@ -62,7 +62,7 @@ async fn jobs_wait_their_turn_for_a_reused_name() -> anyhow::Result<()> {
     }
 
     // Our own file is still ours after a correction.
-    acme.ok(&format!("waybill job correct {} --from completed --to failed {DECIDED}", acme.delivered("d").await?));
+    acme.ok(&format!("waybill job settle {} --outcome not-delivered --anyway {DECIDED}", acme.delivered("d").await?));
     let last = acme.delivered("e").await?;
 
     acme.server.always(When::Before, Action::Read, Fault::refuse(3, "write only"));

@@ -17,9 +17,9 @@ async fn a_number_stays_with_its_key_until_it_is_released_and_is_reused_only_if_
 
     let first = acme.unsent("a").await?;
     let [canceled, second] = ["b", "c --priority 9"].map(|key| acme.create(key));
-    acme.explain(&second).says(0, &[&format!("the job before it, {canceled}")]);
+    acme.explain(&second).says(0, &[&format!("previous job, {canceled}")]);
     acme.ok(&format!("waybill job cancel {canceled}"));
-    acme.explain(&second).says(0, &[&format!("the job before it, {first}")]);
+    acme.explain(&second).says(0, &[&format!("previous job, {first}")]);
     acme.run("waybill doctor").says(4, &["order_blocked", &first]);
     release(&second).says(4, &["NotBlocking"]);
     let replacement = acme.replace(&first, "");
@@ -27,15 +27,15 @@ async fn a_number_stays_with_its_key_until_it_is_released_and_is_reused_only_if_
     assert_eq!([&replacement, &canceled, &second].map(|job| serial(job)), [Some(1), None, Some(2)]);
 
     let (dropped, third) = (acme.unsent("d").await?, acme.create("e"));
-    release(&dropped).says(0, &["The next job gets its number, 3"]);
-    acme.run(&format!("waybill job replace {dropped} --reason again")).says(4, &["released by rosa"]);
+    release(&dropped).says(0, &["Released", "number, 3"]);
+    acme.run(&format!("waybill job replace {dropped} --reason again")).says(4, &["because rosa"]);
     acme.becomes(&third, "Completed").await?;
 
     acme.collects("N4.csv");
     acme.server.once(When::After, Action::Link, Fault::Cut);
     let [unknown, fifth] = ["f", "g"].map(|key| acme.create(key));
     acme.becomes(&unknown, "OutcomeUnknown").await?;
-    release(&unknown).says(0, &["is not used again"]);
+    release(&unknown).says(0, &["Released", "4 is not"]);
     acme.becomes(&fifth, "Completed").await?;
     assert_eq!(["N1", "N2", "N3", "N4", "N5"].map(|name| acme.publishes(name)), [1; 5]);
     Ok(())
@@ -55,7 +55,7 @@ async fn an_empty_export_replaces_a_full_file_only_once_a_person_approves() -> a
     let full = acme.delivered("full --scope n=2").await?;
     assert_eq!(acme.ok(&format!("waybill job show {full} --json")).json()["rows"], 2);
     let empty = acme.create("empty --scope n=0");
-    acme.run(&format!("waybill job watch {empty}")).says(4, &["may replace a full file"]);
+    acme.run(&format!("waybill job watch {empty}")).says(4, &["`empty`"]);
     acme.run("waybill doctor").says(4, &["small_export", &empty]);
     assert_eq!(acme.server.read("/feed.csv").unwrap(), b"n\r\n1\r\n2\r\n");
     acme.ok(&format!("waybill job approve {empty} --reason holiday"));
@@ -69,13 +69,15 @@ async fn the_contract_says_what_an_empty_or_small_export_means_and_neither_costs
     let acme = counting(&[KEEPS, "empty = 'skip'\nmin_rows = 3\nmin_percent = 50"], "serial = { first = 1 }").await?;
     let _host = acme.host().await?;
     acme.delivered("full --scope n=100").await?;
-    acme.run("waybill job create --destination acme --scope n=0 --wait").says(4, &["Closed: ", "wants no file"]);
-    for (rows, why) in [(2, "at least 3. It waits"), (49, "50 % of the 100 that were delivered last. It waits")] {
+    acme.run("waybill job create --destination acme --scope n=0 --wait").says(4, &["Closed: ", "send no file"]);
+    for (rows, why) in
+        [(2, "at least 3. The job is waiting"), (49, "50 % of the 100 in the previous delivery. The job is waiting")]
+    {
         let job = acme.create(&format!("small{rows} --scope n={rows}"));
         acme.tells(&job, why).await?;
         acme.ok(&format!("waybill job cancel {job}"));
     }
-    acme.explain(&acme.delivered("half --scope n=50").await?).says(0, &["50 rows", "Its serial number is 2"]);
+    acme.explain(&acme.delivered("half --scope n=50").await?).says(0, &["50 rows", "number is 2"]);
     assert_eq!(acme.server.names_in("/"), ["full.csv", "half.csv"]);
     Ok(())
 }

@@ -38,10 +38,10 @@ async fn a_name_a_serial_number_or_a_reference_ties_an_acknowledgment_if_it_fits
     acme.becomes(&last, "OutcomeUnknown").await?;
     acme.server.put("/no-002.err", "")?;
     acme.server.put("/status-3.txt", "OK SAME")?;
-    acme.tells(&jobs[1], "The partner refused a delivery that is recorded as Completed").await?;
-    acme.tells(&last, "says accepted of the reference \"SAME\", which fits several deliveries").await?;
+    acme.tells(&jobs[1], "refused a delivery that is recorded").await?;
+    acme.tells(&last, "accepted for the reference \"SAME\", which matches several").await?;
     acme.server.put("/no-9.err", "")?;
-    let told = acme.tells(&last, "says refused of the serial \"9\", which fits no delivery").await?;
+    let told = acme.tells(&last, "refused for the serial \"9\", which matches no").await?;
     assert!(!told.said.contains("no-002.err"), "{}", told.said);
     acme.becomes(&last, "OutcomeUnknown").await
 }
@@ -67,7 +67,7 @@ async fn a_trigger_that_the_partner_removes_completes_the_job_where_that_is_agre
         fault.take_if(|_| (event.when, event.action) == (When::Before, Action::Stat) && event.path == "/b.csv.done")
     });
     look.reached().await?;
-    acme.ok(&format!("waybill job reconcile {given_up} --outcome not-delivered {DECIDED}"));
+    acme.ok(&format!("waybill job settle {given_up} --outcome not-delivered {DECIDED}"));
     assert!(acme.server.collect("/b.csv") && acme.server.collect("/b.csv.done"));
     look.open();
     let replacement = acme.replace(&given_up, "--file-removed");
@@ -97,7 +97,7 @@ async fn a_readers_answer_settles_an_unknown_outcome_and_its_reason_stays_out_of
     acme.becomes(&refused, "OutcomeUnknown").await?;
 
     acme.server.put("/a.result", "status,why\nrejected,not Ann after all\n")?;
-    acme.tells(&received, "The partner refused a delivery that is recorded as Completed").await?;
+    acme.tells(&received, "refused a delivery that is recorded").await?;
     assert_eq!(acme.count("export_attempt_events WHERE detail::text LIKE '%not Ann%'"), 0);
     Ok(())
 }

@@ -29,10 +29,10 @@ async fn the_acceptance_of_an_earlier_replacement_stops_the_next() -> anyhow::Re
     acme.collects(".csv");
     let first = acme.replace(&original, "");
     acme.becomes(&first, "OutcomeUnknown").await?;
-    acme.ok(&format!("waybill job reconcile {first} --outcome not-delivered {DECIDED}"));
+    acme.ok(&format!("waybill job settle {first} --outcome not-delivered {DECIDED}"));
     acme.server.put("/a.csv.ack", "OK a")?;
     acme.becomes(&acme.replace(&original, "--cannot-upload surely"), "Failed/OriginalDelivered").await?;
-    acme.ok(&format!("waybill job correct {first} --from failed --to completed {DECIDED}"));
+    acme.ok(&format!("waybill job settle {first} --outcome delivered --anyway {DECIDED}"));
     assert_eq!(acme.publishes("a"), 1);
     Ok(())
 }
@@ -44,10 +44,10 @@ async fn the_file_of_an_earlier_replacement_is_not_taken_for_the_originals() -> 
     let original = acme.unsent("a").await?;
     let first = acme.replace(&original, "");
     acme.becomes(&first, "Completed").await?;
-    acme.ok(&format!("waybill job correct {first} --from completed --to failed {DECIDED}"));
+    acme.ok(&format!("waybill job settle {first} --outcome not-delivered --anyway {DECIDED}"));
     let second = acme.replace(&original, "--file-removed");
     acme.becomes(&second, "Failed/OriginalDelivered").await?;
-    acme.explain(&second).says(0, &[&format!("job explain {first}"), "was delivered when we sent it before"]);
+    acme.explain(&second).says(0, &[&format!("job explain {first}"), "sent it before"]);
     assert_eq!(acme.publishes("a"), 1);
     Ok(())
 }
@@ -91,8 +91,8 @@ async fn a_decision_whose_answer_is_lost_is_not_known_and_can_be_repeated() -> a
     let line = Proxy::before(&acme.database)?;
     let url = line.address().url("postgres", acme.database.name());
     for (statement, command) in [
-        ("correct", format!("waybill job correct {job} --from completed --to failed {DECIDED}")),
-        ("create_replacement", format!("waybill job replace {job} --reason lost --file-removed")),
+        ("correct", format!("waybill job settle {job} --outcome not-delivered --anyway {DECIDED}")),
+        ("create_replacement", format!("waybill job retry {job} --reason lost --file-removed")),
     ] {
         line.at(statement, proxy::Fault::cut(proxy::Moment::Before));
         acme.run(&format!("WAYBILL_DATABASE_URL='{url}' {command}")).says(5, &["not known"]);
@@ -111,12 +111,12 @@ async fn only_what_cannot_have_arrived_is_replaced_in_bulk() -> anyhow::Result<(
     let unsent = [acme.unsent("a").await?, acme.unsent("b").await?];
     let sent = acme.delivered("c").await?;
     assert!(acme.server.collect("/c.csv"));
-    acme.ok(&format!("waybill job correct {sent} --from completed --to failed {DECIDED}"));
+    acme.ok(&format!("waybill job settle {sent} --outcome not-delivered --anyway {DECIDED}"));
     let bulk = "waybill job replace-unsent --destination acme --reason mended";
-    acme.run(&format!("{bulk} --since 2999-01-01T00:00:00Z")).says(0, &["0 jobs replaced"]);
-    acme.run(&format!("{bulk} --dry-run")).says(0, &["2 jobs would be replaced", &unsent[0], &unsent[1]]);
-    acme.run(bulk).says(0, &["2 jobs replaced"]);
-    acme.run(bulk).says(0, &["0 jobs replaced"]);
+    acme.run(&format!("{bulk} --since 2999-01-01T00:00:00Z")).says(0, &["Created: 0 jobs"]);
+    acme.run(&format!("{bulk} --dry-run")).says(0, &["DryRun: 2 jobs", &unsent[0], &unsent[1]]);
+    acme.run(bulk).says(0, &["Created: 2 jobs"]);
+    acme.run(bulk).says(0, &["Created: 0 jobs"]);
     for job in &unsent {
         acme.tells(job, "delivered the file").await?;
     }
@@ -135,14 +135,14 @@ async fn a_standing_order_replaces_later_unsent_jobs_so_many_times_in_its_givers
     acme.run(&format!("{order} --times 1 --reason flaky --as ida")).says(0, &["InForce"]);
     let sent = acme.delivered("sent").await?;
     assert!(acme.server.collect("/sent.csv"));
-    acme.ok(&format!("waybill job correct {sent} --from completed --to failed {DECIDED}"));
+    acme.ok(&format!("waybill job settle {sent} --outcome not-delivered --anyway {DECIDED}"));
     acme.server.once(When::Before, Action::Write, Fault::Cut);
     acme.unsent("twice").await?;
     let jobs = |key| acme.ok(&format!("waybill job list --key {key} --json")).json().as_array().unwrap().clone();
     let second = wait::until("a replacement", async || Ok(Some(jobs("twice")).filter(|jobs| jobs.len() > 1))).await?;
     let second = second[0]["job"].as_str().unwrap();
     acme.becomes(second, "Failed/NotDelivered").await?;
-    acme.explain(second).says(0, &["ida", "standing order 1: flaky"]);
+    acme.explain(second).says(0, &["ida", "1: flaky"]);
 
     // The run that replaces this one has passed over all the others.
     acme.tells(&acme.unsent("once").await?, "delivered the file").await?;
@@ -163,7 +163,7 @@ async fn an_acceptance_that_fits_two_attempts_stops_a_third_before_or_during_its
         acme.becomes(&original, "OutcomeUnknown").await?;
         let first = acme.replace(&original, "--cannot-upload surely");
         acme.becomes(&first, "OutcomeUnknown").await?;
-        acme.ok(&format!("waybill job reconcile {first} --outcome not-delivered {DECIDED}"));
+        acme.ok(&format!("waybill job settle {first} --outcome not-delivered {DECIDED}"));
         let upload = (key == "during").then(|| acme.hold_close(".part"));
         if upload.is_none() {
             accept()?;

@@ -10,7 +10,7 @@ async fn with_an_order(acme: &SftpPartner) -> anyhow::Result<Process> {
     acme.ok("cp waybill.toml sweeper.toml");
     acme.edit("waybill.toml", "sweeper = { every_seconds = 1 }", "sweeper = { every_seconds = 3600 }");
     let host = acme.host().await?;
-    acme.ok("waybill destination standing-order acme --times 3 --reason flaky");
+    acme.ok("waybill job retry --destination acme --automatically 3 --reason flaky");
     Ok(host)
 }
 
@@ -45,11 +45,11 @@ async fn explain_and_wait_follow_the_key_before_and_after_its_replacement_and_af
     let _host = with_an_order(&acme).await?;
     acme.server.once(When::Before, Action::Write, Fault::Cut);
     let waiting = acme.start("exec waybill job create --destination acme --key a --wait")?;
-    waiting.logs("order 1 will replace it").await?;
+    waiting.logs("will be retried").await?;
     let original = latest(&acme, "a");
-    advises_no_new_job(&acme, &original, &["order 1 will replace it", "has not been delivered yet", "job cancel"]);
-    acme.run("waybill job list").says(0, &["awaits a"]);
-    acme.run("waybill job create --destination acme --key a").says(4, &["KeyTaken", "order 1 will replace it"]);
+    advises_no_new_job(&acme, &original, &["will be retried", "delivered yet", "job cancel"]);
+    acme.run("waybill job list").says(0, &["awaits an"]);
+    acme.run("waybill job create --destination acme --key a").says(4, &["KeyTaken", "will be retried"]);
     assert!(!acme.run("waybill doctor").said.contains("order_blocked"));
     assert_eq!(acme.count("events WHERE type = 'job.ended' AND detail ->> 'awaits_standing_order' = '1'"), 1);
     acme.ok(r#"cp waybill.toml purge.toml; echo 'retention.history = "1s"' >>purge.toml"#);
@@ -59,8 +59,8 @@ async fn explain_and_wait_follow_the_key_before_and_after_its_replacement_and_af
     acme.ok("waybill partner disable acme --reason later");
     let _sweeper = sweeper(&acme)?;
     let second = replacement(&acme, "a").await?;
-    advises_no_new_job(&acme, &original, &[&format!("job {second} is Queued, so the delivery goes on")]);
-    acme.ok("waybill partner enable acme --reason now");
+    advises_no_new_job(&acme, &original, &[&format!("job {second} is Queued")]);
+    acme.ok("waybill partner resume acme --reason now");
     waiting.logs("Delivered ").await?;
     waiting.wait();
     assert_eq!(acme.publishes("a"), 1);
@@ -72,7 +72,7 @@ async fn explain_and_wait_follow_the_key_before_and_after_its_replacement_and_af
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn every_recorded_cancellation_takes_its_key_out_of_standing_orders() -> anyhow::Result<()> {
-    const OUT: &str = "no standing order will replace this delivery";
+    const OUT: &str = "will not be retried";
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = with_an_order(&acme).await?;
     let cancel = |job: &str| acme.run(&format!("waybill job cancel {job} --reason 'wrong amounts'"));
@@ -84,7 +84,7 @@ async fn every_recorded_cancellation_takes_its_key_out_of_standing_orders() -> a
     cancel(&late).says(4, &["TooLate", OUT]);
     upload.open();
     acme.becomes(&late, "Failed/NotDelivered").await?;
-    acme.explain(&late).says(0, &["does not replace it, because a person has canceled"]);
+    acme.explain(&late).says(0, &["someone canceled"]);
     let failed = acme.unsent("failed").await?;
     cancel(&failed).says(4, &["AlreadyEnded", OUT]);
     let [racing, queued, wanted] =
@@ -104,10 +104,10 @@ async fn every_recorded_cancellation_takes_its_key_out_of_standing_orders() -> a
 
     cancel(&queued).says(4, &[OUT, &format!("job {unwanted} is canceled too")]);
     acme.run(&format!("waybill audit --target {unwanted}")).says(0, &["job.cancel", "wrong amounts"]);
-    acme.ok("waybill partner enable acme --reason now");
+    acme.ok("waybill partner resume acme --reason now");
     acme.becomes(&second, "Completed").await?;
-    cancel(&wanted).says(4, &[&format!("job {second} has already delivered the file")]);
-    acme.run("waybill job replace-unsent --destination acme --reason all").says(0, &["has canceled it", "0 jobs"]);
+    cancel(&wanted).says(4, &[&format!("job {second} has already delivered")]);
+    acme.run("waybill job retry --destination acme --reason all").says(0, &["has canceled it", "0 jobs"]);
     let counts =
         ["late", "failed", "racing", "queued", "wanted"].map(|key| (jobs(&acme, key).len(), acme.publishes(key)));
     assert_eq!(counts, [(1, 0), (1, 0), (1, 0), (2, 0), (2, 1)]);
@@ -116,7 +116,7 @@ async fn every_recorded_cancellation_takes_its_key_out_of_standing_orders() -> a
     acme.ok("waybill partner disable acme --reason later");
     let by_hand = acme.replace(&late, "");
     cancel(&late).says(4, &[&format!("job {by_hand} is Queued and will still be sent")]);
-    acme.ok("waybill partner enable acme --reason now");
+    acme.ok("waybill partner resume acme --reason now");
     acme.becomes(&by_hand, "Completed").await
 }
 
@@ -133,12 +133,12 @@ async fn no_order_puts_an_older_file_over_a_newer_one() -> anyhow::Result<()> {
     // The newer file is delivered, or on its way, when the order looks.
     let first = acme.unsent(&version(1)).await?;
     acme.delivered(&version(2)).await?;
-    acme.explain(&first).says(0, &["must not follow a newer one", "v2 has used the same file name"]);
+    acme.explain(&first).says(0, &["must not follow", "v2 has used"]);
     let third = acme.unsent(&version(3)).await?;
     let upload = acme.hold_close(".part");
     let fourth = acme.create(&version(4));
     upload.reached().await?;
-    advises_no_new_job(&acme, &third, &["order 1 waits for a newer delivery"]);
+    advises_no_new_job(&acme, &third, &["retry is waiting"]);
     upload.open();
     acme.becomes(&fourth, "Completed").await?;
 
@@ -154,7 +154,7 @@ async fn no_order_puts_an_older_file_over_a_newer_one() -> anyhow::Result<()> {
     acme.becomes(&older, "Queued").await?;
     upload.open();
     acme.becomes(&newer, "Completed").await?;
-    acme.ok("waybill partner enable acme --reason 'the newer one has arrived'");
+    acme.ok("waybill partner resume acme --reason 'the newer one has arrived'");
     acme.becomes(&older, "Rejected").await?;
     sweeping.stop();
     partner_has(6);
@@ -171,9 +171,9 @@ async fn no_order_puts_an_older_file_over_a_newer_one() -> anyhow::Result<()> {
     acme.delivered(&version(9)).await?;
     drop(lock);
     acme.becomes(&slow, "Failed/NotDelivered").await?;
-    acme.explain(&slow).says(0, &["v9 has used the same file name"]);
+    acme.explain(&slow).says(0, &["v9 has used"]);
 
-    acme.run("waybill job replace-unsent --destination acme --reason all").says(0, &["a newer delivery", "0 jobs"]);
+    acme.run("waybill job retry --destination acme --reason all").says(0, &["a newer delivery", "0 jobs"]);
     partner_has(9);
     assert_eq!(acme.publishes("feed"), 4);
     assert_eq!(["v1", "v3", "v5", "v7"].map(|key| jobs(&acme, key).len()), [1, 1, 2, 2]);
@@ -185,7 +185,7 @@ async fn a_changed_order_keeps_what_it_had_promised_and_a_withdrawn_one_does_not
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = with_an_order(&acme).await?;
     let order =
-        |times: u8| acme.ok(&format!("waybill destination standing-order acme --times {times} --reason changed"));
+        |times: u8| acme.ok(&format!("waybill job retry --destination acme --automatically {times} --reason changed"));
     let withdrawn = acme.unsent("withdrawn").await?;
     order(0);
     order(3);
@@ -193,7 +193,7 @@ async fn a_changed_order_keeps_what_it_had_promised_and_a_withdrawn_one_does_not
     order(5);
     let _sweeper = sweeper(&acme)?;
     acme.becomes(&replacement(&acme, "promised").await?, "Completed").await?;
-    acme.explain(&withdrawn).says(0, &["failed before the order was given"]);
+    acme.explain(&withdrawn).says(0, &["before it was turned on"]);
     assert_eq!(["promised", "withdrawn"].map(|key| acme.publishes(key)), [1, 0]);
     Ok(())
 }

@@ -4,7 +4,7 @@ use waybill_tests::sftp_partner::{KEEPS, REUSED, TRIGGER};
 use waybill_tests::sftp_server::{Action, Fault, When};
 use waybill_tests::{ApiHost, SftpPartner};
 
-const UNTAKEN: &str = "has not taken our previous file \"feed.csv\" yet";
+const UNTAKEN: &str = "previous file \"feed.csv\"";
 
 /// Each job has one attempt, and its file holds its parameter `n`.
 async fn constant_name(contract: &[&str]) -> anyhow::Result<SftpPartner> {
@@ -31,11 +31,11 @@ async fn jobs_wait_for_the_partner_and_leave_oldest_first() -> anyhow::Result<()
     acme.tells(&second, UNTAKEN).await?;
     let [canceled, third] = ["x --scope n=9", "c --scope n=3 --priority 9"].map(|key| acme.create(key));
     for job in [&canceled, &third] {
-        acme.tells(job, "behind the delivery b").await?;
+        acme.tells(job, "“b” will").await?;
     }
     acme.ok(&format!("waybill job cancel {canceled}"));
-    acme.run("waybill job list --json").says(0, &["has not taken our previous file", "behind the delivery b"]);
-    acme.admin.get(&format!("/jobs/{second}")).is(200, &["has not taken our previous file"]);
+    acme.run("waybill job list --json").says(0, &["not collected", "“b” will"]);
+    acme.admin.get(&format!("/jobs/{second}")).is(200, &["not collected"]);
 
     // Further checks claim nothing, and so build and read nothing.
     acme.until("psql $DB -Atc \"SELECT 'checked' FROM name_waits WHERE checks > 2\"", "checked").await?;
@@ -91,7 +91,7 @@ async fn the_wait_covers_the_trigger_and_replacements_and_ends_at_not_after() ->
     let late = acme.create("d --scope n=4 --not-after 2100-01-01T00:00:00Z");
     acme.tells(&late, UNTAKEN).await?;
     acme.ok("psql $DB -c \"UPDATE deliveries SET not_after = now() WHERE delivery_key = 'd'\"");
-    acme.tells(&late, "It was waiting for the name \"feed.csv\"").await?.says(0, &["Rejected"]);
+    acme.tells(&late, "was waiting for the file name \"feed.csv\"").await?.says(0, &["Rejected"]);
     assert_eq!(acme.publishes("feed"), 3);
     Ok(())
 }

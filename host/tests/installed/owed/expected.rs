@@ -16,8 +16,8 @@ async fn prb_01_an_expected_file_is_overdue_without_a_job_and_until_its_late_job
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     // A job that was canceled does not count as the file. It comes first, so that New Year does not become its deadline.
-    acme.ok("waybill destination disable acme --reason test; waybill job create --destination acme --key canceled");
-    acme.ok("waybill job cancel canceled; waybill destination enable acme --reason test");
+    acme.ok("waybill partner disable acme --reason test; waybill job create --destination acme --key canceled");
+    acme.ok("waybill job cancel canceled; waybill partner resume acme --reason test");
 
     let (file, table) = ("partners/acme/destinations.toml", "[destination.expected]\ncron = '0 0 1 1 *'");
     acme.rule("acme", &format!("scope = []\n{table}\nwindow = 'soon'"));
@@ -26,19 +26,17 @@ async fn prb_01_an_expected_file_is_overdue_without_a_job_and_until_its_late_job
 
     let due = daily_at_once(&acme).await?;
     let date = due.date().to_string();
-    acme.until("waybill doctor", "No job was created for the file that was due")
-        .await?
-        .says(4, &["PROBLEM missing_file"]);
+    acme.until("waybill doctor", "PROBLEM missing_file").await?.says(4, &["acme"]);
     let tomorrow = files_on(&acme, &due.date().next_day().unwrap().to_string());
     assert_eq!((tomorrow.len(), tomorrow[0]["state"].as_str()), (1, Some("planned")));
 
     // A job that was due long before is an earlier file, whenever it is created.
     acme.becomes(&acme.create("earlier --deadline 2020-01-01T00:00Z"), "Completed").await?;
-    acme.ok("waybill destination disable acme --reason test");
+    acme.ok("waybill partner disable acme --reason test");
     let late = acme.create("late");
     acme.until("waybill status", "Overdue: acme, late").await?;
     assert!(!acme.run("waybill doctor").says(4, &["PROBLEM deadline_missed"]).said.contains("missing_file"));
-    acme.ok("waybill destination enable acme --reason test");
+    acme.ok("waybill partner resume acme --reason test");
     acme.becomes(&late, "Completed").await?;
     acme.run(&format!("waybill status {date} --destination acme"))
         .says(4, &[", late", "On time:        ", "Last 30 days:   ....."]);
@@ -56,7 +54,7 @@ async fn a_job_in_time_is_the_expected_file_and_one_that_never_comes_can_be_dism
     let early = acme.delivered("early").await?;
     acme.rule("acme", "scope = []\n[destination.expected]\ncron = '0 0 1 1 *'");
     let due = daily_at_once(&acme).await?;
-    acme.until(&format!("waybill job show {early} --json"), "\"deadline\"").await?;
+    acme.until(&format!("waybill job explain {early} --history"), "\"deadline\": \"").await?;
     acme.until(
         "waybill status --destination acme --json",
         &format!("\"next_due_at\": \"{}", due.date().next_day().unwrap()),
@@ -66,9 +64,9 @@ async fn a_job_in_time_is_the_expected_file_and_one_that_never_comes_can_be_dism
 
     acme.edit("partners/acme/destinations.toml", "\n[destination.expected]", "\n[destination.expected]\nwindow = '1s'");
     daily_at_once(&acme).await?;
-    let status = acme.until("waybill status", "If it will not come: ").await?.stdout;
-    let command = status.lines().find_map(|line| line.trim().strip_prefix("If it will not come: ")).unwrap();
-    acme.run(&command.replace("WHY", "holiday").replace("YOU", "rosa")).says(0, &["no longer needs a person"]);
+    let status = acme.until("waybill status", "waybill job give-up").await?.stdout;
+    let command = status.lines().find_map(|line| line.get(line.find("waybill job give-up")?..)).unwrap();
+    acme.ok(&command.replace("WHY", "holiday"));
     assert!(!acme.run("waybill doctor").said.contains("acme"));
     Ok(())
 }

@@ -39,15 +39,15 @@ async fn prb_01_a_file_that_failed_was_rejected_or_refused_needs_a_person_until_
     api_host.until("waybill doctor", "acme: rejected").await?.says(4, &["PROBLEM undelivered", "acme: failed (job"]);
     are_open(&api_host, &["failed", "refused", "rejected"]);
     // The watcher puts the cause into words in its next round.
-    let disputed = "Disputed: acme, refused. The partner refused this file";
+    let disputed = "Disputed: acme, refused. The partner refused";
     api_host.until("waybill status", disputed).await?.says(4, &[]);
     api_host.admin.get("/v1/concerns").is(200, &["undelivered", "contradiction"]);
     receiver.logs("refused.csv").await?;
 
     // A dismissal covers what was known. A replacement that fails too needs a person again.
     api_host.run("waybill job explain failed").says(0, &["waybill job give-up"]);
-    api_host.run("waybill job dismiss failed --reason 'sent by post'").says(0, &["dismissed 1 of 1"]);
-    api_host.run("waybill job explain failed").says(0, &["rosa dismissed it: sent by post"]);
+    api_host.run("waybill job dismiss failed --reason 'sent by post'").says(0, &["1 of 1"]);
+    api_host.run("waybill job explain failed").says(0, &["rosa", "sent by post"]);
     are_open(&api_host, &["refused", "rejected"]);
     api_host.server.once(When::Before, Action::Write, Fault::Cut);
     let second = api_host.replace(&failed, "");
@@ -60,11 +60,11 @@ async fn prb_01_a_file_that_failed_was_rejected_or_refused_needs_a_person_until_
     // An unknown outcome is never dismissed, not even with all of its destination.
     api_host.collects(".part");
     api_host.becomes(&api_host.create("unknown"), "OutcomeUnknown").await?;
-    api_host.run("waybill job dismiss unknown --reason bored").says(4, &["The partner may have this file"]);
-    api_host.run("waybill job dismiss mistyped --reason gone").says(3, &["no job"]);
+    api_host.run("waybill job dismiss unknown --reason bored").says(4, &["may have"]);
+    api_host.run("waybill job dismiss mistyped --reason gone").says(3, &[]);
     api_host.run("waybill job dismiss --destination acme --reason old").says(2, &["--yes"]);
-    api_host.run("waybill job dismiss --destination acme --reason old --dry-run").says(0, &["2 files can be"]);
-    api_host.run("waybill job dismiss --destination acme --reason old --yes").says(0, &["dismissed 2 of 2"]);
+    api_host.run("waybill job dismiss --destination acme --reason old --dry-run").says(0, &["2 files"]);
+    api_host.run("waybill job dismiss --destination acme --reason old --yes").says(0, &["2 of 2"]);
     are_open(&api_host, &["unknown"]);
     assert_eq!(["failed", "refused", "rejected"].map(|key| api_host.publishes(key)), [1, 1, 0]);
 
@@ -83,23 +83,23 @@ async fn prb_01_a_file_that_failed_was_rejected_or_refused_needs_a_person_until_
 async fn an_acknowledged_finding_is_quiet_for_its_time_and_hides_no_other() -> anyhow::Result<()> {
     let api_host = ApiHost::of(SftpPartner::new(&[KEEPS]).await?, "").await?;
     let acknowledge = |options: &str| api_host.run(&format!("waybill doctor acknowledge {options} --reason known"));
-    acknowledge("database_settings --for 1h --matching fsync").says(0, &["1 finding", "fsync is off"]);
+    acknowledge("database_settings --for 1h --matching fsync").says(0, &["1 finding", "fsync"]);
     api_host
         .run("waybill doctor")
         .says(4, &["ACKNOWLEDGED database_settings\n  fsync", "PROBLEM database_settings\n  full_page"]);
     acknowledge("database_settings --for 1h").says(0, &[]);
     api_host.run("waybill doctor").says(0, &["by rosa, until"]);
-    api_host.run("waybill status").says(0, &["No file is due.", "Nothing needs a person."]);
+    api_host.run("waybill status").says(0, &[]).omits(&["fsync"]);
     api_host.admin.get("/metrics").is(200, &[r#"{check="database_settings"} 0"#]);
 
-    acknowledge("disk --for 1h").says(4, &["nothing was acknowledged"]);
+    acknowledge("disk --for 1h").says(4, &["disk"]);
     acknowledge("undelivered --for 1h").says(4, &["waybill job give-up"]);
     acknowledge("mistyped --for 1h").says(3, &[]);
-    acknowledge("database_settings --for 2years").says(2, &["at most a year"]);
+    acknowledge("database_settings --for 2years").says(2, &["a year"]);
     acknowledge("database_settings --withdraw --matching fsync").says(0, &[]);
     api_host.run("waybill doctor").says(4, &["PROBLEM database_settings\n  fsync"]);
     acknowledge("database_settings --for 1s").says(0, &[]);
-    api_host.until("waybill status", "full_page_writes is off").await.map(drop)
+    api_host.until("waybill status", "full_page_writes").await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -108,13 +108,13 @@ async fn dismissing_a_dispute_leaves_the_failed_replacement_of_that_job_open() -
     let _host = acme.host().await?;
     let first = acme.delivered("a").await?;
     assert!(acme.server.collect("/a.csv"));
-    acme.ok(&format!("waybill job correct {first} --from completed --to failed {DECIDED}"));
+    acme.ok(&format!("waybill job settle {first} --outcome not-delivered --anyway {DECIDED}"));
     acme.server.once(When::Before, Action::Write, Fault::Cut);
     let second = acme.replace(&first, "--cannot-upload ended --file-removed");
     acme.becomes(&second, "Failed/NotDelivered").await?;
     acme.server.put("/a.csv.ack", "OK a")?;
     acme.until(&format!("waybill job look {first} || true; waybill status"), "Disputed: ").await?;
-    acme.run(&format!("waybill job dismiss {first} --reason stale")).says(0, &["still needs a person"]);
+    acme.run(&format!("waybill job dismiss {first} --reason stale")).says(0, &["Another job"]);
     acme.run("waybill doctor").says(4, &[&second]);
     Ok(())
 }
@@ -124,7 +124,7 @@ async fn a_standing_order_spares_people_until_it_is_used_up_and_a_cancellation_e
 -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
-    acme.ok("waybill destination standing-order acme --times 1 --reason flaky");
+    acme.ok("waybill job retry --destination acme --automatically 1 --reason flaky");
     acme.unsent("replaced").await?;
     acme.completes(1).await?;
     acme.server.hook(|event| ((event.when, event.action) == (When::Before, Action::Write)).then_some(Fault::Cut));
@@ -132,7 +132,7 @@ async fn a_standing_order_spares_people_until_it_is_used_up_and_a_cancellation_e
     let announced = "psql $DB -Atc \"SELECT type, detail ->> 'delivery_key', detail ->> 'state' FROM events WHERE type LIKE 'problem.%'\"";
     acme.until(announced, "problem.opened|given-up|failed").await?;
 
-    acme.ok("waybill destination disable acme --reason test");
+    acme.ok("waybill partner disable acme --reason test");
     acme.create("late --deadline 2020-01-01T00:00Z");
     acme.until(announced, "problem.opened|late|overdue").await?;
     acme.ok("waybill job cancel late");

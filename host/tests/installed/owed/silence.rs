@@ -30,19 +30,20 @@ async fn one_cause_at_three_tenants_is_one_mail_although_one_mailbox_is_gone() -
     std::fs::write(acme.path("waybill.toml"), config)?;
     let host = acme.serve(&["acme"]).await?;
 
-    server.logs("Somebody does not get these mails").await?;
-    acme.run("waybill doctor").says(4, &["to-birch of birch: day", "gone@example.com of the channel ops"]);
+    server.logs("Some recipients").await?;
+    acme.run("waybill doctor")
+        .says(4, &["to-birch of birch: day", "refused_recipients", "gone@example.com", "channel ops"]);
     for test in ["waybill notify test", "unset WAYBILL_CONFIG; waybill notify test ops"] {
         acme.run(test).says(4, &["gone@example.com", "the others"]);
     }
-    acme.ok("for tenant in main birch cedar; do waybill job dismiss day --tenant $tenant --reason tests; done");
+    acme.ok("for tenant in main birch cedar; do waybill job give-up day --tenant $tenant --reason tests; done");
     server.logs("Closed: 3 files for 3 partners").await?;
     let (mails, late): (Vec<_>, Vec<_>) = (documents(&server).into_iter())
         .filter(|mail| mail["text"].to_string().contains("by zero"))
         .partition(|mail| mail["to"][0] == "ops@example.com");
     assert!(late[0]["subject"].to_string().contains("were not delivered"), "{late:?}");
     assert_eq!(mails.len(), 2, "{mails:?}");
-    assert!(mails[0]["text"].to_string().contains("day for to-cedar of cedar"), "{mails:?}");
+    assert!(mails[0]["text"].to_string().contains("day for to-cedar (tenant cedar)"), "{mails:?}");
     assert_eq!(
         [&mails[0]["to"][0], &mails[0]["greeting"], &mails[0]["mime"]],
         ["ops@example.com", "example.com", "1.0"]
@@ -66,16 +67,16 @@ async fn an_expired_token_gives_no_all_clear_until_its_successor_is_in_use() -> 
     let acme = ApiHost::of(acme, &channel).await?;
     let shop = acme.client("shop --role creator --expires-in 1h");
     shop.get("/v1/me").is(200, &[]);
-    server.logs(") ends at 20").await?;
+    server.logs(") expires at 20").await?;
 
     acme.database.pass("2 hours").await?;
     shop.get("/v1/me").is(401, &[]);
-    server.logs(") ended at 20").await?;
+    server.logs(") expired at 20").await?;
     let successor = acme.client("shop --role creator");
-    acme.run("waybill doctor").says(4, &["the token shop"]);
-    assert!(!server.log().contains("No longer reported: A token"));
+    acme.run("waybill doctor").says(4, &["token shop"]);
+    assert!(!server.log().contains("Cleared: A token"));
     successor.get("/v1/me").is(200, &[]);
-    server.logs("No longer reported: A token").await?;
+    server.logs("Cleared: A token").await?;
     Ok(())
 }
 
@@ -96,7 +97,7 @@ async fn a_host_without_a_usable_database_writes_directly_and_a_mute_one_stops_i
     hears("The database is read-only", 1).await?;
     let beats = heard("/alive");
     acme.admin.get("/readyz").is(503, &["read-only"]);
-    acme.run("waybill doctor").says(4, &["the database is read-only"]).omits(&["Start `waybill serve`"]);
+    acme.run("waybill doctor").says(4, &["the database is read-only"]).omits(&["`waybill serve`"]);
     tokio::time::sleep(std::time::Duration::from_secs(4)).await;
     assert_eq!(heard("/alive"), beats);
     acme.ok("psql $DB -c 'ALTER SYSTEM RESET default_transaction_read_only' -c 'SELECT pg_reload_conf()'");
@@ -104,7 +105,7 @@ async fn a_host_without_a_usable_database_writes_directly_and_a_mute_one_stops_i
 
     let disconnect = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'waybill_dispatcher'";
     acme.ok(&format!("psql $DB -c 'ALTER ROLE waybill_dispatcher NOLOGIN' -c \"{disconnect}\""));
-    hears("refuses the login waybill_dispatcher", 1).await?;
+    hears("login waybill_dispatcher", 1).await?;
     acme.ok("psql $DB -c 'ALTER ROLE waybill_dispatcher LOGIN'");
     hears("can use its database again", 2).await?;
 
@@ -113,13 +114,13 @@ async fn a_host_without_a_usable_database_writes_directly_and_a_mute_one_stops_i
 
     acme.run("echo >down; unset WAYBILL_CONFIG; waybill notify test chat").says(4, &["NotSent"]);
     let ApiHost { host, acme, .. } = acme;
-    host.logs("every channel has messages that it could not send").await?;
+    host.logs("every channel").await?;
 
     host.stop();
     let upkeep = acme.start("exec waybill serve --roles upkeep")?;
-    upkeep.logs("no host with the role worker can work").await?;
+    upkeep.logs("no host with the role worker is able").await?;
     acme.ok("waybill database restored --reason backup");
-    upkeep.logs("all jobs are held after a restore").await?;
+    upkeep.logs("why=\"all jobs are paused").await?;
     Ok(())
 }
 

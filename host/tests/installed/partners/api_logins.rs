@@ -42,7 +42,7 @@ async fn a_login_has_further_fields_and_two_secret_headers_that_no_record_shows(
     host.stop();
 
     for (old, new, why) in
-        [("audience", "resource", "No audience was given"), ("resource", "client_secret", "would put a secret")]
+        [("audience", "resource", "No audience was given"), ("resource", "client_secret", "--oauth-field-file")]
     {
         acme.edit("partners/shop/destinations.toml", old, new);
         acme.run("waybill partner check shop").says(4, &[why]);
@@ -85,7 +85,7 @@ async fn a_refresh_token_comes_from_a_file_and_its_rotation_is_reported() -> any
     let check = || acme.run("waybill partner check shop");
     check().says(4, &["(invalid_grant)", "refresh.token may have expired"]).omits(&["canary"]);
     set_token("rotating");
-    check().says(4, &[ROTATES, "keep `token_file` current"]).omits(&["canary"]);
+    check().says(4, &[ROTATES, "`token_file`"]).omits(&["canary"]);
 
     let host = acme.serve(&["shop"]).await?;
     let job = acme.create_at("shop", "day");
@@ -101,7 +101,7 @@ async fn a_refresh_token_comes_from_a_file_and_its_rotation_is_reported() -> any
     host.stop();
 
     acme.edit("partners/shop/destinations.toml", "{ file =", "{ env = 'canary', file =");
-    check().says(4, &["each value of `oauth_fields` must be"]).omits(&["canary"]);
+    check().says(4, &["`oauth_fields`"]).omits(&["canary"]);
     Ok(())
 }
 
@@ -133,7 +133,7 @@ async fn the_requests_of_a_bundle_are_compared_with_a_golden_file() -> anyhow::R
     acme.edit(MANIFEST, "[api.commit]", IN_STEPS);
     acme.ok("rm -f partners/shop/destinations.toml partners/shop/tests/golden/*.requests");
     let test = |options: &str| acme.run(&format!("waybill plugin test partners/shop {options}"));
-    test("--fault plain").says(0, &["the requests are not checked"]);
+    test("--fault plain").says(0, &["requests are not checked"]);
     test("--fault plain --bless").says(0, &[".requests was created"]);
     acme.run("cat partners/shop/tests/golden/*.requests").says(
         0,

@@ -25,7 +25,7 @@ async fn headers_session_tokens_and_roles_reach_the_store() -> anyhow::Result<()
         store.key_files().secret().display()
     ));
     let to = format!("--to s3://deliveries/in --store {}", store.url());
-    servers.add("no", &format!("{to} --role container")).says(5, &["credentials did not come"]);
+    servers.add("no", &format!("{to} --role container")).says(5, &["role's credentials"]);
     servers.listen_at(plain, "exec PYTHON role_provider.py PORT access secret").await?;
     servers.listen_at(secure, "exec PYTHON role_provider.py PORT access secret sts.pem sts.key").await?;
     let sent = |name: &str, header: &str| {

@@ -46,7 +46,9 @@ async fn a_person_confirms_the_certificate_and_a_confirmed_half_is_never_publish
     assert!(storage.log().is_empty(), "it logged in");
 
     let login = format!("{} --pinned-certificate {fingerprint} --sole-writer mail", server.login());
-    servers.add("acme", &format!("{login} --whole-at-close mail")).says(4, &["could get half a file"]);
+    servers
+        .add("acme", &format!("{login} --whole-at-close mail"))
+        .says(4, &["CONTRADICTS  whole_at_close", "half a file"]);
     servers.deliver("acme", &login).await?;
     assert_eq!(storage.read("/acme.dat"), Some(std::fs::read(servers.path("content"))?));
     servers.run("waybill partner show acme").says(0, &["ftps://ftp@127.0.0.1", &fingerprint]);
@@ -84,7 +86,7 @@ async fn each_row_of_mariadb_reaches_vsftpd_once_and_a_refused_one_is_sent_again
 
     std::fs::write(server.path("files/out/a.csv"), "file,row,result\na,1,accepted\na,2,rejected\n")?;
     acme.tells("a", "1 of 2 accepted").await?;
-    acme.ok("waybill row release --job a --refused --reason corrected");
+    acme.ok("waybill job retry a --reason corrected");
     shop.sql("INSERT INTO orders VALUES (3, 30)").await?;
     acme.delivered("b").await?;
     let read = |name: &str| std::fs::read_to_string(server.path(&format!("files/{name}.csv")));
@@ -94,7 +96,7 @@ async fn each_row_of_mariadb_reaches_vsftpd_once_and_a_refused_one_is_sent_again
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_folder_of_answers_that_the_server_lists_only_in_part_is_reported() -> anyhow::Result<()> {
-    const CUT: &str = "does not list so large a folder whole";
+    const CUT: &str = "truncates directory listings";
     if !FtpsServer::can_start("pure-ftpd") {
         return Ok(());
     }

@@ -42,12 +42,12 @@ async fn each_kind_of_credential_delivers_and_a_wrong_one_is_found_without_a_del
     let (address, content) = (format!("{} {STATUS_ROUTE}", api.address()), std::fs::read(servers.path("content"))?);
     let oauth = format!("--oauth-url {}/token --oauth-client us --oauth-secret-file", api.url());
 
-    servers.add("wrong", &format!("{address} --token-file password")).says(4, &["401", "check our credentials"]);
+    servers.add("wrong", &format!("{address} --token-file password")).says(4, &["401", "credentials"]);
     servers.add("wrong", &format!("{address} {oauth} password")).says(4, &["invalid_client"]);
     servers.add("wrong", &address.replace(&api.ca_file, &strict.ca_file)).says(4, &["certificate"]);
     servers.add("wrong", &address.replace("--delivered 201", "")).says(2, &["--delivered"]);
     api.once(When::Before, ("GET", ""), Fault::Status(200));
-    servers.add("wrong", &format!("{address} --token-file api.secret")).says(4, &["for a made-up delivery"]);
+    servers.add("wrong", &format!("{address} --token-file api.secret")).says(4, &["200 OK", "[api.status]"]);
     assert_ne!(servers.add("wrong", &strict.address()).code, Some(0));
     assert!(strict.log().is_empty() && api.log().iter().all(|logged| logged.request.target != "/imports"));
 
@@ -102,18 +102,18 @@ async fn the_commit_is_sent_once_and_only_agreed_statuses_prove_anything() -> an
         match key {
             "refused" => drop(
                 acme.run("waybill job explain refused")
-                    .says(0, &["API refused the file with status 422", "you sent Bearer (a secret)"]),
+                    .says(0, &["refused the file with status 422", "you sent Bearer (a secret)"]),
             ),
             "limited" => {
-                drop(acme.run("waybill job explain limited").says(0, &["API refused the file with status 429"]));
+                drop(acme.run("waybill job explain limited").says(0, &["refused the file with status 429"]));
             }
             "expired" | "moved" => {
-                acme.run("waybill partner check blind").says(0, &["still needs attention"]);
-                acme.ok("waybill destination resume blind");
+                acme.run("waybill partner check blind").says(0, &["waybill partner resume blind"]);
+                acme.ok("waybill partner resume blind --anyway");
             }
             // This skips one delay, and keeps the next from doubling. After "silent" and "late", the host must
             // try the destination again by itself.
-            "found" => drop(acme.ok("waybill destination resume seeing")),
+            "found" => drop(acme.ok("waybill partner resume seeing --anyway")),
             _ => {}
         }
     }
@@ -155,7 +155,7 @@ async fn a_key_at_an_api_stands_for_one_tenant_and_one_content() -> anyhow::Resu
     api.once(When::Before, IMPORT, Fault::Status(422));
     assert!(create("day", "main", "ours").said.contains("Failed: "));
     let second = create("day", "other", "theirs").said;
-    assert!(second.contains("Another tenant has already used the delivery key \"day\""), "{second}");
+    assert!(second.contains("Another tenant") && second.contains("key \"day\""), "{second}");
     assert_eq!(api.commits("day").len(), 1);
 
     let replace = |key: &str| acme.replace(key, "--tenant main --build-anew --cannot-upload ended --file-removed");
@@ -164,8 +164,10 @@ async fn a_key_at_an_api_stands_for_one_tenant_and_one_content() -> anyhow::Resu
     let digest = Sha256(sha2::Sha256::digest(&sent.body).into()).to_string();
     assert_eq!(key_of(&sent), Some(format!("day-{digest:.12}").as_str()));
 
-    create("arrived", "main", "ours").says(0, &["Delivered "]);
-    acme.ok("waybill job correct arrived --tenant main --from completed --to failed --reason mistaken --evidence call");
+    create("arrived", "main", "ours").says(0, &[]);
+    acme.ok(
+        "waybill job settle arrived --tenant main --outcome not-delivered --anyway --reason mistaken --evidence call",
+    );
     acme.becomes(&replace("arrived"), "Failed/OriginalDelivered").await?;
     assert_eq!(api.log().iter().filter(|logged| logged.imported.is_some()).count(), 2);
     Ok(())
@@ -182,9 +184,7 @@ async fn a_self_signed_certificate_counts_if_it_is_in_the_ca_file() -> anyhow::R
     let port = servers.listen(serve).await?;
     let to = |host: &str| format!("--to 'https://{host}:{port}/{{name}}' --method PUT --delivered 201");
     servers.add("acme", &to("127.0.0.1")).says(4, &["set `ca_file`"]);
-    servers
-        .add("acme", &format!("{} --ca-file other.pem", to("127.0.0.1")))
-        .says(4, &["not signed by an authority in"]);
+    servers.add("acme", &format!("{} --ca-file other.pem", to("127.0.0.1"))).says(4, &["not signed", "other.pem"]);
     servers.add("acme", &format!("{} --ca-file own.pem", to("localhost"))).says(4, &["not for localhost"]);
     servers.add("acme", &format!("{} --ca-file own.pem", to("127.0.0.1"))).says(0, &["the server is trusted"]);
     Ok(())
@@ -255,7 +255,7 @@ async fn a_server_that_asks_to_wait_costs_no_further_job_and_all_sessions_share_
     acme.becomes(&acme.create_at("shop", "limited"), "OutcomeUnknown").await?;
     acme.run("waybill job explain limited").says(0, &["429"]).omits(&["did not reply"]);
     let requests = api.log().len();
-    acme.tells(&acme.create_at("shop", "next"), "has asked us to wait").await?;
+    acme.tells(&acme.create_at("shop", "next"), "`rate`").await?;
     // Without that request, the destination would be tried again after a second.
     tokio::time::sleep(std::time::Duration::from_secs(4)).await;
     assert_eq!((api.log().len(), tokens()), (requests, 2));

@@ -16,7 +16,7 @@ const NEEDS_PERSON: &str = "waybill answer list --needs-person --json";
 
 /// The guide's block of code that has this text.
 fn guide(text: &str) -> String {
-    let guide = std::fs::read_to_string(repository().join("docs/guides/partners/imports.md")).unwrap();
+    let guide = std::fs::read_to_string(repository().join("docs/guides/partners/https.md")).unwrap();
     let block = guide.split("```").skip(1).step_by(2).find(|block| block.contains(text)).unwrap();
     block.split_once('\n').unwrap().1.replace("every_seconds = 60", "every_seconds = 1")
 }
@@ -76,7 +76,7 @@ async fn import_in_pieces(rows: usize, at_a_time: usize, meanwhile: &str) -> any
     let first =
         api.state().imports.iter().find(|one| one.commits == 1 && one.rows[0] == "1,good").unwrap().label.clone();
     acme.run(&format!("waybill job answers {first}")).says(0, &["no such name"]);
-    acme.run("waybill partner balance crm").says(0, &["0 on the way, 3 refused, 0 owed"]).omits(&["in doubt"]);
+    acme.run("waybill partner balance crm").says(0, &["0 on the way, 3 refused, 0 owed"]).omits(&["unconfirmed"]);
     acme.until(
         "psql $DB -Atc \"SELECT array_agg(delivery_key) FROM problems WHERE closed_at IS NULL\"",
         &format!("{{{first}}}"),
@@ -88,7 +88,7 @@ async fn import_in_pieces(rows: usize, at_a_time: usize, meanwhile: &str) -> any
     acme.create_at("crm", "rest");
     acme.until("waybill row find 5", "accepted it").await?;
     assert_eq!(api.taken(), (1..=rows).collect::<Vec<_>>());
-    acme.ok("waybill partner balance crm").says(0, &["0 on the way, 0 owed"]).omits(&["in doubt"]);
+    acme.ok("waybill partner balance crm").says(0, &["0 on the way, 0 owed"]).omits(&["unconfirmed"]);
     // Three imports have one page, and one has three.
     assert_eq!(api.state().log.iter().filter(|request| request.contains("/errors")).count(), 6);
     Ok(())
@@ -117,7 +117,7 @@ async fn only_a_jobs_own_id_settles_it_and_stops_its_replacement_also_after_a_re
 
     for (key, request, reply, words) in [
         ("empty", "POST", json!({ "id": " " }), "has no \"id\""),
-        ("taken", "POST", json!({ "id": "imp0" }), "already belongs to the job"),
+        ("taken", "POST", json!({ "id": "imp0" }), "imp0 already belongs"),
         ("early", "GET /imports/imp1", json!({ "state": "queued" }), "delivered before its commit"),
     ] {
         api.replies_once(request, &reply);
@@ -130,7 +130,7 @@ async fn only_a_jobs_own_id_settles_it_and_stops_its_replacement_also_after_a_re
     // Its result never comes, so only the status route can show that the person is wrong.
     api.replies_once("GET /imports/imp2/errors", &json!({}));
     acme.becomes(&send(&acme, "there"), "Completed").await?;
-    acme.ok("waybill job correct there --from completed --to failed --reason mistaken --evidence call");
+    acme.ok("waybill job settle there --outcome not-delivered --anyway --reason mistaken --evidence call");
     acme.becomes(&acme.replace("there", "--cannot-upload ended --file-removed"), "Failed/OriginalDelivered").await?;
     assert_eq!(api.state().imports.len(), 3);
     Ok(())
@@ -143,9 +143,9 @@ async fn a_result_counts_only_with_all_its_pages() -> anyhow::Result<()> {
         guide("api.stage.create").replace("cursor={cursor}", "offset={offset}").replace("next_page = \"next\"", "");
     add_crm(&acme, &api.url(), &by_offset.replace("options = {", "options = { refused_count = 'total',"))?;
     for (old, new, words) in [
-        ("after = \"progress\"", "# after", "when this result is complete"),
-        ("keep = { id", "keep = { nr", "{id} has no value here"),
-        ("body = '{\"state", "# '{\"state", "exactly one request carries the file"),
+        ("after = \"progress\"", "# after", "`ready_values` and `waiting_values`"),
+        ("keep = { id", "keep = { nr", "{id} has no value"),
+        ("body = '{\"state", "# '{\"state", "`body = \"\"`"),
     ] {
         acme.edit(MANIFEST, old, new);
         let said = acme.run("waybill plugin test partners/crm").said;
@@ -171,7 +171,7 @@ async fn a_result_counts_only_with_all_its_pages() -> anyhow::Result<()> {
         acme.until(NEEDS_PERSON, words).await?;
     }
     assert_eq!(acme.count("job_answers"), 1);
-    acme.run("waybill job explain failed").says(0, &["Its result needs a person"]);
+    acme.run("waybill job explain failed").says(0, &["waybill answer show"]);
     acme.run("waybill status").says(4, &["Disputed", "the import may have failed"]);
     acme.run(
         "waybill answer dismiss $(psql $DB -Atc 'SELECT id FROM answers WHERE needs_person LIMIT 1') --reason old",
@@ -182,7 +182,7 @@ async fn a_result_counts_only_with_all_its_pages() -> anyhow::Result<()> {
     for key in keys {
         acme.until(&format!("waybill job explain {key}"), "1 of 3 accepted").await?;
     }
-    acme.run("waybill answer list --needs-person").says(0, &["No answer needs a person"]);
+    acme.run("waybill answer list --needs-person").says(0, &["No answer"]);
     acme.until("psql $DB -Atc \"SELECT count(*) || ' awaited' FROM awaited_results\"", "0 awaited").await.map(drop)
 }
 
@@ -258,10 +258,10 @@ async fn a_presigned_address_gets_no_credentials_and_the_commits_reply_is_an_ans
     next.lock().unwrap().1 = "x".repeat(2000);
     acme.becomes(&send(&acme, "garbled"), "OutcomeUnknown").await?;
     acme.ok(
-        "waybill job reconcile garbled --outcome completed --reason asked --evidence call; waybill partner resume crm",
+        "waybill job settle garbled --outcome delivered --reason asked --evidence call; waybill partner resume crm",
     );
     acme.ok("waybill answer fetch crm");
-    acme.until(NEEDS_PERSON, "the reply to the commit was lost").await?;
+    acme.until(NEEDS_PERSON, "commit was lost").await?;
     host.stop();
     acme.run(&format!("pg_dump $DB >dump.sql; /usr/bin/grep -rl {SIGNATURE} .")).says(1, &[]);
     Ok(())

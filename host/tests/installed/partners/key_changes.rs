@@ -61,7 +61,7 @@ async fn each_key_is_changed_without_a_gap_and_a_refused_key_is_offered_once() -
     assert_eq!(refusals(&server), 2, "the check and the host were each refused once");
     let fingerprint = installation.ok("ssh-keygen -lf next.pub").stdout.split(' ').nth(1).unwrap().to_owned();
     installation.run("waybill partner check acme").says(0, &["next login key: the server accepts it"]);
-    installation.run("waybill destination show acme").says(0, &["Our next key", &fingerprint]);
+    installation.run("waybill partner show acme").says(0, &["Our next key", &fingerprint]);
 
     // Their host key, and both OpenPGP keys.
     gpg(

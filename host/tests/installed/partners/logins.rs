@@ -13,7 +13,7 @@ async fn keys_with_passphrases_certificates_and_host_keys_as_people_have_them() 
             chmod 600 key.pub");
     let account = servers.sshd("-h $PWD/rsa -oTrustedUserCAKeys=$PWD/key.pub", "").await?;
     for (login, cause) in [
-        ("locked", "it has a passphrase"),
+        ("locked", "`passphrase_file`"),
         ("locked --passphrase-file key", "does not open it"),
         ("key.pub", "a public key"),
         ("rsa", "rejects the login"),
@@ -54,11 +54,10 @@ async fn a_login_that_fails_has_its_true_cause_and_class() -> anyhow::Result<()>
     servers.arrives("asked", &account("interactive")).await?;
     servers.add("no", &account("code")).says(4, &["One-time code"]);
     servers.add("no", &account("dropped")).says(5, &["ended during the login"]);
-    servers.add("no", &account("expired")).says(4, &["the password has expired", "Call the help desk"]);
-    for (command, cause) in [
-        ("echo Welcome; exec /usr/lib/openssh/sftp-server", "prints text before SFTP begins: \"Welcome\""),
-        ("exit 1", "ended with status 1"),
-    ] {
+    servers.add("no", &account("expired")).says(4, &["has expired", "Call the help desk"]);
+    for (command, cause) in
+        [("echo Welcome; exec /usr/lib/openssh/sftp-server", "begins: \"Welcome\""), ("exit 1", "ended with status 1")]
+    {
         let account = servers.sshd(&format!("-o 'ForceCommand {command}'"), "").await?;
         servers.add("no", &at(&account, "--key-file key")).says(4, &[cause]);
     }
@@ -112,6 +111,6 @@ async fn proxies_and_jump_hosts_are_used_and_named_when_they_refuse() -> anyhow:
         .add("no", &at(&account, &through(&closed, "key")))
         .says(4, &["the jump host 127.0.0.1", "unknown host key"]);
     servers.add("no", &at(&account, &through(&closed, "host"))).says(4, &["forbids forwarding"]);
-    servers.add("no", &at(&nobody, &through(&account, "host"))).says(5, &["the jump host did not reach it"]);
+    servers.add("no", &at(&nobody, &through(&account, "host"))).says(5, &["jump host", "ConnectFailed"]);
     Ok(())
 }

@@ -14,8 +14,7 @@ async fn a_further_destination_shares_the_query_and_is_refused_by_itself() -> an
     let host = acme.serve(&["acme"]).await?;
     acme.ok("mkdir out");
     acme.run(&format!("{ADD} birch --to $PWD/out --format xml")).says(2, &["--bundle"]);
-    acme.run(&format!("{ADD} birch --to $PWD/out --tenant other"))
-        .says(2, &["several tenants would get the same rows"]);
+    acme.run(&format!("{ADD} birch --to $PWD/out --tenant other")).says(2, &["several tenants", "`all_rows = true`"]);
     acme.ok(&format!("{ADD} birch --to $PWD/out"));
     assert!(!acme.read(BIRCH)?.contains("SELECT"));
     host.logs("the changed bundle is served").await?;
@@ -44,12 +43,12 @@ async fn a_database_takes_only_its_environments_destinations_also_as_a_copy() ->
     const NAME: &str = "waybill migrate --admin-url $DB --environment";
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let add = format!("mkdir -p live; {ADD} acme --environment production --to $PWD/live");
-    acme.run(&add).says(4, &["production would deliver there too"]);
+    acme.run(&add).says(4, &["EnvironmentUnclear"]);
     acme.edit("partners/acme/destinations.toml", "[[destination]]", "[[destination]]\nenvironment = 'test'");
     acme.ok(&format!("{add}; waybill config check"));
     let host = acme.start("exec waybill serve")?;
     host.logs("waybill migrate --environment").await?;
-    acme.run(&format!("{NAME} prod")).says(2, &["staging and production"]);
+    acme.run(&format!("{NAME} prod")).says(2, &["--environment", "staging", "production"]);
     acme.ok(&format!("{NAME} production"));
     host.logs("the bundle is served").await?;
     acme.delivered("real").await?;
@@ -58,7 +57,7 @@ async fn a_database_takes_only_its_environments_destinations_also_as_a_copy() ->
     let is_current = async || Ok((!acme.run("waybill doctor").said.contains("refused")).then_some(()));
     waybill_tests::wait::until("the doctor to drop the refusal", is_current).await?;
     acme.ok("waybill partner list").omits(&["refused"]);
-    acme.run(&format!("{NAME} test")).says(4, &["in use for production"]);
+    acme.run(&format!("{NAME} test")).says(4, &["OtherEnvironment", "production"]);
     host.stop();
 
     acme.create("queued");

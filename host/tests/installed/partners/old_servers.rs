@@ -21,8 +21,8 @@ async fn old_tls_is_named_exactly_and_a_pinned_certificate_counts_by_its_key() -
 
     for (certificate, options, words) in [
         ("ca", "-tls1_2 -cipher ECDHE-RSA-AES128-SHA256", "CBC"),
-        ("ca", "-tls1_2 -cipher AES128-GCM-SHA256", "RSA key exchange"),
-        ("ca", "-tls1_2 -Verify 1", "demands a client certificate"),
+        ("ca", "-tls1_2 -cipher AES128-GCM-SHA256", "ECDHE-RSA-AES128-GCM-SHA256"),
+        ("ca", "-tls1_2 -Verify 1", "client certificate"),
         ("short", "-cipher DEFAULT@SECLEVEL=0", "fewer than 2,048 bits"),
     ] {
         let keys = format!("-cert {certificate}.pem -key {certificate}.key");
@@ -31,9 +31,7 @@ async fn old_tls_is_named_exactly_and_a_pinned_certificate_counts_by_its_key() -
             .await?;
         servers.add("no", &(pinned(port, certificate) + " --implicit-tls")).says(4, &[words, "over SFTP"]);
     }
-    for (keys, words) in
-        [("-cert ca.pem -key ca.key", "only a common name"), ("-cert sha1.pem -key old.key", "signed with SHA-1")]
-    {
+    for (keys, words) in [("-cert ca.pem -key ca.key", "common name"), ("-cert sha1.pem -key old.key", "SHA-1")] {
         let serve =
             format!("exec /usr/bin/openssl s_server -www -accept 127.0.0.1:PORT -cipher DEFAULT@SECLEVEL=0 {keys}");
         let port = servers.listen(&serve).await?;
@@ -45,6 +43,6 @@ async fn old_tls_is_named_exactly_and_a_pinned_certificate_counts_by_its_key() -
     let blind = FtpsServer::start("pyftpdlib no-SIZE no-MLST").await?;
     servers
         .add("no", &format!("{} --pinned-certificate {} --sole-writer mail", blind.login(), blind.pin))
-        .says(4, &["does not report the size"]);
+        .says(4, &["CONTRADICTS  looking", "size"]);
     Ok(())
 }

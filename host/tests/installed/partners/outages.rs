@@ -32,9 +32,9 @@ async fn a_full_disk_fails_what_was_in_flight_and_pauses_the_rest() -> anyhow::R
     acme.becomes(&acme.create("a"), "Failed/NotDelivered").await?;
     let rest = [acme.create("b"), acme.create("c")];
     acme.explain(&rest[0]).says(0, &["is unreachable"]);
-    host.logs("does not take a scratch file").await?;
+    host.logs("not accept a scratch file").await?;
     acme.server.clear_hooks();
-    acme.ok("waybill destination resume acme");
+    acme.ok("waybill partner resume acme --anyway");
     for job in &rest {
         acme.becomes(job, "Completed").await?;
     }
@@ -56,9 +56,9 @@ async fn a_graceful_stop_and_a_missing_spool_spend_no_attempt() -> anyhow::Resul
 
     acme.edit("partners/acme/destinations.toml", "sleep(600)", "sleep(0)");
     let host = acme.host().await?;
-    acme.ok("mv data/spool away; waybill partner enable acme --reason mended");
+    acme.ok("mv data/spool away; waybill partner resume acme --reason mended");
     host.logs("until its spool can be used").await?;
-    acme.ok("mv away data/spool; waybill destination resume acme");
+    acme.ok("mv away data/spool; waybill partner resume acme --anyway");
     acme.becomes(&job, "Completed").await?;
     assert_eq!(acme.publishes("a"), 1);
     Ok(())
@@ -96,7 +96,7 @@ async fn a_query_without_rights_fails_the_check_and_holds_the_destination() -> a
     acme.run("waybill partner check acme").says(4, &["permission denied"]);
     let job = acme.create("a");
     acme.tells(&job, "has needed attention").await?;
-    acme.ok("psql $DB -c 'GRANT SELECT ON orders TO waybill_reader'; waybill destination resume acme");
+    acme.ok("psql $DB -c 'GRANT SELECT ON orders TO waybill_reader'; waybill partner resume acme --anyway");
     acme.tells(&job, "SQLSTATE 55000").await?;
     acme.ok("psql $DB -c 'REFRESH MATERIALIZED VIEW orders'");
     acme.becomes(&job, "Completed").await?;
@@ -134,9 +134,11 @@ async fn looks_stop_at_a_refused_login_and_at_a_disabled_destination() -> anyhow
     let _host = acme.serve(&["acme", "other"]).await?;
     let job = acme.delivered("a").await?;
     acme.ok("cp password right; echo changed >password");
-    acme.until("waybill destination list", "needs attention").await?;
-    acme.ok("waybill partner disable acme --reason moving; cp right password; waybill destination resume acme || true");
-    acme.run(&format!("waybill job look {job}")).says(4, &["no host contacts that server"]);
+    acme.until("waybill partner list --tenant main", "needs attention").await?;
+    acme.ok(
+        "waybill partner disable acme --reason moving; cp right password; waybill partner resume acme --anyway || true",
+    );
+    acme.run(&format!("waybill job look {job}")).says(4, &["DestinationHalted"]);
     let requests = acme.server.log().len();
     // The reconciler goes on meanwhile.
     acme.tells(&acme.create_at("other", "b"), "checked again").await?;
@@ -197,8 +199,8 @@ async fn a_frozen_worker_does_not_blame_the_partner_for_a_temporary_file_that_we
     acme.tells(&job, "The removal of the temporary file").await?;
     upload.open();
     frozen.signal(Signal::CONT);
-    acme.tells(&job, "After sending").await?.says(0, &["No request to publish was sent"]);
-    acme.run("waybill destination list").says(0, &["ready"]);
+    acme.tells(&job, "After sending").await?.says(0, &["never asked the server"]);
+    acme.run("waybill partner list --tenant main").says(0, &["ready"]);
     assert_eq!(acme.publishes("a"), 0);
     Ok(())
 }
@@ -207,7 +209,7 @@ async fn a_frozen_worker_does_not_blame_the_partner_for_a_temporary_file_that_we
 async fn a_later_look_clears_what_a_worker_or_a_persons_decision_left() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
-    let cleared = ".part was acknowledged by the server";
+    let cleared = ".part was acknowledged";
     acme.server.once(When::Before, Action::Remove, Fault::refuse(4, "busy"));
     acme.tells(&acme.delivered("a").await?, cleared).await?;
     acme.server.once(When::Before, Action::Remove, Fault::refuse(4, "busy"));
@@ -215,7 +217,7 @@ async fn a_later_look_clears_what_a_worker_or_a_persons_decision_left() -> anyho
     acme.collects("c.csv");
     let job = acme.create("c");
     acme.becomes(&job, "OutcomeUnknown").await?;
-    acme.ok(&format!("waybill job reconcile {job} --outcome completed {DECIDED}"));
+    acme.ok(&format!("waybill job settle {job} --outcome delivered {DECIDED}"));
     acme.until(&format!("waybill job look {job}; waybill job explain {job} --full"), cleared).await?;
     assert_eq!((acme.server.names_in("/").len(), ["a", "b", "c"].map(|key| acme.publishes(key))), (1, [1, 0, 1]));
     Ok(())

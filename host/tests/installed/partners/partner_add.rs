@@ -74,7 +74,7 @@ async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promis
     typed(&installation, "waybill partner add acme", &answers.concat()).says(
         0,
         &[
-            "presents the host key SHA256:",
+            "host key SHA256:",
             "rejects the login",
             "/missing",
             "UNSET",
@@ -85,7 +85,7 @@ async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promis
             "all that the query returns",
             "this is a private key",
             "encrypted no",
-            "would both be called feed-",
+            "called feed-",
             "answer yes or no",
             "feed.csv: 1 row",
             "city;id",
@@ -145,7 +145,7 @@ async fn a_watermark_is_proposed_only_where_it_loses_no_row() -> anyhow::Result<
             "--send once --sql 'SELECT id AS n, created_at AS t FROM orders;'",
             &["once, by n", "WHERE \"created_at\" >="],
         ),
-        ("--send once --sql 'SELECT id, paid_at AS created_at FROM orders'", &[READS_ALL, "a time of creation"]),
+        ("--send once --sql 'SELECT id, paid_at AS created_at FROM orders'", &[READS_ALL, "creation time"]),
         (&format!("--row-key id --sql '{period}'"), &["Warning", "paid_at >= (:delivered_until", period]),
         (&format!("--row-key id --sql '{period} GROUP BY id'"), &["Warning", "leave the period out"]),
     ];
@@ -192,7 +192,7 @@ async fn a_wrong_answer_is_named_and_leaves_no_bundle() -> anyhow::Result<()> {
         ("--to out --from-env DB --all-rows --sql 'SELECT 1; SELECT 2'", 2, "more than one statement"),
         ("--to out --from-env DB --all-rows --sql 'SELECT * FROM nowhere'", 4, "nowhere"),
         ("--to missing ROWS", 4, "missing"),
-        ("--to out --key-env KEY ROWS", 2, "is for an SFTP server"),
+        ("--to out --key-env KEY ROWS", 2, "`key_env` is for"),
         ("--to out --option recipients=x ROWS", 2, "there is no key"),
         ("--to out --option line_ending=windows ROWS", 2, "line_ending"),
         ("--to out --encrypt-to latin.sql ROWS", 2, "gpg --armor"),
@@ -201,7 +201,7 @@ async fn a_wrong_answer_is_named_and_leaves_no_bundle() -> anyhow::Result<()> {
         ("--to out --from-env DB --table export_jobs", 2, "--all-rows"),
         ("ROWS", 2, "--to"),
         ("--to out --file-name feed.csv ROWS", 2, "--names-reused"),
-        ("--to out --file-name '{date}.csv' --schedule @hourly ROWS", 2, "would both be called"),
+        ("--to out --file-name '{date}.csv' --schedule @hourly ROWS", 2, "{time}, {serial} or {key}"),
         ("--to out --schedule 06:00 --from-env DB --sql 'SELECT :tenant, :city'", 2, "--schedule-scope city="),
         ("--to out --collects yes --keeps 1d ROWS", 2, "--keeps"),
     ] {
@@ -238,7 +238,7 @@ async fn each_format_gets_a_golden_file_and_a_password_stays_in_a_private_file()
 async fn a_partner_who_takes_scratch_files_needs_a_staging_folder_and_no_term() -> anyhow::Result<()> {
     let acme = waybill_tests::SftpPartner::new(&[]).await?;
     acme.collects(".part");
-    let said = acme.run("waybill partner check acme").says(4, &["files vanish as they appear"]).said;
+    let said = acme.run("waybill partner check acme").says(4, &["files vanish", "`temporary`"]).said;
     assert!(!said.contains("sole_writer"), "{said}");
     Ok(())
 }
@@ -258,7 +258,7 @@ async fn each_example_names_what_it_needs_and_delivers_with_the_senders_own_deta
     let sender = r#"--option 'sender=B "&" {{ B }}' --option sender_id=9876543210 --option bank=FIRST --option routing=011401533"#;
     add("us", "nacha", &format!("{sender} --sql \"SELECT {columns}\"")).says(4, &["lacks account"]);
     add("us", "nacha", &format!("{sender} --option 'returns=*.ret' --sql \"SELECT {columns}, '42' AS account\""))
-        .says(0, &["require PAYROLL", "Dates are in UTC", "each row once, by id"]);
+        .says(0, &["require PAYROLL", "UTC", "no --time-zone", "each row once, by id"]);
     let manifest = installation.read("partners/us/partner.toml")?;
     assert!(manifest.contains("name = \"*.ret\"\nbuiltin = \"nacha\""), "{manifest}");
     assert!(manifest.contains("company_id = \"9876543210\""), "{manifest}");

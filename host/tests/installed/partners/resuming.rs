@@ -51,6 +51,6 @@ async fn resume_repeats_the_check_that_has_failed() -> anyhow::Result<()> {
     acme.until("waybill partner list", "needs attention").await?;
     acme.run("waybill partner resume acme").says(4, &["CheckFailed", "acks"]);
     acme.server.make_directory("/acks")?;
-    acme.run("waybill partner resume acme").says(0, &["has passed"]);
+    acme.run("waybill partner resume acme").says(0, &["passed the check"]);
     acme.becomes("a", "Completed").await
 }

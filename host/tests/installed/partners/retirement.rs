@@ -24,7 +24,7 @@ async fn what_a_retired_partner_is_owed_stays_in_sight_and_so_does_a_late_refusa
     acme.run("waybill partner retire acme --dry-run").says(0, &owed);
     acme.admin.get("/partners/acme?tab=setup").is(200, &["destination.retire"]);
     acme.run("waybill partner retire acme --reason 'contract ended'").says(0, &owed);
-    acme.run("waybill partner list; waybill destination list").says(0, &[]).omits(&["acme"]);
+    acme.run("waybill partner list; waybill partner list --tenant main").says(0, &[]).omits(&["acme"]);
     acme.admin.get("/partners").is(200, &["Retired partners", "contract ended"]);
     for command in ["job create --destination acme", "job retry lost --reason r", "partner run acme"] {
         acme.run(&format!("waybill {command}")).says(4, &["Retired", "partner resume"]);
@@ -40,7 +40,7 @@ async fn what_a_retired_partner_is_owed_stays_in_sight_and_so_does_a_late_refusa
     acme.run("waybill partner show acme; waybill job list --destination acme").says(0, &["retired", "pay"]);
     acme.ok("waybill job give-up later --rows owed --reason r; waybill job give-up lost --rows written-off --reason r");
     acme.ok("/usr/bin/mv away partners/acme");
-    acme.until("waybill status", "Nothing needs a person").await?;
+    acme.until("waybill status", "Nothing needs attention").await?;
     acme.run("waybill doctor").omits(&["acme"]);
 
     answer(&acme, "late.csv", "file,row,result,reason\npay,1,ok,\npay,2,rejected,closed\n").await?;
@@ -57,10 +57,10 @@ async fn no_edit_brings_a_retired_partners_schedule_back_and_resuming_leaves_no_
     acme.rule("acme", &format!("[destination.expected]\ncron = '0 0 1 1 *'\n{yearly}"));
     let host = acme.host().await?;
     acme.ok("waybill partner run acme --wait");
-    acme.run("waybill partner retire acme --reason ended").says(0, &["often last ran at", "is in no file"]);
+    acme.run("waybill partner retire acme --reason ended").says(0, &["often last ran at", "No file covers"]);
     acme.edit(DESTINATIONS, yearly, OFTEN);
     host.logs("the changed bundle is served").await?;
-    assert_eq!(acme.ok("waybill schedule list --json").json(), json!([]));
+    assert_eq!(acme.ok("waybill partner show acme --json").json()["destination"]["schedules"], json!([]));
     assert_eq!((acme.count("schedules"), acme.count("expected_files")), (0, 0));
     acme.run("waybill doctor").omits(&["acme"]);
 

@@ -37,7 +37,7 @@ pub async fn delivered_row(servers: &RealServers, server: &str, login: &str, ter
         assert!(said.replace('_', "-").contains(first.trim_start_matches('-')), "{said}");
     }
     let story = servers.arrives(&name, &format!("{login} {terms}")).await?.said;
-    assert_eq!(story.contains("weaker:"), terms.contains("mail"), "{story}");
+    assert_eq!(story.contains("risk:"), terms.contains("mail"), "{story}");
     assert!(!servers.send(&name, &format!("{name}-taken")).await?.1);
     servers.ok(&format!("/usr/bin/cmp ask files/{name}-taken.dat"));
     record_row(servers, server, &needs)
@@ -199,11 +199,11 @@ async fn a_folder_that_nothing_creates_is_named_and_the_file_is_not_delivered() 
         assert_eq!(is_completed, name == "made");
         if !is_completed {
             let folder = format!("in/{name}");
-            servers.run(&format!("waybill job show {job} --json")).says(0, &["NotDelivered"]);
+            servers.run(&format!("waybill job explain {job} --json")).says(0, &["Failed/NotDelivered"]);
             servers.run(&format!("waybill job explain {job}")).says(0, &[&folder, "make_directories"]);
         }
     }
-    servers.run("waybill plugin test partners/local --fault plain").says(0, &["nothing creates the folder"]);
+    servers.run("waybill plugin test partners/local --fault plain").says(0, &["nothing creates", "in/K-1"]);
     servers.run("waybill plugin test partners/made --fault plain").says(0, &[]).omits(&["nothing creates"]);
     Ok(())
 }

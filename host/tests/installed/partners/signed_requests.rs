@@ -81,7 +81,7 @@ async fn signing_partner() -> anyhow::Result<(SftpPartner, HttpServer, Arc<Mutex
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn every_request_is_signed_anew_and_no_plugin_gets_at_the_key() -> anyhow::Result<()> {
     let (acme, _server, api) = signing_partner().await?;
-    acme.run("waybill plugin inspect partners/shop").says(0, &["signed with the key main"]);
+    acme.run("waybill plugin inspect partners/shop").says(0, &["key main", "X-Signature"]);
     acme.run("waybill partner check shop").says(0, &["accepts our credentials"]);
     let host = acme.serve(&["shop"]).await?;
     acme.becomes(&acme.create_at("shop", "day"), "Completed").await?;
@@ -93,21 +93,21 @@ async fn every_request_is_signed_anew_and_no_plugin_gets_at_the_key() -> anyhow:
     assert!(api.lock().unwrap().stamps.iter().any(|stamp| stamp.starts_with("new commit ")));
 
     for (key, words) in [
-        ("derived-key", "but the plugin asks for 1"),
-        ("other-key", "is not among the `keys`"),
+        ("derived-key", "`derivation_steps = 2`"),
+        ("other-key", "`keys` of [api.signing]"),
         ("unlisted", "does not list it"),
         ("credentials", "have set already"),
         ("many", "at most 8 signatures"),
         ("dump", "idempotency-key"),
         ("quoted", "(a secret) is wrong"),
     ] {
-        acme.ok("waybill destination resume shop");
+        acme.ok("waybill partner resume shop --anyway");
         acme.becomes(&acme.create_at("shop", key), "Failed/NotDelivered").await?;
         acme.run(&format!("waybill job explain {key} --full")).says(0, &[words]).omits(&["canary"]);
-        acme.run("waybill partner check shop").says(0, &["still needs attention"]);
+        acme.run("waybill partner check shop").says(0, &["waybill partner resume shop"]);
     }
     assert_eq!(api.lock().unwrap().commits, ["day", "cut", "quoted"]);
-    acme.ok("waybill destination resume shop");
+    acme.ok("waybill partner resume shop --anyway");
     acme.ok("waybill job retry quoted --reason fixed --wait");
     assert!(!host.log().contains("canary"));
 
@@ -131,7 +131,7 @@ async fn the_golden_requests_show_what_is_signed() -> anyhow::Result<()> {
         ],
     );
     acme.edit(MANIFEST, "'old'", "'new'");
-    test("").says(4, &["what was sent differs"]);
+    test("").says(4, &["first.requests at byte"]);
     acme.edit(MANIFEST, "'X-Stamp', ", "");
     test("").says(4, &["X-Stamp", "does not list it"]);
     Ok(())

@@ -31,11 +31,11 @@ async fn azurite_gets_its_files_and_a_wrong_credential_is_named() -> anyhow::Res
     for (options, code, words) in [
         (to.clone(), 2, "--sas-token-file"),
         (format!("{to} --account-key-file wrong"), 4, "rejects the key of the account acme"),
-        (format!("{to} {}", with("sas-token", "key")), 4, "it is no SAS token"),
-        (format!("{to} {}", with("sas-token", "expired")), 4, "ends on 2020-01-01"),
+        (format!("{to} {}", with("sas-token", "key")), 4, "`sig=`"),
+        (format!("{to} {}", with("sas-token", "expired")), 4, "2020-01-01"),
         (format!("{to} {}", with("sas-token", "read-only")), 4, "needs the permissions"),
-        (format!("{} {key}", to.replace("deliveries", "other")), 4, "it has no container"),
-        ("--to gs://deliveries".to_owned(), 2, "Google Cloud Storage is not supported"),
+        (format!("{} {key}", to.replace("deliveries", "other")), 4, "no container \"other\""),
+        ("--to gs://deliveries".to_owned(), 2, "Google Cloud Storage"),
     ] {
         servers.add("no", &options).says(code, &[words]).omits(&["Ivwu2HT3", "XrtZz1DS", "Y2FuYXJ5", "d3Jvbmc"]);
     }
@@ -47,7 +47,7 @@ async fn azurite_gets_its_files_and_a_wrong_credential_is_named() -> anyhow::Res
     servers.add("ending", &format!("{to} {} --no-check", with("sas-token", "expired"))).says(0, &[]);
     waybill_tests::wait::until("the token's end", async || {
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
-        Ok(servers.run("waybill doctor").said.contains("the SAS token of ending ended at 2020-01-01").then_some(()))
+        Ok(servers.run("waybill doctor").said.contains("ending expired at 2020-01-01").then_some(()))
     })
     .await?;
     Ok(())
@@ -102,7 +102,11 @@ async fn fen_09_parts_are_joined_once_and_no_doubtful_reply_counts_as_not_delive
         );
     }
     for (key, reply) in [("part-lost", "503 Faulty"), ("stays-stalled", "400 RequestTimeout")] {
-        servers.run(&format!("waybill job explain {key}")).says(0, &[reply]).omits(&["did not reply", "final name"]);
+        servers.run(&format!("waybill job explain {key}")).says(0, &[reply]).omits(&[
+            "did not reply",
+            "last step",
+            "complete the delivery",
+        ]);
     }
 
     // A wait holds for a whole store, so this is another one.
@@ -114,17 +118,17 @@ async fn fen_09_parts_are_joined_once_and_no_doubtful_reply_counts_as_not_delive
     servers.send("busy", "limited").await?;
     servers.run("waybill job explain limited").says(0, &["503 SlowDown"]).omits(&["did not reply"]);
     servers.ok("waybill job create --destination busy --key next --file content");
-    servers.run("waybill job explain next").says(0, &["has asked us to wait"]).omits(&["unreachable"]);
+    servers.run("waybill job explain next").says(0, &["`rate`"]).omits(&["unreachable"]);
     assert!(busy.asked("PUT", "/next.dat").is_empty());
 
     // The saved check shows that a PUT is refused, which says nothing about parts.
     store.set_manners(Manners { keeps_condition_of_parts: false, ..Manners::default() });
     servers.ok("waybill job create --destination acme --key unsafe --file content");
     waybill_tests::wait::until("the destination to need attention", async || {
-        Ok(servers.run("waybill destination list").said.contains("parts").then_some(()))
+        Ok(servers.run("waybill partner list --tenant main").said.contains("parts").then_some(()))
     })
     .await?;
     assert_eq!(sent("unsafe"), [0; 4]);
-    servers.run("waybill partner check acme").says(4, &["when it joins the parts", "sole_writer"]);
+    servers.run("waybill partner check acme").says(4, &["part_mib", "sole_writer"]);
     Ok(())
 }

@@ -38,11 +38,11 @@ pub fn check(bundle: &BundleDirectory, warned: &str) -> anyhow::Result<()> {
     for (key, code, told) in [
         ("probe", 0, ""),
         ("large", 4, "of which 251 MiB for files in /tmp, but memory_mib is 256"),
-        ("many", 4, "/tmp is full: it holds 1024 files and directories"),
-        ("native", 4, "The package markupsafe needs its native code"),
+        ("many", 4, "1024 files"),
+        ("native", 4, "markupsafe needs"),
         ("ssl", 4, "ssl.create_default_context needs a native library"),
         ("https", 4, "HTTPS cannot be used in a plugin"),
-        ("ctypes", 4, "No module named '_ctypes'. This part of the standard library cannot exist in a plugin"),
+        ("ctypes", 4, "No module named '_ctypes'. This part"),
     ] {
         bundle.write("tests/contacts.toml", &format!("key = '{key}'\ngolden = 'golden/probe'"))?;
         bundle.write("tests/golden/probe", FOUND)?;

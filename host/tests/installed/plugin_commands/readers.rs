@@ -119,7 +119,7 @@ async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Re
         "no first line",
         "would count as accepted",
         "which the whole file does not say",
-        "\"K-9\" names no delivery of a case",
+        "\"K-9\" matches no delivery",
     ];
     says(&bundle.test(&["--fault", "plain", "--bless"])?, 4, &failures);
     let half_read = String::from_utf8(bundle.read("tests/answers/two.txt.findings")?)?;
@@ -142,7 +142,7 @@ fn each_sample_goes_to_its_reader_and_a_fault_names_its_table() -> anyhow::Resul
     assert_eq!(found("table")?, "row \"1\" is accepted with a notice (see): moved\n");
     assert!(found("cut")?.starts_with("unreadable: With pain002, "), "{}", found("cut")?);
     for (wrong, fault) in [
-        ("accepted_with_notice = ['ok']", "line 12: the word \"ok\" is under both"),
+        ("accepted_with_notice = ['ok']", "line 12: the result code \"ok\" is under both"),
         ("accepted_with_notice = ['*']", "line 12: with \"*\" under `accepted_with_notice`"),
         ("silence = 'refused'", "line 12: `silence` can only be"),
         ("silense = 'accepted'", "line 12: unknown key `silense`; did you mean"),
@@ -171,8 +171,10 @@ fn samples_are_unpacked_and_decoded_within_their_limit() -> anyhow::Result<()> {
     bundle.write("tests/answers/bomb.gz.findings", "")?;
     bundle.write("tests/answers/long.gz.findings", &expected)?;
     bundle.write("tests/answers/wide.findings", "row \"Ä\" is accepted (OK): €\n")?;
-    says(&bundle.test(&[])?, 4, &["answers/bomb.gz: findings", "it has more than 1 MiB", "FAIL 1 checks"]);
+    says(&bundle.test(&[])?, 4, &["answers/bomb.gz: findings", "more than 1 MiB", "FAIL 1 checks"]);
     says(&bundle.test(&["--only", "answers/bomb.gz", "--bless"])?, 0, &["was rewritten"]);
+    let again = bundle.test(&["--only", "answers/bomb.gz", "--bless"])?;
+    assert!(again.status.success() && !String::from_utf8_lossy(&again.stdout).contains("rewritten"));
     Ok(())
 }
 
@@ -271,17 +273,14 @@ fn what_cannot_work_is_refused_with_its_line_and_advice() -> anyhow::Result<()> 
             "line 9: the answers' name in/{final.stem}.CSV also matches our final",
         ),
         (MANIFEST.replace("out/*", "*.part"), "also matches our temporary name"),
-        (
-            with("tie_by = ['name']").replace("out/*", "out/{key}"),
-            "line 10: the answers' name quotes the delivery's key",
-        ),
-        (with("received = ['OK']"), "line 12: the word \"ok\" is under both `received` and `accepted`"),
-        (MANIFEST.replace("'ok'", "'*'"), "list the words one by one"),
-        (with("most_mib = 4097"), "it must be from 1 to 4096"),
+        (with("tie_by = ['name']").replace("out/*", "out/{key}"), "line 10: the answers' name contains"),
+        (with("received = ['OK']"), "line 12: the result code \"ok\" is under both `received` and `accepted`"),
+        (MANIFEST.replace("'ok'", "'*'"), "\"*\" under `accepted`"),
+        (with("most_mib = 4097"), "1 to 4096"),
         (with("signed_by = 'bank.asc'"), "line 10: `signed_by`: there is no key"),
         (
             MANIFEST.replace("['ok']", "[]").replace("['no']", "[]").replace("result_column = 'result'", ""),
-            "line 7: the reader knows none of the partner's words",
+            "line 7: the reader knows none",
         ),
         (
             MANIFEST.replace("row_columns", "row_column"),
@@ -299,7 +298,7 @@ fn what_cannot_work_is_refused_with_its_line_and_advice() -> anyhow::Result<()> 
         ("tie_by = ['serial']", DESTINATIONS.to_owned(), "this destination has none"),
         ("tie_by = ['rows']", DESTINATIONS.replace("row_key = ['id']\nsend = 'all'", ""), "no query has a `row_key`"),
         ("query = 'other'", DESTINATIONS.to_owned(), "has no such query with a `row_key`"),
-        ("", format!("{DESTINATIONS}{second}"), "several queries have a `row_key` (more, rows)"),
+        ("", format!("{DESTINATIONS}{second}"), "`row_key` (more, rows)"),
     ] {
         bundle.write("partner.toml", &with(line))?;
         bundle.write("destinations.toml", &destinations)?;

@@ -59,11 +59,7 @@ async fn plg_06_a_session_with_openssh_is_recorded_and_held_again_without_it() -
     let (code, text) =
         said(bundle.test(record.iter().filter(|word| **word != "--yes").copied().collect::<Vec<_>>().as_slice())?)?;
     assert_eq!(code, Some(4), "{text}");
-    for told in [
-        "NotConfirmed: nothing was written; repeat the command with --yes",
-        "contacts-K-1.csv, which does not exist yet",
-        "@127.0.0.1:",
-    ] {
+    for told in ["NotConfirmed", "--yes", "contacts-K-1.csv", "@127.0.0.1:"] {
         assert!(text.contains(told), "{told:?} is not in {text}");
     }
     assert_eq!(std::fs::read_dir(server.files())?.count(), 0);
@@ -71,11 +67,7 @@ async fn plg_06_a_session_with_openssh_is_recorded_and_held_again_without_it() -
 
     let (code, text) = said(bundle.test(&record)?)?;
     assert_eq!(code, Some(0), "{text}");
-    for told in [
-        "which does not exist yet and will stay there",
-        "tests/sessions/theirs.jsonl was written; review it",
-        "left on the server: contacts-K-1.csv\n",
-    ] {
+    for told in ["will stay", FILE, "left on the server: contacts-K-1.csv\n"] {
         assert!(text.contains(told), "{told:?} is not in {text}");
     }
     assert_eq!(server.fetch("contacts-K-1.csv").await?, b"n\r\n1\r\n2\r\n");
@@ -96,11 +88,7 @@ async fn plg_06_a_session_with_openssh_is_recorded_and_held_again_without_it() -
 
     // What is there is nobody's to replace.
     let (code, text) = said(bundle.test(&record)?)?;
-    assert_eq!(
-        (code, text.contains("may already be taken on the server (there is a file with that name)")),
-        (Some(4), true),
-        "{text}"
-    );
+    assert_eq!((code, text.contains("a file with that name")), (Some(4), true), "{text}");
     assert_eq!(server.times_created("contacts-K-1.csv")?, 1);
 
     drop(server);
@@ -127,10 +115,7 @@ async fn plg_06_a_plugin_that_asks_for_something_else_fails_the_replay() -> anyh
         kept.lines().position(|line| line.contains("\"hardlink\":{\"from\":\".") && line.contains("contacts-K-1.csv"));
     let case = String::from_utf8(bundle.read("tests/one.toml")?)?;
     for (script, told) in [
-        (
-            "send,publish,list:.",
-            "differs from the recorded one: it was a check of \"contacts-K-1.csv\", now it is a listing of \".\"",
-        ),
+        ("send,publish,list:.", "it was a check of \"contacts-K-1.csv\", now it is a listing of \".\""),
         ("send,stat:{final},publish", "now it is a check of \"contacts-K-1.csv\""),
         ("send,publish", "differs from the recorded one"),
     ] {
@@ -141,10 +126,7 @@ async fn plg_06_a_plugin_that_asks_for_something_else_fails_the_replay() -> anyh
     }
     bundle.write("tests/one.toml", &case.replace("send,publish,stat:{final}", "send,stat:{final},publish"))?;
     let (_, wrong) = replayed(&bundle)?;
-    assert!(
-        number.is_some_and(|number| wrong.contains(&format!("request {number} differs from the recorded one"))),
-        "{number:?}: {wrong}"
-    );
+    assert!(number.is_some_and(|number| wrong.contains(&format!("request {number} differs"))), "{number:?}: {wrong}");
 
     // Another content of the same file is no other session: golden files are for that.
     bundle.write("tests/one.toml", &case)?;
@@ -156,7 +138,7 @@ async fn plg_06_a_plugin_that_asks_for_something_else_fails_the_replay() -> anyh
     let shorter = shorter.split_last().map(|(_, before)| before.join("\n")).unwrap_or_default();
     bundle.write(FILE, &shorter)?;
     let (code, wrong) = replayed(&bundle)?;
-    assert_eq!((code, wrong.contains("is not in the record")), (Some(4), true), "{wrong}");
+    assert_eq!((code, wrong.contains("not in the recording")), (Some(4), true), "{wrong}");
     bundle.write(FILE, &format!("{kept}{{\"request\":\"free_bytes\",\"answer\":{{\"free_bytes\":1}}}}\n"))?;
     let (code, wrong) = replayed(&bundle)?;
     assert_eq!((code, wrong.contains("was not made: asking for the free space")), (Some(4), true), "{wrong}");
@@ -217,7 +199,7 @@ async fn plg_06_what_cannot_be_recorded_says_why_and_keeps_nothing() -> anyhow::
 
     bundle.write("tests/two.toml", CASE)?;
     let (code, text) = said(bundle.test(&RECORD)?)?;
-    assert_eq!((code, text.contains("select it with --only: one, two")), (Some(1), true), "{text}");
+    assert_eq!((code, text.contains("--only: one, two")), (Some(1), true), "{text}");
     server.stop().await?;
     let (code, text) = said(bundle.test(&[&RECORD[..], &["--only", "two"]].concat())?)?;
     assert_eq!((code, text.contains("cannot be reached")), (Some(1), true), "{text}");

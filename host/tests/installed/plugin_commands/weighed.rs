@@ -38,11 +38,7 @@ fn plg_06_a_builder_whose_second_file_differs_fails_unless_the_case_says_so() ->
     let (code, report) = bundle.report(&["--fault", "plain"])?;
     let (passed, says) = repeatable(&report);
     assert_eq!((code, passed, part(&report, "passed")), (Some(4), false.into(), &false.into()), "{says}");
-    assert!(
-        says.contains("two attempts built different files from the same rows: they differ at byte")
-            && says.contains("repeatable = false"),
-        "{says}"
-    );
+    assert!(says.contains("at byte") && says.contains("repeatable = false"), "{says}");
     assert_eq!(wrong(&report).len(), 1, "{report}");
 
     let same = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
@@ -57,8 +53,8 @@ fn plg_06_a_case_that_expects_another_later_conclusion_fails_with_the_reason() -
     let right = "later = \"Completed(acknowledged_key)\"";
     for (expected, told) in [
         ("Completed", None),
-        ("Completed(acknowledged_attempt)", Some("the case expects Completed(acknowledged_attempt) in a later check")),
-        ("Unknown", Some("the case expects Unknown in a later check")),
+        ("Completed(acknowledged_attempt)", Some("expects Completed(acknowledged_attempt) in a later check")),
+        ("Unknown", Some("expects Unknown in a later check")),
     ] {
         edit(&bundle, "tests/late.toml", right, &format!("later = \"{expected}\""))?;
         let (code, report) = bundle.report(&["--only", "late", "--fault", "plain"])?;
@@ -69,7 +65,7 @@ fn plg_06_a_case_that_expects_another_later_conclusion_fails_with_the_reason() -
                 let [one] = &said[..] else { panic!("{said:?}") };
                 assert_eq!(code, Some(4));
                 assert!(one.contains(told), "{one}");
-                assert!(one.contains("but the host concluded Completed(acknowledged_key): "), "{one}");
+                assert!(one.contains("concluded Completed(acknowledged_key): "), "{one}");
             }
         }
         edit(&bundle, "tests/late.toml", &format!("later = \"{expected}\""), right)?;
@@ -84,7 +80,7 @@ fn plg_06_a_later_conclusion_that_is_expected_and_never_drawn_fails_the_case() -
     let (code, report) = BundleDirectory::made(MANIFEST, &case, "sftp-destination")?.report(&["--fault", "plain"])?;
     let said = wrong(&report);
     assert_eq!((code, said.len()), (Some(4), 1), "{said:?}");
-    assert!(said[0].contains("the case expects Completed(acknowledged_key) in a later check"), "{said:?}");
+    assert!(said[0].contains("expects Completed(acknowledged_key) in a later check"), "{said:?}");
     Ok(())
 }
 

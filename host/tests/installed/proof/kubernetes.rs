@@ -117,8 +117,8 @@ async fn the_charts_host_delivers_each_file_once_through_a_switchover_new_passwo
         assert_eq!(acme.server.read(&name), Some(format!("tag\r\n{key}\r\n").into_bytes()));
     }
     client.get(&format!("/v1/events?cursor={cursor}")).is(200, &["order-00000"]);
-    release.exec("database show").says(0, &["timeline   2", "held back  no jobs"]);
-    assert!(!host.log().contains("held back"), "{}", host.log());
+    release.exec("database show").says(0, &["timeline   2", "  no jobs"]);
+    assert!(!host.log().contains("recovery mode"), "{}", host.log());
     host.still_runs()?;
 
     // The pod's successor accepts the volume as the kubelet hands it over.

@@ -133,7 +133,9 @@ impl Lane {
         let api = Api::new(vec![listen(&acme, "upkeep.toml", "corrections = true")?])?;
         let proxy = Arc::new(Proxy::start(acme.database.address(), rewrite)?);
         let (worker, upkeep) = tokio::try_join!(worker(&acme, &proxy), upkeep(&acme))?;
-        acme.ok("waybill partner check acme; waybill destination standing-order acme --times 3 --reason 'hosts die'");
+        acme.ok(
+            "waybill partner check acme; waybill job retry --destination acme --automatically 3 --reason 'hosts die'",
+        );
         Ok(Self { worker, upkeep, api, notes: Notes::default(), proxy, _ftps: ftps, https, acme })
     }
 

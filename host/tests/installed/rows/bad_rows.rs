@@ -15,7 +15,7 @@ async fn row_03_bad_rows_are_named_and_then_held_while_the_others_leave() -> any
     acme.edit(MANIFEST, "[options]", "[options]\nencoding = 'iso-8859-1'");
     let host = acme.host().await?;
     acme.becomes(&acme.create("a"), "Failed/BuildFailed").await?;
-    acme.run("waybill job explain a").says(0, &["2 refused by the builder", "row owed"]);
+    acme.run("waybill job explain a --json").says(0, &[r#""bad": 2"#, "row owed"]);
     let owed = acme.ok("waybill row owed acme --json").json();
     assert_eq!([&owed["rows"][0]["key"][0], &owed["rows"][1]["key"][0]], ["57", "1999"]);
 
@@ -27,10 +27,10 @@ async fn row_03_bad_rows_are_named_and_then_held_while_the_others_leave() -> any
 
     sql(&acme, "INSERT INTO source.payments SELECT n, 12 + n % 2 FROM generate_series(3000, 3040) AS n");
     acme.becomes(&acme.create("d"), "Failed/BuildFailed").await?;
-    acme.explain("d").says(0, &["no row is held, because more than 11 of 42"]);
+    acme.explain("d").says(0, &["more than 11 of 42"]);
     let other = "\n[destination.queries.items]\nsql = 'SELECT :tenant'\nurl_env = 'DB'\ncounts_withheld_rows = false\n";
     std::fs::write(acme.path(DESTINATIONS), acme.read(DESTINATIONS)? + other)?;
-    assert!(acme.run("waybill plugin inspect partners/acme").said.contains("could tear"));
+    assert!(acme.run("waybill plugin inspect partners/acme").said.contains("several queries"));
     Ok(())
 }
 
@@ -76,13 +76,13 @@ async fn a_builder_that_reports_fewer_rows_delivers_and_needs_a_person_unless_it
     acme.edit(MANIFEST, "[options]", "[options]\nbehaviour = 'count-one-fewer'");
     let host = acme.host().await?;
     acme.delivered("a").await?;
-    acme.run("waybill job explain a").says(0, &["reported 1 row fewer", "merges_rows"]);
+    acme.run("waybill job explain a").says(0, &["1 row fewer", "merges_rows"]);
     acme.run("waybill status").says(4, &["Incomplete: acme"]);
-    acme.ok("waybill row release acme 2 --reason lacking; waybill job give-up a --rows written-off --reason compared");
+    acme.ok("waybill row resend acme 2 --reason lacking; waybill job give-up a --rows written-off --reason compared");
     host.stop();
     acme.edit(MANIFEST, "[builder]", "[builder]\nmerges_rows = true");
     let _host = acme.serve(&["acme"]).await?;
-    acme.explain(&acme.delivered("b").await?).says(0, &["took 1 row"]);
+    acme.explain(&acme.delivered("b").await?).says(0, &["selected 1 row"]);
     assert_eq!(["a", "b"].map(|key| state(&acme, key)), ["delivered"; 2]);
     Ok(())
 }

@@ -20,12 +20,12 @@ async fn a_job_that_is_rebuilt_after_a_restore_and_then_closed_loses_no_row() ->
     acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
     add(&acme, 4);
     acme.ok("waybill database accept --all --lost an-hour; echo 3 >keys");
-    acme.ok("waybill row skip acme --keys keys --reason received; waybill row confirm acme --reason compared");
+    acme.ok("waybill row skip acme --keys keys --reason received; waybill partner resume acme --rows-complete --reason compared");
 
     // The second build takes the row 4, and finds the file of the lost time under its name.
     let _host = acme.host().await?;
     acme.becomes(&job, "Failed/FinalNameOccupied").await?;
-    acme.ok(&format!("waybill job correct b --from failed --to completed {DECIDED}"));
+    acme.ok(&format!("waybill job settle b --outcome delivered --anyway {DECIDED}"));
     assert_eq!((ids(&acme, "b"), next_file(&acme, "c").await?), (vec![3], vec![4]));
     Ok(())
 }
@@ -35,9 +35,9 @@ async fn a_dismissal_returns_no_row_of_a_file_that_the_partner_says_they_have() 
     let acme = payments(&[KEEPS, ANSWERS], "once", "").await?;
     let _host = acme.host().await?;
     acme.delivered("a").await?;
-    acme.ok(&format!("waybill job correct a --from completed --to failed {DECIDED}"));
+    acme.ok(&format!("waybill job settle a --outcome not-delivered --anyway {DECIDED}"));
     acme.server.put("/a.csv.ack", "OK a")?;
-    acme.until("waybill job look a; waybill job explain a", "Clear this up with the partner").await?;
+    acme.until("waybill job look a; waybill job explain a", "Clear this up").await?;
     acme.ok("waybill job dismiss a --reason seen");
     add(&acme, 3);
     assert_eq!(next_file(&acme, "b").await?, [3]);
@@ -57,11 +57,11 @@ async fn a_file_from_before_the_key_is_not_replaced_with_other_rows() -> anyhow:
 
     acme.ok(&format!("cp keyed {DESTINATIONS}"));
     let _host = acme.host().await?;
-    acme.ok("waybill row skip acme --all --reason sent-before; waybill row confirm acme --reason skipped");
+    acme.ok("waybill row skip acme --all --reason sent-before; waybill partner resume acme --rows-complete --reason skipped");
     add(&acme, 3);
     let replacement = acme.replace(&unknown, "--cannot-upload surely");
     acme.becomes(&replacement, "Failed/BuildFailed").await?;
-    acme.explain(&replacement).says(0, &["built before the destination had this row_key"]);
+    acme.explain(&replacement).says(0, &["had this row_key"]);
     assert_eq!((acme.server.read("/a.csv"), next_file(&acme, "b").await?), (None, vec![3]));
     Ok(())
 }
@@ -72,7 +72,7 @@ async fn hosts_whose_queries_have_different_columns_repeat_no_row() -> anyhow::R
     acme.ok("cp -r partners other; sed -i 's/SELECT id, amount/SELECT id, amount, 1 AS extra/' other/acme/destinations.toml");
     let _host = acme.host().await?;
     let other = acme.start("WAYBILL_PARTNERS=other exec waybill serve")?;
-    other.logs("differs from the one in force").await?;
+    other.logs("differs from the active one").await?;
     assert_eq!(next_file(&acme, "a").await?, [1, 2]);
     for id in 3..7 {
         add(&acme, id);

@@ -15,34 +15,34 @@ async fn rows_are_found_skipped_and_released_and_a_dry_run_changes_nothing() -> 
     acme.no_looks();
     let acme = ApiHost::of(acme, "").await?;
     let remote = |command: &str| acme.run(&format!("{} waybill row {command}", acme.admin.environment()));
-    acme.run("waybill row skip acme --dry-run").says(0, &["would record 2 rows"]);
-    acme.run("waybill row find 1").says(3, &["no such row", "as the query returns it"]);
+    acme.run("waybill row skip acme --dry-run").says(0, &["DryRun", "2 rows"]);
+    acme.run("waybill row find 1").says(3, &["NoSuchRow", "leading zeros"]);
     // A key that occurs twice undoes the whole skip.
     sql(&acme, "INSERT INTO source.payments VALUES (3), (3)");
-    remote("skip acme --reason moved").says(4, &["Nothing was recorded", "the same key"]);
+    remote("skip acme --reason moved").says(4, &["rows 3 and 4", "row_key"]);
     sql(&acme, "DELETE FROM source.payments WHERE id = 3");
-    acme.run("waybill row skip acme --reason moved").says(0, &["Recorded 2 rows"]);
+    acme.run("waybill row skip acme --reason moved").says(0, &["Skipped:", " 2 rows"]);
     sql(&acme, "INSERT INTO source.payments VALUES (3), (987654321)");
     assert_eq!(next_file(&acme, "a").await?, [3, 987_654_321]);
-    remote("find id=987654321").says(0, &["id=987654321 for acme was delivered in the file a.csv of the delivery a"]);
-    acme.run("waybill row find 1 --destination acme").says(0, &["skipped by rosa", "moved"]);
-    acme.run("waybill row find 1 2").says(3, &["one value for each column"]);
+    remote("find id=987654321").says(0, &["id=987654321 for acme", "delivered in the file a.csv"]);
+    acme.run("waybill row find 1 --destination acme").says(0, &["skipped", "rosa", "moved"]);
+    acme.run("waybill row find 1 2").says(3, &["NoSuchRow", "each column", "(id)"]);
 
-    remote("release acme 1 987654321 8 --dry-run").says(0, &["would release 2 rows", "Not on record as sent: “8”"]);
-    remote("release acme 987654321 8 --reason bounced").says(0, &["Released 1 row."]);
-    remote("release acme 987654321 --reason bounced").says(3, &["Nothing was released"]);
+    remote("resend acme 1 987654321 8 --dry-run").says(0, &["DryRun", "2 rows", "“8”"]);
+    remote("resend acme 987654321 8 --reason bounced").says(0, &["Marked 1 row"]);
+    remote("resend acme 987654321 --reason bounced").says(3, &["NoSuchRow"]);
     assert_eq!(next_file(&acme, "b").await?, [987_654_321]);
-    remote("find 987654321").says(0, &["b.csv", "2 times in all", "a.csv", "released by", "bounced"]);
-    acme.run("waybill row release acme --job a --reason discarded").says(0, &["Released 1 row."]);
+    remote("find 987654321").says(0, &["b.csv", "2 times", "a.csv", "resending by", "bounced"]);
+    acme.run("waybill row resend acme --job a --reason discarded").says(0, &["Marked 1 row"]);
 
     acme.server.once(When::Before, Action::Link, Fault::CutThen(Gate::default()));
     acme.becomes(&acme.create("c"), "OutcomeUnknown").await?;
-    remote("release acme 3 --dry-run").says(0, &["outcome is unknown (c)"]);
-    acme.ok(&format!("waybill job reconcile c --outcome not-delivered {DECIDED}"));
-    acme.run("waybill row release acme --job c --reason lost").says(3, &["did not arrive"]);
+    remote("resend acme 3 --dry-run").says(0, &["unknown (c)"]);
+    acme.ok(&format!("waybill job settle c --outcome not-delivered {DECIDED}"));
+    acme.run("waybill row resend acme --job c --reason lost").says(3, &["NoSuchRow", "not arrive"]);
     assert_eq!(next_file(&acme, "d").await?, [3]);
-    acme.ok(&format!("waybill job correct c --from failed --to completed {DECIDED}"));
-    remote("find 3").says(0, &["has arrived twice"]);
+    acme.ok(&format!("waybill job settle c --outcome delivered --anyway {DECIDED}"));
+    remote("find 3").says(0, &["delivered twice"]);
 
     // The list is larger than the body of any other request may be.
     let many = (100_000..110_000).map(|id| id.to_string()).collect::<Vec<_>>().join("\n");
@@ -56,9 +56,9 @@ async fn rows_are_found_skipped_and_released_and_a_dry_run_changes_nothing() -> 
         acme.admin.environment(),
         waybill_tests::api_host::new_key()
     ))
-    .says(0, &["more than 200,000 keys", "status 400"]);
+    .says(0, &["200,000 keys", "status 400"]);
     acme.admin.get("/jobs?q=987654321").is(200, &["was delivered in the file b.csv"]);
-    acme.run("waybill destination show acme").says(0, &["Each row leaves once. Its key is id."]);
+    acme.run("waybill partner show acme").says(0, &["sent once", "key is id."]);
     sql(&acme, "INSERT INTO source.payments VALUES (5), (6)");
     browse(&acme, &acme.admin.url, &acme.admin.token, "rows");
     assert_eq!(next_file(&acme, "e").await?, [2, 6]);
@@ -72,7 +72,7 @@ async fn a_new_partner_gets_its_row_key_from_an_option() -> anyhow::Result<()> {
     let add_feed = "mkdir -p in; waybill partner add feed --to in --from-env DB --all-rows --file-name {key}.csv --no-input \
                     --sql 'SELECT id FROM source.payments WHERE at >= :delivered_until::timestamptz - make_interval(days => 1)'";
     acme.run(add_feed).says(2, &["--row-key id"]);
-    acme.run(&format!("{add_feed} --row-key number")).says(4, &["\"number\", which it does not return"]);
+    acme.run(&format!("{add_feed} --row-key number")).says(4, &["QueryRefused", "row_key", "\"number\""]);
     acme.ok(&format!("{add_feed} --row-key id"));
     let _host = acme.host().await?;
     acme.ok("waybill job create --destination feed --key a --wait");
@@ -98,15 +98,15 @@ async fn after_a_restore_jobs_wait_until_the_rows_of_the_lost_time_are_named() -
     acme.ok(r"printf '\357\273\277amount;id\r\n10;2\r\n10;3\r\n10;4\r\n' >received.csv");
     let skip = "waybill row skip acme --keys received.csv --reason listed";
     acme.run(skip).says(4, &["database accept"]);
-    acme.run("waybill row confirm acme --reason early").says(4, &["database accept"]);
+    acme.run("waybill partner resume acme --rows-complete --reason early").says(4, &["database accept"]);
     acme.ok("waybill database accept --all --lost a-minute");
     let _host = acme.host().await?;
     let job = acme.create("b");
     acme.tells(&job, "--rows-complete").await?;
-    for (flag, start) in [("--dry-run", "would record 2 rows"), ("", "Recorded 2 rows")] {
-        acme.run(&format!("{skip} {flag}")).says(0, &[start, "1 other row", "has “4”", "--rows-complete"]);
+    for (flag, start) in [("--dry-run", "DryRun"), ("", "Skipped:")] {
+        acme.run(&format!("{skip} {flag}")).says(0, &[start, "2 rows", "1 other row", ": “4”.", "--rows-complete"]);
     }
-    acme.run("waybill row confirm acme --reason compared").says(0, &["Confirmed"]);
+    acme.ok("waybill partner resume acme --rows-complete --reason compared");
     acme.becomes(&job, "Completed").await?;
     assert_eq!(ids(&acme, "b"), [5]);
     Ok(())
@@ -122,16 +122,16 @@ async fn a_new_row_key_waits_for_a_skip_and_rows_of_a_waiting_file_are_not_relea
     let _host = acme.host().await?;
     let job = acme.create("b");
     acme.tells(&job, "--rows-complete").await?;
-    acme.run("waybill row skip acme --all --reason sent-before").says(0, &["Recorded 2 rows"]);
+    acme.run("waybill row skip acme --all --reason sent-before").says(0, &["Skipped:", " 2 rows"]);
     acme.run("waybill row find 1").says(0, &["a.csv", "no longer in use"]);
     add(&acme, 3);
-    acme.ok("waybill row confirm acme --reason skipped");
+    acme.ok("waybill partner resume acme --rows-complete --reason skipped");
     acme.tells(&job, "job approve").await?;
 
-    acme.run("waybill row find amount=10 id=3").says(0, &["waits in the file b.csv"]);
-    acme.run("waybill row release acme 1 10 3 10 --reason again").says(4, &["Cancel that job"]);
-    acme.run("waybill row release acme 1 --reason again").says(2, &["id, amount"]);
-    acme.run("waybill row skip acme --dry-run").says(0, &["not settled have 1 of"]);
+    acme.run("waybill row find amount=10 id=3").says(0, &["b.csv", "not been sent"]);
+    acme.run("waybill row resend acme 1 10 3 10 --reason again").says(4, &["NotLeftYet"]);
+    acme.run("waybill row resend acme 1 --reason again").says(2, &["id, amount"]);
+    acme.run("waybill row skip acme --dry-run").says(0, &["1 of the skipped"]);
     acme.ok("waybill job approve b --reason fine");
     acme.becomes(&job, "Completed").await?;
     assert_eq!(ids(&acme, "b"), [3]);

@@ -13,16 +13,16 @@ async fn rows_that_were_paid_by_hand_are_not_paid_again_and_later_jobs_go_on() -
     let _host = acme.host().await?;
     acme.unsent("a").await?;
     for verb in ["release", "dismiss", "give-up"] {
-        acme.run(&format!("waybill job {verb} a --reason 'paid by hand'")).says(4, &["still owed 2 rows?"]);
+        acme.run(&format!("waybill job {verb} a --reason 'paid by hand'")).says(4, &["owed 2 rows?"]);
     }
-    acme.run("waybill job give-up a --rows written-off --dry-run").says(0, &["Nothing was changed", "2 rows"]);
-    acme.run("waybill job give-up a --rows written-off --reason 'paid by hand'").says(0, &["Later jobs go on"]);
+    acme.run("waybill job give-up a --rows written-off --dry-run").says(0, &["--confirm", "2 rows"]);
+    acme.ok("waybill job give-up a --rows written-off --reason 'paid by hand'");
     assert_eq!((next_file(&acme, "b").await?, state(&acme, "a").as_str()), (vec![3], "dismissed"));
     acme.run("waybill job explain a").says(0, &["written off"]).omits(&["Next:"]);
-    acme.run("waybill job give-up b --rows owed --reason slip").says(4, &["is delivered"]);
+    acme.run("waybill job give-up b --rows owed --reason slip").says(4, &["AlreadyDelivered"]);
 
     acme.ok("waybill job create --destination acme --key c --not-before 2999-01-01T00:00:00Z");
-    acme.run("waybill job give-up c --rows written-off --reason mailed").says(4, &["does not know which rows"]);
+    acme.run("waybill job give-up c --rows written-off --reason mailed").says(4, &["RowsUnknown"]);
     acme.ok("waybill job give-up c --rows owed --reason mailed");
     acme.becomes("c", "Canceled").await?;
     Ok(())
@@ -40,7 +40,7 @@ async fn an_approver_sees_sums_and_withdrawn_rows_and_refuses_a_file_whose_rows_
     acme.tells(&acme.create("b"), "job approve").await?;
     acme.run("waybill job explain a").says(0, &["no longer returns 1 of"]);
     acme.run(&format!("{approver} waybill job give-up a --rows written-off --reason wrong")).says(4, &["only refuse"]);
-    acme.run(&format!("{approver} waybill job give-up a --reason 'wrong amounts'")).says(0, &["Held", "3 rows"]);
+    acme.run(&format!("{approver} waybill job give-up a --reason 'wrong amounts'")).says(0, &["On hold", "3 rows"]);
     sql(&acme, "UPDATE source.payments SET amount = 12 WHERE id = 2");
     acme.tells(&acme.create("c"), "job approve").await?.says(0, &["12 in 1 row"]);
     acme.run("waybill status").says(4, &["Incomplete: acme"]);
@@ -83,9 +83,9 @@ async fn an_edit_cannot_take_its_period_from_a_scheduled_job() -> anyhow::Result
     acme.set_query("SELECT :period_start AS since, :period_end AS until");
     acme.rule("acme", "[[destination.schedule]]\nname = 'yearly'\ncron = '0 0 1 1 *'");
     acme.serve(&["acme"]).await?.stop();
-    let job = acme.ok("waybill destination run acme --json").json()["job"].clone();
+    let job = acme.ok("waybill partner run acme --json").json()["job"].clone();
     acme.run(&format!("waybill job edit {job} --version 1 --scope period_start=a --scope period_end=b"))
-        .says(4, &["in no file"]);
+        .says(4, &["NotChanged", "period_start"]);
     Ok(())
 }
 
@@ -108,13 +108,13 @@ async fn a_refusal_of_one_copy_lets_no_row_leave_again_while_the_other_copy_stan
     let code = &acme.ok("waybill job resend a --name second.csv --reason lost --json").json()["plan_code"];
     acme.run(&format!("waybill job resend a --name third.csv --reason lost --confirm {code}"))
         .says(4, &["PlanChanged"]);
-    acme.until("waybill job preview a/resend-1", "This is a second copy").await?.omits(&["as in the last"]);
+    acme.until("waybill job preview a/resend-1", "second copy").await?.omits(&["in line with"]);
     let refusal = format!("{} waybill job give-up a/resend-1 --dry-run", approver.environment());
-    acme.run(&refusal).says(0, &["would give the delivery up"]).omits(&["Held", "broke off"]);
+    acme.run(&refusal).says(0, &["--confirm"]).omits(&["On hold", "interrupted"]);
 
     approve("a/resend-1").await?;
     acme.server.put("/a.csv.ack", "NO a")?;
-    acme.until("waybill job explain a", "Send none of its rows again").await?.omits(&["job retry"]);
+    acme.until("waybill job explain a", "Send none").await?.omits(&["job retry"]);
     acme.run("waybill job retry a --reason mended").says(4, &["AlreadyDelivered"]);
     acme.run("waybill row resend --job a --reason mended").says(4, &["OtherCopy", "a/resend-1", "--anyway"]);
     acme.run("waybill row resend --job a --anyway --reason 'they have no copy'").says(0, &["2 rows"]);

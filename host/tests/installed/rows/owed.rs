@@ -19,9 +19,9 @@ async fn a_limit_is_noticed_and_moves_no_time_and_max_rows_lets_the_rest_follow(
     acme.edit(DESTINATIONS, " LIMIT 2", "");
     let _host = edited(&acme, host, "row_key =", "max_rows = 3\nrow_key =").await?;
     assert_eq!((next_file(&acme, "b").await?, state(&acme, "b").as_str()), (vec![3, 4, 5], "rows_to_follow"));
-    acme.run("waybill destination show acme").says(0, &["Delivered until", "1970", "2 due for the next file"]);
+    acme.run("waybill partner show acme").says(0, &["Watermark", "1970", "2 rows are owed (waiting"]);
     assert_eq!((next_file(&acme, "c").await?, state(&acme, "b").as_str()), (vec![6, 7], "delivered"));
-    acme.run("waybill doctor").omits(&["its LIMIT allows"]);
+    acme.run("waybill doctor").omits(&["rows_limited"]);
     Ok(())
 }
 
@@ -37,7 +37,7 @@ async fn a_canceled_empty_export_moves_no_time_and_a_backlog_closes_when_its_row
     acme.becomes(&acme.create("broken"), "Failed/BuildFailed").await?;
     sql(&acme, "ALTER TABLE source.payments RENAME total TO amount");
     assert_eq!((next_file(&acme, "a").await?, state(&acme, "broken").as_str()), (vec![1, 2], "rows_settled"));
-    acme.run("waybill job replace-unsent --destination acme --reason again --dry-run").omits(&["broken"]);
+    acme.run("waybill job retry --destination acme --reason again --dry-run").omits(&["broken"]);
     Ok(())
 }
 
@@ -49,10 +49,10 @@ async fn row_03_rows_that_the_query_no_longer_returns_stay_owed_until_they_arriv
     acme.unsent("a").await?;
     sql(&acme, "UPDATE source.payments SET amount = 0 WHERE id = 2");
     assert_eq!(next_file(&acme, "b").await?, [1]);
-    acme.run("waybill job explain a").says(0, &["1 no longer returned by the query", "job give-up a"]);
-    acme.run("waybill job give-up a --rows written-off --reason withdrawn").says(0, &["no later file: 1 row"]);
+    acme.run("waybill job explain a").says(0, &["1 row is owed (no longer returned", "job give-up a"]);
+    acme.run("waybill job give-up a --rows written-off --reason withdrawn").says(0, &["later files: 1 row"]);
 
-    acme.ok("waybill row release acme 1 --reason bounced");
+    acme.ok("waybill row resend acme 1 --reason bounced");
     sql(&acme, "UPDATE source.payments SET amount = 0");
     add(&acme, 3);
     assert_eq!((next_file(&acme, "c").await?, state(&acme, "b").as_str()), (vec![3], "rows_owed"));
@@ -70,16 +70,12 @@ async fn an_empty_replacement_does_not_close_a_file_that_had_rows_and_a_dismisse
     acme.set_query("SELECT id FROM today");
     let _host = acme.host().await?;
     acme.unsent("mailed").await?;
-    acme.ok("waybill job dismiss mailed --reason mailed");
+    acme.ok("waybill job give-up mailed --reason mailed");
     acme.unsent("monday").await?;
-    acme.run("waybill job replace-unsent --destination acme --reason again --dry-run")
-        .says(0, &["monday"])
-        .omits(&["mailed"]);
+    acme.run("waybill job retry --destination acme --reason again --dry-run").says(0, &["monday"]).omits(&["mailed"]);
     sql(&acme, "DELETE FROM today");
-    acme.run("waybill job replace monday --reason again --wait");
-    acme.run("waybill status")
-        .says(4, &["Failed: acme", "It was rejected.", "monday"])
-        .omits(&["It had nothing to send"]);
+    acme.run("waybill job retry monday --reason again --wait");
+    acme.run("waybill status").says(4, &["Failed: acme", "rejected", "monday"]).omits(&["It had nothing to send"]);
     Ok(())
 }
 
@@ -93,8 +89,10 @@ async fn row_03_a_balance_finds_late_rows_each_day_and_a_person_sends_them_or_wr
         "INSERT INTO source.payments VALUES (3, 7, now() - interval '10 days'), (4, 5, now() + interval '1 day')",
     );
     sql(&acme, "UPDATE source.payments SET amount = 11 WHERE id = 1");
-    acme.run("waybill row balance acme")
-        .says(4, &["2 delivered (20 EUR)", "2 owed (12 EUR)", "1 older than", "sent as 10 EUR", "now has 11 EUR"]);
+    acme.run("waybill partner balance acme").says(
+        4,
+        &["2 delivered (total 20 EUR)", "2 owed (total 12 EUR)", "1 older than", "amount 10 EUR", "has 11 EUR"],
+    );
     assert_eq!(next_file(&acme, "b").await?, [4]);
     browse(&acme, &acme.admin.url, &acme.admin.token, "balance");
     assert_eq!(next_file(&acme, "c").await?, [3]);
@@ -104,11 +102,11 @@ async fn row_03_a_balance_finds_late_rows_each_day_and_a_person_sends_them_or_wr
     acme.database.pass("25 hours").await?;
     acme.until("waybill row owed acme", "older than").await?;
     acme.run("waybill doctor").says(4, &["rows_missed"]);
-    acme.ok("waybill row release acme 6 --reason due");
+    acme.ok("waybill row resend acme 6 --reason due");
     assert_eq!(next_file(&acme, "d").await?, [6]);
-    acme.run("waybill row balance acme --back 1d").says(4, &["1 older than"]);
-    acme.run("waybill row balance acme --write-off --reason paid").says(0, &["Wrote off 1 row"]);
-    acme.run("waybill row balance acme").says(0, &["5 delivered", "0 owed", "1 skipped or written off"]);
+    acme.run("waybill partner balance acme --back 1d").says(4, &["1 row is owed (older"]);
+    acme.run("waybill partner balance acme --write-off --reason paid").says(0, &["WrittenOff", " 1 row"]);
+    acme.run("waybill partner balance acme").says(0, &["5 delivered", "0 owed", "1 skipped"]);
 
     let (reader, keys) =
         (acme.client("reader --role reader"), (1..=10_000).map(|id| id.to_string()).collect::<Vec<_>>());
@@ -132,7 +130,7 @@ async fn row_03_the_rows_of_a_skipped_small_export_follow_and_a_widened_filter_i
     acme.run("waybill status").omits(&["It had nothing to send"]);
     add(&acme, 3);
     assert_eq!((state(&acme, "small").as_str(), next_file(&acme, "a").await?), ("rows_to_follow", vec![1, 3]));
-    acme.ok("waybill row balance acme");
+    acme.ok("waybill partner balance acme");
     let _host = edited(&acme, host, "amount > 0", "amount >= 0").await?;
-    acme.until("waybill row owed acme", "1 older than").await.map(drop)
+    acme.until("waybill row owed acme", "1 row is owed (older").await.map(drop)
 }

@@ -38,7 +38,7 @@ async fn row_01_rows_of_a_failed_file_leave_in_the_next_file_or_in_its_kept_copy
 
     // The partner never got the first file after all.
     acme.server.collect("/a.csv");
-    acme.ok(&format!("waybill job correct a --from completed --to failed {DECIDED}"));
+    acme.ok(&format!("waybill job settle a --outcome not-delivered --anyway {DECIDED}"));
     assert_eq!(next_file(&acme, "f").await?, [1, 2]);
     acme.run("waybill job create --destination acme --file waybill.toml").says(4, &[]);
     Ok(())
@@ -56,9 +56,9 @@ async fn row_01_an_unknown_outcome_keeps_its_rows_and_their_newer_versions_until
     assert_eq!(next_file(&acme, "b").await?, [3]);
     let replacement = acme.replace(&first, "--cannot-upload surely");
     acme.becomes(&replacement, "Failed/BuildFailed").await?;
-    acme.explain(&replacement).says(0, &["gives only 1 of those 2"]);
+    acme.explain(&replacement).says(0, &["1 of those 2"]);
 
-    acme.ok(&format!("waybill job reconcile {first} --outcome not-delivered {DECIDED}"));
+    acme.ok(&format!("waybill job settle {first} --outcome not-delivered {DECIDED}"));
     acme.delivered("c").await?;
     assert_eq!(lines(&acme, "c"), ["1,11", "2,10"]);
 
@@ -92,13 +92,13 @@ async fn a_file_that_waits_holds_its_rows_until_it_is_canceled_or_they_turn_out_
     add(&acme, 7);
     sql(&acme, "INSERT INTO source.payments VALUES (8), (9)");
     let misjudged = unknown(&acme, "d").await?;
-    acme.ok(&format!("waybill job reconcile {misjudged} --outcome not-delivered {DECIDED}"));
+    acme.ok(&format!("waybill job settle {misjudged} --outcome not-delivered {DECIDED}"));
     sql(&acme, "DELETE FROM source.payments WHERE id > 7");
     add(&acme, 10);
     let waiting = acme.create("e");
     acme.tells(&waiting, "job approve").await?;
     acme.ok(&format!(
-        "waybill job correct d --from failed --to completed {DECIDED}; waybill job approve e --reason fine"
+        "waybill job settle d --outcome delivered --anyway {DECIDED}; waybill job approve e --reason fine"
     ));
     acme.becomes(&waiting, "Rejected").await?;
     sql(&acme, "INSERT INTO source.payments VALUES (8), (11), (12)");
@@ -120,14 +120,14 @@ async fn row_02_an_older_version_is_not_sent_again_and_a_bad_key_fails_the_build
     sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 40000) UNION ALL SELECT 1");
     let twice = acme.create("twice");
     acme.becomes(&twice, "Failed/BuildFailed").await?;
-    acme.explain(&twice).says(0, &["rows 1 and 2 have the same key (id)"]);
+    acme.explain(&twice).says(0, &["rows 1 and 2", "(id)", "row_key"]);
     sql(
         &acme,
         "UPDATE source.payments SET id = NULL WHERE ctid = (SELECT max(ctid) FROM source.payments WHERE id = 1)",
     );
     let missing = acme.create("missing");
     acme.becomes(&missing, "Failed/BuildFailed").await?;
-    acme.explain(&missing).says(0, &["row 40001 has no key"]);
+    acme.explain(&missing).says(0, &["row 40001", "null"]);
     sql(&acme, "DELETE FROM source.payments WHERE id IS NULL");
     assert_eq!(next_file(&acme, "c").await?, (3..=40000).collect::<Vec<_>>());
     Ok(())
@@ -143,10 +143,10 @@ async fn single_rows_are_told_apart_among_thousands() -> anyhow::Result<()> {
         sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 3000)");
         assert_eq!(next_file(&acme, "b").await?, (3..=3000).collect::<Vec<_>>());
         sql(&acme, "INSERT INTO source.payments VALUES (0); UPDATE source.payments SET amount = 11 WHERE id = 2000");
-        acme.ok("waybill row release acme 700 --reason bounced");
+        acme.ok("waybill row resend acme 700 --reason bounced");
         assert_eq!(next_file(&acme, "c").await?, due);
         sql(&acme, "DELETE FROM source.payments; INSERT INTO source.payments SELECT generate_series(3001, 6000)");
-        acme.run("waybill row skip acme --reason moved").says(0, &["Recorded 3,000 rows"]);
+        acme.run("waybill row skip acme --reason moved").says(0, &["Skipped:", " 3,000 rows"]);
         assert_eq!(next_file(&acme, "d").await?, NONE);
     }
     Ok(())
@@ -163,15 +163,15 @@ async fn a_set_that_is_given_up_returns_the_rows_of_the_parts_that_did_not_leave
     sql(&acme, "INSERT INTO source.payments VALUES (0), (3), (4), (5), (6)");
     acme.server.put("/b-2.csv", "a stranger's file")?;
     acme.create("b");
-    acme.tells("b", "Once the file that is in the way is gone").await?.says(0, &["1 of 3 files"]);
+    acme.tells("b", "--file-removed").await?.says(0, &["1 of 3 files"]);
     add(&acme, 7);
     acme.delivered("c").await?;
     assert_eq!([ids(&acme, "b-1"), ids(&acme, "c-1")], [vec![0, 3], vec![7]]);
 
-    acme.run("waybill job give-up b --rows owed --reason blocked").says(0, &["files that did arrive count as sent"]);
+    acme.run("waybill job give-up b --rows owed --reason blocked").says(0, &["row resend --job"]);
     acme.delivered("d").await?;
     assert_eq!([ids(&acme, "d-1"), ids(&acme, "d-2")], [vec![4, 5], vec![6]]);
-    acme.run("waybill row release --job b --reason discarded").says(0, &["Released 2 rows"]);
+    acme.run("waybill row resend --job b --reason discarded").says(0, &["Marked 2 rows"]);
     Ok(())
 }
 
@@ -188,12 +188,14 @@ async fn a_template_counts_the_rows_that_leave_and_a_host_without_the_key_sends_
     std::fs::write(acme.path(DESTINATIONS), plain)?;
     acme.add("feed", &login(&Reach::in_process(&acme.server, &acme.path(""))?), &[KEEPS, REUSED]);
     acme.edit("partners/feed/destinations.toml", "all_rows = true", "all_rows = true\nrow_key = ['id']\nsend = 'once'");
-    assert!(acme.run("waybill plugin inspect partners/feed; rm -r partners/feed").said.contains("would be lost"));
+    assert!(
+        acme.run("waybill plugin inspect partners/feed; rm -r partners/feed").said.contains("remove `overwrites_last`")
+    );
 
     acme.ok("cp -r partners old; sed -i '/^row_key/d; /^send/d' old/acme/destinations.toml");
     let current = acme.host().await?;
     let outdated = acme.start("WAYBILL_PARTNERS=old exec waybill serve")?;
-    outdated.logs("differs from the one in force").await?;
+    outdated.logs("differs from the active one").await?;
     assert_eq!(next_file(&acme, "a").await?, [1, 2]);
     for id in 3..7 {
         add(&acme, id);
@@ -204,6 +206,6 @@ async fn a_template_counts_the_rows_that_leave_and_a_host_without_the_key_sends_
     current.stop();
     outdated.stop();
     let alone = acme.start("WAYBILL_PARTNERS=old exec waybill serve")?;
-    alone.logs("differs from the one in force").await?;
+    alone.logs("differs from the active one").await?;
     Ok(())
 }

@@ -24,10 +24,10 @@ async fn neither_a_period_nor_the_delivered_time_passes_what_a_standby_has_repla
     std::fs::write(acme.path("partners/acme/from"), &standby)?;
     pair.pause_standby().await?;
     write("on", "INSERT INTO source.payments VALUES (3)");
-    acme.tells(&acme.create("b"), "reads another database").await?;
-    acme.ok("waybill row confirm acme --answer yes --reason moved");
+    acme.tells(&acme.create("b"), "different database").await?;
+    acme.ok("waybill partner resume acme --answer yes --reason moved");
     acme.becomes("b", "Completed").await?;
-    acme.run("waybill partner check acme").says(0, &["has the changes only up to"]);
+    acme.run("waybill partner check acme").says(0, &["current as of"]);
     pair.resume_standby().await?;
     write("remote_apply", "INSERT INTO source.payments VALUES (4)");
     assert_eq!(next_file(&acme, "c").await?, [3, 4]);
@@ -37,7 +37,7 @@ async fn neither_a_period_nor_the_delivered_time_passes_what_a_standby_has_repla
     write("on", "INSERT INTO source.payments VALUES (5)");
     let now = acme.ok("psql $DB -Atc \"SELECT to_json(now()) #>> '{}'\"").stdout;
     acme.ok(&format!("waybill job create --destination acme --key d --scope period_end={}", now.trim()));
-    acme.tells("d", "has not caught up").await?;
+    acme.tells("d", "not caught up").await?;
     pair.resume_standby().await?;
     acme.becomes("d", "Completed").await?;
     assert_eq!(ids(&acme, "d"), [5]);

@@ -8,7 +8,7 @@ use super::{DESTINATIONS, MANIFEST, add, dump_while_stopped, edited, next_file, 
 use crate::answers::{BY_FILE, read_answers};
 use crate::database::recoveries::{recover, restore};
 
-const GREEN: &str = "Nothing needs a person";
+const GREEN: &str = "Nothing needs attention";
 /// Without this, the status reports that the tests' database runs without fsync.
 const SNOOZE_FSYNC: &str = "waybill doctor snooze database_settings --for 1d --reason tests";
 
@@ -23,7 +23,7 @@ async fn after(acme: &SftpPartner, host: Process, interval: &str) -> anyhow::Res
     host.stop();
     acme.database.pass(interval).await?;
     let host = acme.serve(&["acme"]).await?;
-    acme.until("waybill doctor", "against the database").await?;
+    acme.until("waybill doctor", "clock differs").await?;
     acme.ok(&format!("{SNOOZE_FSYNC}; waybill doctor snooze clock --for 1d --reason tests"));
     Ok(host)
 }
@@ -67,7 +67,7 @@ async fn prb_02_a_lost_schedule_and_an_answer_that_never_comes_still_need_a_pers
     let host = edited(&acme, host, SCHEDULE, "").await?;
 
     let _host = after(&acme, host, "406 days").await?;
-    let status = acme.until("waybill status", "The answer to b, a is more than a week overdue").await?;
+    let status = acme.until("waybill status", "deliveries: b, a.").await?;
     status.says(4, &["acme, yearly", "was removed"]);
     acme.ok("waybill job give-up --destination acme --schedule yearly --reason 'no longer wanted'");
     for key in ["a", "b"] {
@@ -118,12 +118,12 @@ async fn a_tenant_learns_of_its_refused_settings_and_of_jobs_that_wait_for_its_l
 
     acme.edit(DESTINATIONS, "row_key = ['id']", "row_kye = ['id']");
     acme.until("waybill status", "row_kye").await?;
-    let findings = own.get("/v1/attention").is(200, &["acme: its changed settings are not in force"]);
+    let findings = own.get("/v1/attention").is(200, &["acme: the new settings"]);
     assert!(!findings.text.contains("row_kye"), "{}", findings.text);
     other.get("/v1/attention").is(200, &["\"findings\":[]"]);
     let as_tenant = |command: &str| acme.run(&format!("{} {command}", own.environment()));
     as_tenant("waybill partner list").says(0, &["refused"]).omits(&["ready", "row_kye"]);
-    as_tenant("waybill status").says(4, &["Pass this on to an administrator"]).omits(&["waybill doctor"]);
+    as_tenant("waybill status").says(4, &["Pass this on"]).omits(&["waybill doctor"]);
     acme.run(&format!("waybill status --tenant {tenant} --destination acme")).says(4, &["row_kye", "waybill doctor"]);
     let of_birch = acme.run("waybill status --tenant birch --destination birch-bank").stdout;
     assert!(of_birch.contains("Last 30 days") && !of_birch.contains("row_kye"), "{of_birch}");
@@ -140,17 +140,17 @@ async fn a_tenant_learns_of_its_refused_settings_and_of_jobs_that_wait_for_its_l
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn prb_02_a_key_that_may_be_reused_needs_a_person_until_they_accept_that_for_these_settings() -> anyhow::Result<()>
 {
-    const DOUBT: &str = "If their keys were reused";
+    const DOUBT: &str = "keys were reused";
     const ACCEPT: &str = "waybill doctor snooze balance_failed --for 100y --reason 'it was only corrected'";
     let acme = quiet(with_margin("once", "amount = 'amount'", "balance = '30d'").await?);
     let mut host = acme.host().await?;
     acme.delivered("a").await?;
     for id in [1, 2] {
         sql(&acme, &format!("UPDATE source.payments SET amount = 99 WHERE id = {id}"));
-        acme.run("waybill partner balance acme").says(0, &["The changed rows need a person"]);
+        acme.run("waybill partner balance acme").says(0, &["waybill doctor"]);
         acme.run("waybill status").says(4, &["Not balanced: acme", DOUBT]);
         acme.ok(ACCEPT);
-        acme.ok("waybill partner balance acme").omits(&["need a person"]);
+        acme.ok("waybill partner balance acme").omits(&["waybill doctor"]);
         host = after(&acme, host, "5 days").await?;
         acme.until("waybill status", GREEN).await?;
     }
@@ -173,7 +173,7 @@ async fn prb_02_a_refused_file_still_needs_a_person_after_it_is_settled_as_deliv
     acme.collects("a.csv");
     acme.becomes(&acme.create("a"), "OutcomeUnknown").await?;
     acme.ok("waybill answer add --job a --result refused --reason phoned");
-    acme.until("waybill job explain a", "then record it as not delivered").await?;
+    acme.until("waybill job explain a", "settle the job as not delivered").await?;
     acme.ok("waybill job settle a --outcome delivered --evidence 'their log' --reason 'they got it'");
     acme.run("waybill status").says(4, &["Disputed: acme"]);
     acme.ok("waybill job retry a --reason corrected");
@@ -190,7 +190,7 @@ async fn rows_that_a_balance_found_for_the_next_file_can_be_written_off_after_re
     add(&acme, 3);
     acme.ok("waybill partner balance acme; waybill partner retire acme --reason ended");
     acme.run("waybill status").says(4, &["Retired, not finished"]);
-    acme.run("waybill partner balance acme --write-off --reason ended").says(0, &["Wrote off 1 row"]);
+    acme.run("waybill partner balance acme --write-off --reason ended").says(0, &["WrittenOff", " 1 row"]);
     acme.until("waybill status", GREEN).await.map(drop)
 }
 
@@ -207,7 +207,7 @@ async fn prb_01_a_job_that_a_restore_has_lost_needs_a_person_until_it_is_created
 
     let _host = restore(&acme).await?;
     recover(&acme).says(0, &["wanted"]);
-    acme.run("waybill status").says(4, &["A restore has lost wanted before"]);
+    acme.run("waybill status").says(4, &["Lost in a restore: acme", ": wanted."]);
     acme.delivered("wanted").await?;
     acme.until("waybill status", GREEN).await.map(drop)
 }

@@ -13,33 +13,33 @@ async fn previews_and_explanations_say_which_rows_leave_and_which_arrived_twice(
     let host = acme.host().await?;
     acme.delivered("a").await?;
     add(&acme, 3);
-    acme.run("waybill destination preview acme").says(0, &["1 row,", "3,10", "withholds 2 rows"]);
-    acme.run("waybill destination sample acme").says(0, &["Rows that have left are shown too"]);
-    acme.run("waybill destination run acme --dry-run").says(0, &["except those that have left"]);
+    acme.run("waybill partner preview acme").says(0, &["1 row,", "3,10", "omits 2 rows"]);
+    acme.run("waybill partner preview acme --rows 10").says(0, &["already sent"]);
+    acme.run("waybill partner run acme --dry-run").says(0, &["except those"]);
     assert_eq!((acme.count("row_batches"), acme.count("row_entries")), (1, 2));
 
     add(&acme, 5);
     acme.server.once(When::Before, Action::Link, Fault::CutThen(Gate::default()));
     acme.becomes(&acme.create("b"), "OutcomeUnknown").await?;
-    acme.explain("b").says(0, &["took 2 rows; 2 more went into earlier files"]);
-    acme.ok(&format!("waybill job reconcile b --outcome not-delivered {DECIDED}"));
-    acme.run("waybill job explain b").says(0, &["Its rows go into the next file"]);
+    acme.explain("b").says(0, &["selected 2 rows", "2 already in"]);
+    acme.ok(&format!("waybill job settle b --outcome not-delivered {DECIDED}"));
+    acme.run("waybill job explain b").says(0, &["rows go into the next file"]);
     sql(&acme, "INSERT INTO source.payments VALUES (0), (4)");
     acme.delivered("c").await?;
     assert_eq!(ids(&acme, "c"), [0, 3, 4, 5]);
-    acme.run("waybill job explain b").says(0, &["None of its rows is owed", "The delivery c"]).omits(&["Next:"]);
+    acme.run("waybill job explain b").says(0, &["None of its rows", "later delivery c"]).omits(&["Next:"]);
 
-    acme.run(&format!("waybill job correct b --from failed --to completed {DECIDED}"))
-        .says(0, &["2 rows arrived twice", "Rows 1, 2 of b.csv are rows 2, 4 of c.csv, in the delivery c"]);
-    acme.run("waybill job explain c").says(0, &["Rows 2, 4 of c.csv are rows 1, 2 of b.csv"]);
+    acme.run(&format!("waybill job settle b --outcome delivered --anyway {DECIDED}"))
+        .says(0, &["2 rows arrived twice", "1, 2 of b.csv", "2, 4 of c.csv", "“c”"]);
+    acme.run("waybill job explain c").says(0, &["2, 4 of c.csv", "1, 2 of b.csv", "“b”"]);
     acme.run("waybill job show c --json").says(0, &[r#""arrived_twice": 2"#, r#""other_row": 2"#]);
     acme.run("waybill job show a --json").says(0, &[r#""arrived_twice": 0"#]);
 
     host.stop();
     add(&acme, 1);
-    acme.run("waybill destination preview acme").says(4, &["have the same key (id)"]);
+    acme.run("waybill partner preview acme").says(4, &["BuildFailed", "(id)", "row_key"]);
     acme.edit(DESTINATIONS, "['id']", "['number']");
-    acme.run("waybill partner check acme").says(4, &["its row_key names the column \"number\""]);
+    acme.run("waybill partner check acme").says(4, &["CONTRADICTS", "row_key", "\"number\""]);
     Ok(())
 }
 
@@ -53,22 +53,22 @@ async fn a_purge_forgets_only_settled_rows_and_a_restore_names_the_record_that_w
     acme.server.once(When::Before, Action::Link, Fault::CutThen(Gate::default()));
     let unknown = acme.create("b");
     acme.becomes(&unknown, "OutcomeUnknown").await?;
-    acme.run("waybill job explain b").says(0, &["Its rows are held until its outcome is settled"]);
+    acme.run("waybill job explain b").says(0, &["unconfirmed"]);
     sql(&acme, "INSERT INTO source.payments VALUES (4), (5)");
     acme.delivered("c").await?;
     let purge = "waybill purge --admin-url $DB";
-    acme.until(&format!("{purge} --dry-run"), "2 rows would be removed").await?;
+    acme.until(&format!("{purge} --dry-run"), " 2 rows").await?;
     assert_eq!(acme.count("row_entries"), 5);
-    acme.run(purge).says(0, &["2 rows was removed", "it leaves again"]);
-    acme.run("waybill destination preview acme").says(0, &["1,10", "2,10", "withholds 3 rows"]);
+    acme.run(purge).says(0, &["Purged", " 2 rows", "sent again"]);
+    acme.run("waybill partner preview acme").says(0, &["1,10", "2,10", "omits 3 rows"]);
 
     host.stop();
     acme.ok("waybill database restored --reason snapshot");
-    acme.run(purge).says(4, &["nothing is purged"]);
+    acme.run(purge).says(4, &["recovery mode"]);
     let waits = ["waybill partner resume acme --rows-complete --reason", "waybill row skip"];
     acme.run("waybill database accept --all --lost an-hour --dry-run").says(0, &waits);
     acme.run("waybill database accept --all --lost an-hour").says(0, &waits);
     acme.run("waybill database show").says(0, &waits);
-    acme.run("waybill doctor").says(4, &["rows_held", "rows that left after the backup"]);
+    acme.run("waybill doctor").says(4, &["rows_held", "after the backup"]);
     Ok(())
 }

@@ -20,7 +20,7 @@ async fn a_write_off_a_skip_and_its_undoing_survive_a_restore() -> anyhow::Resul
     host.stop();
 
     let _host = restore(&acme).await?;
-    recover(&acme).says(0, &["write-off or skip of 4 rows"]).omits(&["are disabled", "a mistake"]);
+    recover(&acme).says(0, &["4 rows as written off"]).omits(&["are disabled", "a mistake"]);
     add(&acme, 4);
     assert_eq!(next_file(&acme, "b").await?, [4, 5]);
     acme.run("waybill row find 1").says(0, &["paid by hand"]);
@@ -41,13 +41,33 @@ async fn the_rest_of_a_partly_sent_release_is_owed_after_a_restore() -> anyhow::
 
     add(&acme, 2);
     let _host = restore(&acme).await?;
-    recover(&acme).says(0, &["1 forgotten file"]).omits(&["mislaid"]);
+    recover(&acme).says(0, &["1 delivery record"]).omits(&["mislaid"]);
     assert_eq!(super::state(&acme, "a"), "rows_owed");
     assert_eq!(acme.ok("waybill job explain a --json").json()["recommended"]["action"]["kind"], "list_owed_rows");
     add(&acme, 3);
     assert_eq!(next_file(&acme, "c").await?, [3]);
     acme.ok("waybill row resend acme 2 --reason 'they lack it'");
     assert_eq!((next_file(&acme, "d").await?, super::state(&acme, "a").as_str()), (vec![2], "delivered"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_resend_is_remembered_although_a_restore_leaves_the_first_file_unconfirmed() -> anyhow::Result<()> {
+    const SETTLE: &str = "waybill job settle a --outcome delivered --evidence 'their log' --reason phoned";
+    let acme = payments(&[], "once", "").await?;
+    let host = acme.host().await?;
+    acme.collects("a.csv");
+    acme.becomes(&acme.create("a"), "OutcomeUnknown").await?;
+    let host = dump_while_stopped(&acme, host).await?;
+    acme.ok(&format!("{SETTLE}; waybill row resend acme 1 --reason mislaid"));
+    assert_eq!(next_file(&acme, "b").await?, [1]);
+    acme.until("cat data/journal-*/*.jsonl", "resend_rows").await?;
+    host.stop();
+
+    let _host = restore(&acme).await?;
+    recover(&acme).says(0, &[]);
+    acme.ok(SETTLE);
+    acme.run("waybill row find 1").says(0, &["a.csv", "b.csv", "before the restore"]).omits(&["twice"]);
     Ok(())
 }
 
@@ -81,7 +101,7 @@ async fn a_renamed_query_keeps_its_write_offs_and_a_new_key_counts_them_and_wait
     assert_eq!(next_file(&acme, "b").await?, [3]);
 
     let _host = edited(&acme, host, "row_key = ['id']", "row_key = ['id', 'amount']").await?;
-    acme.run("waybill partner resume acme").says(4, &["Their number is 2"]);
+    acme.run("waybill partner resume acme").says(4, &["(2 in total)"]);
     Ok(())
 }
 
@@ -94,7 +114,7 @@ async fn a_build_that_reaches_back_for_one_row_sends_no_other_old_row() -> anyho
     add(&acme, 6);
     acme.ok("waybill row resend acme 1 --reason returned");
     assert_eq!(next_file(&acme, "b").await?, [1, 6]);
-    assert!(acme.run("waybill row owed acme").said.contains("3 older than"));
+    assert!(acme.run("waybill row owed acme").said.contains("3 rows are owed (older"));
     acme.ok("waybill row resend acme 4 --reason due");
     assert_eq!(next_file(&acme, "c").await?, [4]);
     Ok(())
@@ -110,7 +130,7 @@ async fn jobs_wait_after_a_skip_whose_keys_have_lost_their_zeros() -> anyhow::Re
         |keys: &str| acme.run(&format!("printf '{keys}' >keys; waybill row skip acme --keys keys --reason paid"));
     skip(r"2\n10\n").says(0, &["“2”", "--rows-complete"]);
     acme.tells(&acme.create("a"), "--rows-complete").await?;
-    skip(r"02\n").says(0, &["Recorded 1 row"]);
+    skip(r"02\n").says(0, &["Skipped:", " 1 row"]);
     acme.ok("waybill partner resume acme --rows-complete --reason corrected");
     acme.becomes("a", "Completed").await?;
     assert_eq!(ids(&acme, "a"), [1]);
@@ -133,7 +153,7 @@ async fn a_refused_row_stays_written_off_when_the_whole_file_is_refused_and_afte
     host.stop();
 
     let _host = restore(&acme).await?;
-    recover(&acme).says(0, &["skip of 1 row"]);
-    acme.run("waybill row find 2").says(0, &["paid by hand"]).omits(&["released"]);
+    recover(&acme).says(0, &["1 row as written off"]);
+    acme.run("waybill row find 2").says(0, &["paid by hand"]).omits(&["resending"]);
     Ok(())
 }

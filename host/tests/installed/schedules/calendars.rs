@@ -46,13 +46,12 @@ async fn a_changed_calendar_moves_runs_and_expected_files_and_gives_names_and_te
     acme.rule("acme", &format!("{CALENDAR}{schedule}\n{expected}"));
 
     let inspect = "waybill plugin inspect partners/acme";
-    acme.run(inspect).says(4, &["destinations.toml line", "days-off.csv cannot be read"]);
+    acme.run(inspect).says(4, &["destinations.toml line", "days-off.csv", "os error 2"]);
     acme.ok(&format!("printf 'date\\n2020-12-25\\n03/04/2020\\n' >{DAYS_OFF}"));
-    acme.run(inspect).says(4, &["days-off.csv line 3", "no valid date"]);
+    acme.run(inspect).says(4, &["days-off.csv line 3"]);
     acme.edit(DAYS_OFF, "03/04/2020", "");
-    acme.run(inspect).says(0, &["no date after 2020"]);
-    for (scope, why) in [("area = 'north'", "needs the parameter region"), ("region = '../n'", "only `-`, `_` and `.`")]
-    {
+    acme.run(inspect).says(0, &["after 2020"]);
+    for (scope, why) in [("area = 'north'", "parameter region"), ("region = '../n'", "only `-`, `_` and `.`")] {
         acme.edit(DESTINATIONS, "region = 'north'", scope);
         acme.run(inspect).says(4, &[why]);
         acme.edit(DESTINATIONS, scope, "region = 'north'");
@@ -60,16 +59,16 @@ async fn a_changed_calendar_moves_runs_and_expected_files_and_gives_names_and_te
 
     let api_host = ApiHost::of(acme, "").await?;
     let (acme, api) = (&api_host.acme, &api_host.admin);
-    acme.until("waybill schedule list", &day(5).to_string()).await?.says(0, &["no date after 2020"]);
+    acme.until("waybill schedule list", &day(5).to_string()).await?.says(0, &["after 2020"]);
     acme.until("waybill doctor", "calendar_ends").await?;
 
     // Both runs move to one moment, and the expected file the other way.
     save(acme, &[day(4), day(5), day(500)])?;
-    acme.until("waybill schedule list", &format!("{}T00:00", day(3))).await?.says(0, &["the working day before"]);
+    acme.until("waybill partner show acme --runs 3", &format!("{}T00:00", day(3))).await?.says(0, &["day before"]);
     let listed = api.get("/v1/schedules").json[0].clone();
     assert_eq!((&listed["on_day_off"], &listed["warnings"]), (&json!("before"), &json!([])));
     assert!(listed["next_runs"][1].as_str().unwrap() > day(300).to_string().as_str(), "{listed}");
-    api.get("/partners/acme?tab=schedule").is(200, &["the working day before", "the working day after"]);
+    api.get("/partners/acme?tab=schedule").is(200, &["day before", "day after"]);
     acme.run("waybill audit --target acme").says(0, &["calendar.2020 removed"]);
     let planned = |days| acme.run(&format!("waybill status {} --json", day(days))).json()["days"][0]["files"].clone();
     assert_eq!([3, 4, 5, 6].map(|days| planned(days).as_array().unwrap().len()), [1, 0, 0, 1]);
@@ -83,7 +82,7 @@ async fn a_changed_calendar_moves_runs_and_expected_files_and_gives_names_and_te
     save(acme, &(1..=5).map(day).filter(|one| *one > passed.date()).collect::<Vec<_>>())?;
     more_files(acme, 2).await?;
     save(acme, &[day(500)])?;
-    acme.until("waybill schedule list", &format!("{}T00:00:00", day(4))).await?;
+    acme.until("waybill partner show acme --runs 3", &format!("{}T00:00:00", day(4))).await?;
     assert_one_chain(acme, &[]).await?;
     let first = acme.server.names_in("/").into_iter().min().unwrap();
     let text = String::from_utf8(acme.server.read(&format!("/{first}")).unwrap())?;
@@ -103,7 +102,7 @@ async fn a_changed_calendar_moves_runs_and_expected_files_and_gives_names_and_te
 async fn a_name_takes_milliseconds_and_only_plain_parameters() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit(MANIFEST, "{key}.csv", "{scope.country}_{date:%s%3f}.csv");
-    acme.run("waybill plugin inspect partners/acme").says(4, &["needs the parameter country", "add it to `scope`"]);
+    acme.run("waybill plugin inspect partners/acme").says(4, &["parameter country", "`scope`"]);
     acme.rule("acme", "scope = ['country']");
     let _host = acme.host().await?;
 
@@ -118,7 +117,7 @@ async fn a_name_takes_milliseconds_and_only_plain_parameters() -> anyhow::Result
     let add = "waybill partner add other --to . --from-env DB --sql 'SELECT :tenant' --no-check --schedule 06:00";
     let name = "--file-name '{scope.region}-{period_start}-{date+1wd:%d%m}.csv'";
     acme.run(&format!("{add} --file-name '{{date+1w}}.csv'")).says(2, &["{date+1wd}"]);
-    acme.run(&format!("{add} --file-name '{{date+1wd}}.csv'")).says(2, &["would both be called"]);
+    acme.run(&format!("{add} --file-name '{{date+1wd}}.csv'")).says(2, &["two runs", "{time}"]);
     acme.run(&format!("{add} {name}")).says(2, &["--schedule-scope region=VALUE"]);
     acme.ok(&format!("{add} {name} --schedule-scope region=north"));
     assert!(acme.read("partners/other/tests/first.toml")?.contains("-20260301-0303.csv"));

@@ -25,14 +25,14 @@ async fn a_period_whose_name_is_ours_joins_the_next_run_and_needs_a_person_only_
     acme.database.pass("2 hours").await?;
     acme.completes(1).await?;
     acme.edit(DESTINATIONS, "0 6 * * *", "35 12 * * *");
-    acme.until("waybill partner show acme", "12:35:00+00:00 is left out, because our file").await?;
+    acme.until("waybill partner show acme", "12:35:00+00:00 is skipped").await?;
     acme.database.pass("30 hours").await?;
     acme.completes(2).await?;
     acme.run("waybill doctor").omits(&["schedule_stuck", "undelivered"]);
 
     // The run at 18:35 now clashes on every day.
     acme.edit(DESTINATIONS, "35 12 * * *", "35 12,18 * * *");
-    acme.until("waybill status", "the same file name").await?.says(4, &[]);
+    acme.until("waybill status", "{time}").await?.says(4, &[]);
     acme.database.pass("48 hours").await?;
     acme.completes(4).await?;
     acme.run("waybill doctor").says(4, &["schedule_stuck"]);
@@ -54,7 +54,7 @@ async fn a_name_that_never_changes_fails_and_the_advice_delivers_the_period() ->
     acme.database.pass("1 day").await?;
     let failed = acme.until("waybill job list --status failed --json", "FinalNameOccupied").await?.json();
     let advice = acme.ok(&format!("waybill job explain {}", failed[0]["job"])).stdout;
-    assert!(advice.contains("Another of our deliveries") && !advice.contains("whose file"), "{advice}");
+    assert!(advice.contains("Another delivery") && !advice.contains("came from"), "{advice}");
     host.stop();
     acme.edit(MANIFEST, "{scope.region}.csv", "{key}.csv");
     let _host = acme.serve(&["acme"]).await?;

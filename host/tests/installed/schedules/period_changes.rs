@@ -78,8 +78,8 @@ async fn a_schedule_that_the_backup_lacks_waits_although_the_loss_was_accepted_f
     acme.ok(&format!("{RESTORE}; waybill database accept --all --lost asked"));
 
     let _host = acme.host().await?;
-    acme.run("waybill schedule list").says(0, &["waits until a person states its last run"]);
-    acme.ok(&format!("waybill schedule resume acme often --last {last} --reason asked"));
+    acme.run("waybill partner show acme").says(0, &["--last-run"]);
+    acme.ok(&format!("waybill partner resume acme --schedule often --last-run {last} --reason asked"));
     more_files(&acme, 1).await?;
     change(&acme, OFTEN, NEVER_AGAIN, "acme rare").await?;
     assert_one_chain(&acme, &[]).await
@@ -95,7 +95,7 @@ async fn a_schedule_that_only_an_older_bundle_brings_back_waits_for_a_person() -
     let delivered = files(&acme).len();
 
     let _older = acme.start("WAYBILL_PARTNERS=older exec waybill serve")?;
-    acme.until("waybill schedule list", "a host with an older bundle brought the schedule back").await?;
+    acme.until("waybill partner show acme", "--last-run").await?;
     // Its runs are due by now, and get no jobs.
     wait::until("a run that is due", async || {
         Ok(acme.ok("waybill schedule list --json").stdout.contains("\"due\"").then_some(()))

@@ -71,9 +71,9 @@ async fn sch_01_periods_follow_each_other_through_a_rename_a_list_of_times_and_a
     more_files(&acme, 2).await?;
 
     acme.edit(DESTINATIONS, OFTEN, "");
-    acme.until("waybill schedule list", "because the schedule was removed").await?;
+    acme.until("waybill partner show acme", "because the schedule was removed").await?;
     assert_one_chain(&acme, &[&schedules(&acme)[0]["open_periods"][0]]).await?;
-    acme.run("waybill schedule send-period acme often --reason r").says(4, &["NotOpen", "put back"]);
+    acme.run("waybill schedule send-period acme often --reason r").says(4, &["NotOpen", "restore the schedule"]);
     acme.ok("waybill schedule skip-period acme often --reason 'contract ended'");
     assert_eq!(schedules(&acme), json!([]));
     Ok(())
@@ -95,7 +95,7 @@ async fn sch_02_a_run_whose_key_is_taken_leaves_its_period_open_until_a_person_a
     let takers = [soon, soon + 2].map(|second| acme.create(&format!("K-{second} {by_hand}")));
     api_host.host.logs(&format!("K-{}\"", soon + 4)).await?;
 
-    api_host.host.logs("a run got no job").await?;
+    api_host.host.logs("no job was created").await?;
     acme.run("waybill doctor")
         .says(4, &["open_periods", "schedule_stuck", &format!("K-{soon} was taken (and 1 more)")]);
     api_host.admin.get("/v1/events?cursor=start").is(200, &["schedule.period_open"]);
@@ -109,8 +109,10 @@ async fn sch_02_a_run_whose_key_is_taken_leaves_its_period_open_until_a_person_a
     acme.run(&format!("{send} --start {first} --key K-{soon}")).says(4, &["KeyTaken"]);
     acme.ok(&format!("{send} --start {first}"));
     acme.run(&format!("{send} --start {first}")).says(4, &["NotOpen"]);
-    acme.run("waybill schedule list").says(0, &[&format!("the period from {second}")]);
-    acme.ok(&format!("waybill schedule skip-period acme often --start {second} --reason 'sent by mail'"));
+    acme.run("waybill partner show acme").says(0, &[&format!("the period from {second}")]);
+    acme.ok(&format!(
+        "waybill job give-up --destination acme --schedule often --start {second} --reason 'sent by mail'"
+    ));
     assert!(!acme.run("waybill doctor").said.contains("schedule_stuck"));
     acme.run("waybill audit --target acme").says(0, &["schedule.send_period", "sent by mail"]);
 
@@ -131,9 +133,9 @@ async fn the_hour_that_summer_time_repeats_stays_open_if_its_key_repeats() -> an
     );
     let _host = acme.serve(&["acme"]).await?;
     // After a restore, a person can have past runs made up for.
-    acme.ok("waybill destination pause acme --reason test; waybill database restored --reason test");
+    acme.ok("waybill partner disable acme --reason test; waybill database restored --reason test");
     acme.ok("waybill database accept --all --lost nothing");
-    acme.ok("waybill schedule resume acme hourly --last 2026-10-25T01:00:00+02:00 --reason test");
+    acme.ok("waybill partner resume acme --schedule hourly --last-run 2026-10-25T01:00:00+02:00 --reason test");
     acme.until("waybill schedule list --json", "\"last_run\": \"2026-10-25T23:00:00+01:00\"").await?;
     let open = &schedules(&acme)[0]["open_periods"];
     assert_eq!(
@@ -151,8 +153,7 @@ async fn schedules_that_overlap_repeat_a_key_or_mix_day_and_weekday_are_named() 
     let evening = "[[destination.schedule]]\nname = 'evening'\ncron = '0 18 1-7 * MON'\n";
     let hourly = "[[destination.schedule]]\nname = 'hourly'\ncron = '0 * * * *'\ntime_zone = 'Europe/Berlin'\nkey = 'H-%Y%m%d-%H%M'\n";
     acme.rule("acme", &format!("{evening}{hourly}"));
-    let warnings =
-        ["evening and hourly export the same periods", "runs when either matches", "the second one will get no job"];
+    let warnings = ["evening and hourly", "+MON", "add %s"];
     acme.run("waybill plugin inspect partners/acme").says(0, &warnings);
     let host = acme.serve(&["acme"]).await?;
     assert!(warnings.iter().all(|warning| host.log().contains(warning)), "{}", host.log());
@@ -176,7 +177,7 @@ async fn sch_03_a_run_that_failed_is_sent_with_its_own_period_and_the_corrected_
     let failed = &acme.until("waybill job list --status failed --json", "BuildFailed").await?.json()[0];
     let job = failed["job"].as_str().unwrap();
     let told = acme.run(&format!("waybill job explain {job}"));
-    told.says(0, &["The query \"rows\" failed: division by zero.", "waybill job retry"]).is_plain(85);
+    told.says(0, &["\"rows\"", "division by zero", "waybill job retry"]).is_plain(85);
 
     acme.edit(DESTINATIONS, " WHERE 1 / 0 = 1", "");
     more_files(&acme, 1).await?;

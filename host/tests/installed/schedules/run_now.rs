@@ -20,33 +20,33 @@ async fn a_preview_changes_nothing_and_an_early_run_takes_its_place_among_the_pe
     let (acme, api) = (&api_host.acme, &api_host.admin);
     acme.until("waybill schedule list", "daily main").await?;
 
-    acme.run("waybill destination preview acme --output saved; waybill audit")
+    acme.run("waybill partner preview acme --output saved; waybill audit")
         .says(0, &["41.csv: 1 row", "since,until", "-01-01T00:00:00+00:00", "destination.preview"]);
     assert!(acme.read("saved")?.starts_with("since,until\r\n"));
     api.post("/v1/destinations/acme/previews", &json!({ "lines": 1 })).is(200, &["\"41.csv\"", "\"has_more\":true"]);
-    acme.run("waybill destination sample acme").says(0, &["-01-01T00:00:00+00:00"]);
+    acme.run("waybill partner preview acme --rows 10").says(0, &["-01-01T00:00:00+00:00"]);
     let plan = api.post("/v1/destinations/acme/runs", &json!({ "dry_run": true }));
     let shown = json!({ "period_start": plan.at("/period_start") });
-    plan.is(200, &["until now", "only the rows that come later"]);
+    plan.is(200, &["until now", "come later"]);
     assert_eq!((acme.count("export_jobs"), files(acme).len()), (0, 0));
 
-    acme.ok("waybill destination run acme");
+    acme.ok("waybill partner run acme");
     api.post("/v1/destinations/acme/runs", &shown).is(409, &["ScheduleMoved"]);
     acme.completes(1).await?;
     assert_eq!(acme.server.names_in("/"), ["41.csv"]);
     acme.edit(DESTINATIONS, YEARLY, OFTEN);
     more_files(acme, 1).await?;
     acme.edit(DESTINATIONS, OFTEN, YEARLY);
-    acme.until("waybill destination show acme", "0 0 1 1 *").await?;
-    acme.until("waybill destination run acme", "Created").await?;
+    acme.until("waybill partner show acme", "0 0 1 1 *").await?;
+    acme.until("waybill partner run acme", "Created").await?;
     assert_one_chain(acme, &[]).await?;
 
     // This partner's names differ only by the year, and its query has no period.
-    acme.run("waybill destination run daily --wait").says(0, &["also those that an earlier file had"]);
-    acme.run("waybill destination run daily").says(4, &["NameTaken"]);
+    acme.run("waybill partner run daily --wait").says(0, &["including rows sent"]);
+    acme.run("waybill partner run daily").says(4, &["NameTaken"]);
     acme.edit("partners/daily/partner.toml", "d{date:%Y}.csv", "e{date:%Y}.csv");
-    acme.until("waybill destination run daily", "Created").await?;
-    acme.run("waybill destination run daily").says(4, &["NameTaken"]);
+    acme.until("waybill partner run daily", "Created").await?;
+    acme.run("waybill partner run daily").says(4, &["NameTaken"]);
     Ok(())
 }
 
@@ -56,7 +56,7 @@ async fn an_early_run_is_neither_overwritten_by_the_next_nor_repeated_after_a_re
     acme.set_query(BY_PERIOD);
     acme.rule("acme", YEARLY);
     acme.serve(&["acme"]).await?.stop();
-    acme.run("waybill destination run acme").says(4, &["WouldBeOverwritten"]);
+    acme.run("waybill partner run acme").says(4, &["WouldBeOverwritten"]);
     assert_eq!(acme.count("export_jobs"), 0);
 
     // The database cannot know whether a run in the lost time ended at the stated time.
@@ -84,12 +84,12 @@ async fn a_job_needs_the_parameters_of_its_query_unless_the_builder_may_supply_t
 
     let create = |more: &str| acme.run(&format!("waybill job create --destination acme --scope period_end=x {more}"));
     create("--key a --scope town=Köln --scope parts=1")
-        .says(4, &["ParameterMissing", "not use town", "--scope, as in city=VALUE"]);
-    create("--key a --scope city=Köln --scope parts=").says(4, &["the parameter parts"]);
+        .says(4, &["ParameterMissing", "not use town", "--scope", "city=VALUE"]);
+    create("--key a --scope city=Köln --scope parts=").says(4, &["ParameterMissing", "parts=VALUE"]);
     api.post("/v1/jobs", &json!({ "destination": "acme" }))
         .is(409, &["ParameterMissing", "city, parts, period_end", "`scope`"]);
-    acme.run("waybill destination run acme").says(4, &["ParameterMissing"]);
-    acme.run("waybill destination preview acme --scope city=a --scope parts=0 --scope period_end=x")
+    acme.run("waybill partner run acme").says(4, &["ParameterMissing"]);
+    acme.run("waybill partner preview acme --scope city=a --scope parts=0 --scope period_end=x")
         .says(4, &["division by zero"]);
     assert_eq!(acme.count("export_jobs"), 0);
     // An empty text can be meant, a finished file needs no query, and a template may not even open it.

@@ -32,14 +32,14 @@ async fn a_signed_and_numbered_file_leaves_on_a_schedule_in_order_from_two_hosts
     acme.set_query("SELECT * FROM (VALUES (:period_start, 0.10), (:period_end, 0.20)) t (bound, amount)");
     acme.rule("acme", EVERY_TWO_SECONDS);
     let hosts = [acme.host().await?, acme.serve(&["acme"]).await?];
-    acme.run("waybill schedule list").says(0, &["acme often", "+05:30"]);
+    acme.run("waybill partner show acme").says(0, &["*/2 * * * * *", "+05:30"]);
     acme.completes(2).await?;
-    acme.ok("waybill destination pause acme --reason outage");
+    acme.ok("waybill partner disable acme --reason outage");
     acme.until("waybill job list --status running --status delivering --json", "[]").await?;
     server.stop().await?;
-    acme.ok("waybill destination enable acme --reason outage; /usr/bin/sleep 6");
+    acme.ok("waybill partner resume acme --reason outage; /usr/bin/sleep 6");
     server.start_again().await?;
-    acme.ok("waybill destination resume acme");
+    acme.ok("waybill partner resume acme");
     acme.completes(8).await?;
     drop(hosts);
 
@@ -74,13 +74,13 @@ async fn after_a_restore_numbers_and_schedules_wait_for_the_last_of_each() -> an
 
     let _host = acme.host().await?;
     let job = acme.create("by-hand");
-    acme.explain(&job).says(0, &["until a person states the last"]);
+    acme.explain(&job).says(0, &["partner serial"]);
     acme.run("/usr/bin/sleep 3; waybill doctor").says(4, &["serial_held", "schedule_stuck"]);
     assert_eq!((acme.count("export_jobs"), acme.server.names_in("/").len()), (1, sent));
-    acme.ok("waybill destination serial acme --last 70 --reason asked");
-    acme.tells(&job, "Its serial number is 71").await?;
-    acme.run("waybill destination serial acme --last 70 --reason again").says(4, &["TooLow"]);
-    acme.ok(&format!("waybill schedule resume acme often --last {stopped} --reason asked"));
+    acme.ok("waybill partner serial acme --last 70 --reason asked");
+    acme.tells(&job, "number is 71").await?;
+    acme.run("waybill partner serial acme --last 70 --reason again").says(4, &["TooLow"]);
+    acme.ok(&format!("waybill partner resume acme --schedule often --last-run {stopped} --reason asked"));
     acme.completes(3).await?;
     assert_eq!(acme.count(&format!("export_jobs WHERE occurrence <= '{stopped}'")), 0);
     Ok(())
@@ -92,7 +92,7 @@ async fn a_deadline_alerts_and_a_late_file_does_not_leave() -> anyhow::Result<()
     let host = acme.host().await?;
     let late = acme.create(&format!("late --not-after {0} --deadline {0}", in_seconds(&acme, -1)));
     acme.becomes(&late, "Rejected").await?;
-    acme.tells(&late, "missed its deadline").await?.says(0, &["not to leave after"]);
+    acme.tells(&late, "missed its deadline").await?.says(0, &["job expired"]);
     acme.run("waybill doctor").says(4, &["deadline_missed", &late]);
     host.logs("by its deadline").await?;
 

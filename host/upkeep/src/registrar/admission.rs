@@ -148,7 +148,8 @@ impl Registrar {
             {
                 tracing::error!(
                     bundle = bundle.directory,
-                    "the served revision has turned up with other plugins, so it may have been read while it was copied; its jobs wait"
+                    "the active revision now has different plugins, so the bundle may have been loaded while it was \
+                     being copied; its jobs wait"
                 );
                 known.kept.clear();
                 self.update_registry(state);

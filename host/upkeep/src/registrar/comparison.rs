@@ -74,7 +74,8 @@ impl Registrar {
                     bundle = served.bundle.directory,
                     destination = served.destination.name,
                     difference,
-                    "this host's bundle differs from the one in force, whose schedules and rules stay; give all hosts the same bundle"
+                    "this host's bundle differs from the active one, whose schedules and rules still apply; give all \
+                     hosts the same bundle"
                 );
             }
             differences.insert(id, (difference, count));

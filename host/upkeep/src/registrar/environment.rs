@@ -36,7 +36,7 @@ impl Registrar {
         }
         tracing::info!(
             environment = now.map_or("none", Environment::name),
-            "this host follows its database's environment"
+            "this host uses its database's environment"
         );
         if let Some(compiling) = state.compiling.take() {
             state.abandoned = Some(compiling.task);

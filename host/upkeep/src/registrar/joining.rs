@@ -75,13 +75,13 @@ pub(super) async fn join(
         for change in changes {
             let destination = all.iter().find(|one| one.id == change.destination).map(|one| one.name.as_str());
             if let Some(changes) = change.changes {
-                tracing::info!(destination, changes, "a change of the destination is in force");
+                tracing::info!(destination, changes, "a change to the destination is now active");
             }
             for schedule in change.removed_schedules {
                 tracing::warn!(
                     destination,
                     schedule,
-                    "the schedule was removed; its position is kept, and its next period begins there if it returns"
+                    "the schedule was removed; if it is added again, its next period starts where the last one ended"
                 );
             }
         }

@@ -18,16 +18,16 @@ pub(super) fn request(event: &Event, console: &ConsoleAddress) -> Option<Message
     let (what, first, last) = match (incident.approvals.as_slice(), incident.destinations) {
         ([only], _) => (
             with_total(subject(&only.file, event), only),
-            "A file is ready, and leaves once you approve it.",
-            "Look at it on its page, and approve or refuse it there. You will get no further message about this.",
+            "A file is ready, and will be sent once you approve it.",
+            "Review the file in the console, and approve or refuse it there. You will not get a reminder.",
         ),
         (all, partners) => (
             match all.first().filter(|_| partners == 1) {
                 Some(one) => format!("{} files for {}", incident.count, partner(&one.file)),
                 None => format!("{} files for {partners} partners", incident.count),
             },
-            "These files are ready, and each leaves once you approve it.",
-            "Look at each on its page, and approve or refuse it there. You will get no further message about these.",
+            "These files are ready, and each will be sent once you approve it.",
+            "Review each file in the console, and approve or refuse it there. You will not get a reminder.",
         ),
     };
     let line = |one: &AwaitedApproval| {

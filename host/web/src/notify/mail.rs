@@ -163,7 +163,8 @@ fn failed(error: &smtp::Error) -> Emission {
     let hint = if why.contains("STARTTLS") {
         WITHOUT_TLS
     } else if why.contains("authentication mechanism") || why.contains("5.7.139") || why.contains("5.7.30") {
-        "; the server takes no password, and Waybill has no OAuth for mail, so use a relay that admits this machine"
+        "; the server does not accept passwords, and Waybill does not support OAuth for mail, so use a relay that \
+         allows this machine"
     } else {
         ""
     };

@@ -37,8 +37,9 @@ impl Message {
     }
 
     pub fn test(channel: &str, console: &ConsoleAddress) -> Self {
-        let text =
-            format!("The channel {channel} works. Waybill will write here when a file or the service needs a person.");
+        let text = format!(
+            "The channel {channel} works. Waybill will notify you here when a file or the service needs attention."
+        );
         let mut paragraphs = vec![paragraph(&text, console.page("/"))];
         if console.page("/").is_none() {
             paragraphs.push(paragraph("Set [http] public_url, so that messages link to the console.", None));
@@ -62,7 +63,7 @@ impl Message {
             return Some(Self { title: format!("{word}: {title}"), paragraphs });
         }
         paragraphs.insert(if incident.check.is_some() { paragraphs.len() } else { 0 }, paragraph(why, None));
-        paragraphs.push(paragraph("You will get one more message about this, when it has ended.", None));
+        paragraphs.push(paragraph("You will get one more message when this is resolved or closed.", None));
         Some(Self { title, paragraphs })
     }
 }
@@ -73,7 +74,9 @@ fn cause<'a>(incident: &Incident, why: &'a str) -> &'a str {
         Some(FileState::RowsRefused) => {
             "The partner has not accepted all rows of these files. Do not send a file again: they may have processed some of its rows."
         }
-        Some(FileState::RowsOwed) => "Rows that these files have found are owed, and do not leave by themselves.",
+        Some(FileState::RowsOwed) => {
+            "Some rows from these deliveries are still owed, and will not be sent automatically."
+        }
         _ => why,
     }
 }
@@ -85,35 +88,35 @@ fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (S
         last.link = console.page(if check == "approval" || check.starts_with("answer") { "/" } else { "/system" });
     }
     let title = match check {
-        "needs_attention" => "Deliveries wait until somebody fixes their destination".to_owned(),
-        "bundles" => "A host has refused a bundle".to_owned(),
+        "needs_attention" => "Deliveries are blocked at a destination".to_owned(),
+        "bundles" => "A host could not load a bundle".to_owned(),
         "journal_gap" => "A host's journal has a gap, so the database needs a new backup".to_owned(),
         "disk" => "A host's disk is nearly full".to_owned(),
-        "logins" => "The database refuses a host's login".to_owned(),
+        "logins" => "A host cannot log in to the database".to_owned(),
         "reload" => "A host has not reloaded its configuration".to_owned(),
-        "oldest_queued" | "unserved" => "Jobs are due and do not start".to_owned(),
-        "small_export" => "An export waits for an approval".to_owned(),
-        "approval" => "A file waits for an approval".to_owned(),
-        "answer_needs_person" => "A partner's answer needs a person".to_owned(),
+        "oldest_queued" | "unserved" => "Jobs are due but are not starting".to_owned(),
+        "small_export" => "An empty or unusually small export needs approval".to_owned(),
+        "approval" => "A file needs approval".to_owned(),
+        "answer_needs_person" => "A partner's answer needs attention".to_owned(),
         "answers_not_fetched" => "A partner's answers cannot be fetched".to_owned(),
         "answer_overdue" => "A partner's answer is overdue".to_owned(),
         "disabled_owes" => "A partner is still disabled, and work is due".to_owned(),
         "jobs_lost" => "A restore has lost jobs that were not sent".to_owned(),
         "rows_backlog" => "A backlog of rows is not shrinking".to_owned(),
-        "expiry" => "A token, key or certificate ends soon or has ended".to_owned(),
-        "refused_recipients" => "Somebody does not get these mails".to_owned(),
-        "restore" => "All jobs are held after a restore of the database".to_owned(),
-        other => format!("The check \"{}\" has found something", other.replace('_', " ")),
+        "expiry" => "A token, key or certificate expires soon or has expired".to_owned(),
+        "refused_recipients" => "Some recipients are not receiving Waybill's mail".to_owned(),
+        "restore" => "All jobs are blocked by recovery mode after a database restore".to_owned(),
+        other => format!("The health check \"{}\" found a problem", other.replace('_', " ")),
     };
     (title, paragraphs)
 }
 
 pub(super) fn partner(file: &IncidentFile) -> String {
-    let tenant = file.tenant_name.as_ref().map(|tenant| format!(" of {}", bounded(tenant, MOST_OF_A_NAME)));
+    let tenant = file.tenant_name.as_ref().map(|tenant| format!(" (tenant {})", bounded(tenant, MOST_OF_A_NAME)));
     bounded(&file.destination_name, MOST_OF_A_NAME) + &tenant.unwrap_or_default()
 }
 
-/// What people call a delivery, such as `orders of Tuesday for acme`.
+/// What people call a delivery, such as `Tuesday's orders for acme`.
 pub(super) fn subject(file: &IncidentFile, event: &Event) -> String {
     let zone = file.time_zone.clone().and_then(|name| Zone::try_from(name).ok()).unwrap_or_default();
     let (created, now) = (file.created_at.unwrap_or(event.timestamp).0, event.timestamp.0);
@@ -135,10 +138,12 @@ fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (St
     };
     let [one, several] = match incident.state {
         Some(FileState::RowsRefused) if incident.outcomes.is_empty() => ["has refused rows", "have refused rows"],
-        Some(FileState::RowsOwed) if incident.outcomes.is_empty() => ["owes rows", "owe rows"],
-        Some(FileState::RowsRefused | FileState::RowsOwed) => ["no longer needs a person", "no longer need a person"],
+        Some(FileState::RowsOwed) if incident.outcomes.is_empty() => {
+            ["has rows that are still owed", "have rows that are still owed"]
+        }
+        Some(FileState::RowsRefused | FileState::RowsOwed) => ["no longer needs attention", "no longer need attention"],
         _ if is_resolved(incident) => ["is delivered", "are delivered"],
-        _ if !incident.outcomes.is_empty() => ["no longer needs a person", "no longer need a person"],
+        _ if !incident.outcomes.is_empty() => ["no longer needs attention", "no longer need attention"],
         Some(FileState::Missing | FileState::Overdue) => ["is overdue", "are overdue"],
         Some(FileState::Unknown) => ["may or may not have arrived"; 2],
         Some(FileState::Contradicted) => ["is disputed", "are disputed"],
@@ -171,10 +176,15 @@ fn is_resolved(incident: &Incident) -> bool {
 fn ending(incident: &Incident) -> (&'static str, String) {
     if incident.check.is_some() {
         return if incident.outcomes.contains_key("acknowledged") {
-            ("Acknowledged", "A person has acknowledged this. It is reported again when that runs out.".to_owned())
+            (
+                "Acknowledged",
+                "Someone snoozed this finding. If it persists, it will be reported again when the snooze expires."
+                    .to_owned(),
+            )
         } else {
-            let how = "That need not mean that it was fixed. This finding also ends when what it was about is dismissed, disabled, stopped or gone.";
-            ("No longer reported", how.to_owned())
+            let how = "Waybill no longer detects this problem. Either it was fixed, or the affected item was dismissed, \
+                 disabled, stopped or removed.";
+            ("Cleared", how.to_owned())
         };
     }
     let sentences = incident.outcomes.iter().map(|(outcome, count)| {
@@ -183,7 +193,7 @@ fn ending(incident: &Incident) -> (&'static str, String) {
             "delivered" if matches!(incident.state, Some(FileState::RowsRefused | FileState::RowsOwed)) => {
                 format!("The owed rows of {files} have arrived in later files, or were written off.")
             }
-            "delivered" => format!("{files} {was} delivered in the end."),
+            "delivered" => format!("{files} {was} delivered."),
             "rows_settled" => format!("The rows of {files} have arrived in other files, or were written off."),
             "nothing_to_send" => format!("{files} turned out to have nothing to send."),
             other => format!("{files} {was} {other} by a person."),

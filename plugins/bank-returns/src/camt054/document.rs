@@ -202,5 +202,5 @@ pub fn each_transaction(answer: &Answer, take: TransactionSink<'_>) -> Result<()
     }
     report_path
         .map(drop)
-        .ok_or_else(|| "the file is no camt.054: see what it says, and check `name` under [answers]".into())
+        .ok_or_else(|| "the file is not a camt.054: see what it says, and check `name` under [answers]".into())
 }

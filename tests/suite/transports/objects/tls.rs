@@ -152,7 +152,7 @@ async fn del_08_what_answers_without_tls_is_told_and_hears_no_request() -> anyho
         (&b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n"[..], Some(no_tls)),
         (b"SSH-2.0-OpenSSH_9.2\r\n", Some(no_tls)),
         // An alert: handshake failure.
-        (b"\x15\x03\x03\x00\x02\x02\x28", Some("takes none of Waybill's ciphers")),
+        (b"\x15\x03\x03\x00\x02\x02\x28", Some("none of Waybill's ciphers")),
         // It may only just be starting.
         (b"", None),
     ] {

@@ -63,10 +63,10 @@ fn a_fault_refuses_one_destination_and_names_its_file_and_line() {
         ("b.toml", format!("{sound}environment = 'prod'"), "destinations/b.toml line 7: an environment is one of"),
         ("b.toml", format!("{sound}x ="), "destinations/b.toml line 7: this is not valid TOML"),
         ("b.toml", entry(2, "b"), "in destinations/b.toml is refused: destinations.toml line 7:"),
-        ("b.toml", sound.replace("[[destination]]", ""), "line 2: a destination's keys stand below"),
+        ("b.toml", sound.replace("[[destination]]", ""), "line 2: a destination's keys belong below"),
         ("b.toml", String::new(), "add a [[destination]]"),
-        ("b.toml.txt", sound.clone(), "its name ends in .toml"),
-        ("test/b.toml", sound.clone(), "lies directly in destinations/"),
+        ("b.toml.txt", sound.clone(), "its name must end in .toml"),
+        ("test/b.toml", sound.clone(), "must be directly in destinations/"),
     ] {
         let list = read(&main, &[(file, text), ("b.toml~", sound.clone()), (".#b.toml", sound.clone())], None);
         let [refused] = &list.refused[..] else { panic!("{:?}", list.refused) };

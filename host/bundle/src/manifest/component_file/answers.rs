@@ -163,14 +163,15 @@ impl WrittenAnswers {
             .map_err(|error| ("name", format!("the answers' name {name:?} cannot be used: {error}")))?;
         match (&self.tie_by, name.quotes()) {
             (Some(ways), _) if ways.is_empty() => {
-                let what = "with an empty `tie_by`, no answer could be tied to a delivery; name what the partner quotes, or leave it out";
+                let what = "with an empty `tie_by`, no answer could be matched to a delivery; name what the partner \
+                    quotes, or leave it out";
                 return Err(("tie_by", what.to_owned()));
             }
             (Some(ways), Some(quoted)) if !ways.contains(&quoted) => {
                 let word = quoted.code();
                 return Err((
                     "tie_by",
-                    format!("the answers' name quotes the delivery's {word}; add {word:?} to `tie_by`"),
+                    format!("the answers' name contains the delivery's {word}; add {word:?} to `tie_by`"),
                 ));
             }
             _ => {}
@@ -226,18 +227,22 @@ impl WrittenAnswers {
         ] {
             for word in words.iter().map(|word| word.trim()) {
                 if word.is_empty() {
-                    return Err((key, format!("`{key}` has an empty word; remove it")));
+                    return Err((key, format!("`{key}` has an empty value; remove it")));
                 }
                 if word == EVERY_OTHER_WORD && result == AnswerResult::Accepted {
                     let what = format!(
-                        "with \"*\" under `{key}`, a word that nobody knows would count as an acceptance; list the words one by one"
+                        "with \"*\" under `{key}`, an unknown result code would count as an acceptance; list the \
+                         codes one by one"
                     );
                     return Err((key, what));
                 }
                 if let Some((other, _)) = meanings.insert(word.to_uppercase(), (key, result))
                     && other != key
                 {
-                    return Err((key, format!("the word {word:?} is under both `{other}` and `{key}`; keep one")));
+                    return Err((
+                        key,
+                        format!("the result code {word:?} is under both `{other}` and `{key}`; keep one"),
+                    ));
                 }
             }
         }

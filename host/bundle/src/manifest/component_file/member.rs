@@ -131,7 +131,7 @@ pub(crate) fn checked(
     match (first..last).find(|index| !members.get(*index).is_some_and(is_data)) {
         Some(index) => Err(document.fault(
             &["member", &index.to_string(), "list"],
-            "a list must leave before all data files or after them; move this [[member]] to the beginning or the end",
+            "a list must be sent before all data files or after them; move this [[member]] to the beginning or the end",
         )),
         None => Ok(members),
     }
@@ -156,7 +156,8 @@ impl WrittenMember {
             (Some(_), None) if builder.builtin().is_some_and(|builtin| builtin.name == "file") => {
                 return fault(
                     "builder",
-                    "the builder `file` sends a finished file, and a member is built from its query; choose another builder",
+                    "the builder `file` sends an uploaded file, and a member is built from its query; choose another \
+                     builder",
                 );
             }
             (Some(query), None) => MemberContent::Data(DataMember { query, builder, reads_all, split }),

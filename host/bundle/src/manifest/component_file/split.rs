@@ -37,16 +37,20 @@ impl Split {
             }
             _ if name.has("value") != has_column => fault(
                 "name",
-                "{value} in the name and `pieces = { by = \"COLUMN\" }` need each other; add the one, or remove the other",
+                "{value} in the name and `pieces = { by = \"COLUMN\" }` must be used together; add the missing one, \
+                 or remove the other",
             ),
             (Some(split), None) if !split.has_size() => {
-                fault("split", "`split` needs `rows`, `bytes` or both, with numbers from 1 on")
+                fault("split", "`split` needs `rows`, `bytes` or both, with numbers of at least 1")
             }
             (split, None) => Ok(split),
             (None, Some(one))
                 if (has_column && one.rows.or(one.bytes).is_some()) || !(has_column || one.has_size()) =>
             {
-                fault("pieces", "`pieces` needs either `by`, or else `rows`, `bytes` or both, with numbers from 1 on")
+                fault(
+                    "pieces",
+                    "`pieces` needs either `by`, or else `rows`, `bytes` or both, with numbers of at least 1",
+                )
             }
             (None, Some(one)) if one.rows > Some(MOST_ROWS) => {
                 fault("pieces", &format!("a piece can have at most {MOST_ROWS} rows"))

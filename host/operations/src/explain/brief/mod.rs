@@ -35,12 +35,12 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
     let deciding = record.deciding_job();
     let mut notes = Vec::new();
     let headline = if record.held || record.key_in_doubt() {
-        notes.push("The database was restored or failed over, and may have forgotten what became of it.".to_owned());
+        notes.push("The database was restored or failed over, so this job's history may be incomplete.".to_owned());
         notes.extend(cause(deciding, record.family.events(deciding.id)));
-        format!("{} is held back, and may have been delivered to {partner}.", file.subject)
+        format!("{} is paused for recovery, and may have been delivered to {partner}.", file.subject)
     } else if let Some(headline) = answered(record, &file) {
         notes.push(match receipt {
-            Some(receipt) => format!("This contradicts our record: {}", receipt.sentence),
+            Some(receipt) => format!("This contradicts the recorded outcome: {}", receipt.sentence),
             None => recorded_beside_an_answer(record).to_owned(),
         });
         // The receipt's first warning is this answer.
@@ -57,10 +57,10 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
     notes.extend(file_set::remark(&record.conditions).filter(|_| file_set::incomplete(&record.conditions).is_none()));
     notes.extend(kept_file::remarks(&record.conditions));
     if !record.conditions.resent_by.is_empty() && answered(record, &file).is_some() {
-        notes.push("The answer may be about the resend, which the partner knows by the same key.".to_owned());
+        notes.push("The answer may refer to the resent copy, which has the same delivery key.".to_owned());
     }
     if record.may_have_been_replaced && receipt.is_none() && !record.key_in_doubt() && record.purged_at.is_none() {
-        notes.push("It may have been delivered in the time that a restore or failover has lost.".to_owned());
+        notes.push("It may have been delivered during the period lost in a database restore or failover.".to_owned());
     }
     if record.conditions.deadline_missed {
         notes.extend(record.conditions.deadline.map(|time| format!("It missed its deadline, {}.", at(time))));
@@ -71,14 +71,14 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
         notes.push(stopped(&format!("{} dismissed it: {}", bounded(by, NAME), shortened(why, QUOTED_WORDS))));
     }
     if record.holds_up() {
-        notes.push("Later jobs of its destination wait for it.".to_owned());
+        notes.push("It is blocking later jobs for this destination.".to_owned());
     }
     notes.extend(record.purged_at.filter(|_| receipt.is_none()).map(|at| format!("Its history was purged at {at}.")));
     notes.extend(record.later_looks().and_then(|looks| match looks.next {
-        ComingLook::UnderWay => Some("Checking their server…".to_owned()),
-        ComingLook::Due => Some("Their server is about to be checked.".to_owned()),
+        ComingLook::UnderWay => Some("Checking the partner's server…".to_owned()),
+        ComingLook::Due => Some("Waybill is about to check this file on the partner's server.".to_owned()),
         ComingLook::At(time) if job.status == Status::OutcomeUnknown => {
-            Some(format!("We check again at {}.", at(time)))
+            Some(format!("Waybill will check again at {}.", at(time)))
         }
         ComingLook::At(_) | ComingLook::Never => None,
     }));
@@ -121,12 +121,11 @@ fn file_name(record: &Record) -> FileName {
         None if is_generated_key(&job.delivery_key) => {
             let original = record.family.original(job);
             let when = day_and_time(original.created_at, &record.zone, record.conditions.now);
-            (format!("The file of {when},"), format!("the file of {when}"))
+            (format!("The file from {when},"), format!("the file from {when}"))
         }
         None => {
             let name = titles::name(&job.delivery_key, job.created_at, &record.zone, record.conditions.now);
-            let key = if name == bounded(&job.delivery_key, NAME) { name } else { format!("“{name}”") };
-            (format!("The delivery {key}"), format!("the delivery {key}"))
+            (format!("The delivery “{name}”"), format!("the delivery “{name}”"))
         }
     };
     FileName { subject, object }
@@ -143,11 +142,11 @@ fn answered(record: &Record, file: &FileName) -> Option<String> {
             return None;
         }
         AnswerKind::Received => format!("{partner} received {file}"),
-        AnswerKind::PartlyAccepted => format!("{partner} took a part of {file}"),
+        AnswerKind::PartlyAccepted => format!("{partner} accepted only part of {file}"),
         AnswerKind::Accepted => format!("{partner} accepted {file}"),
         AnswerKind::Refused => format!("{partner} refused {file}"),
         AnswerKind::Duplicate => format!("{partner} reported {file} as a duplicate"),
-        AnswerKind::OtherContent => format!("{partner} accepted other content than we sent as {file}"),
+        AnswerKind::OtherContent => format!("{partner} accepted content that differs from what we sent as {file}"),
     };
     let reason = answer.reason.map(|reason| format!(": {}", shortened(&reason, QUOTED_WORDS)));
     Some(stopped(&(said + &reason.unwrap_or_default())))
@@ -155,14 +154,14 @@ fn answered(record: &Record, file: &FileName) -> Option<String> {
 
 fn recorded_beside_an_answer(record: &Record) -> &'static str {
     match record.delivery().state {
-        DeliveryState::Unknown => "Its outcome stays unknown until a person records it.",
-        DeliveryState::Found => "A replacement found the file at the partner, and sent nothing.",
+        DeliveryState::Unknown => "The outcome stays unknown until someone settles it.",
+        DeliveryState::Found => "A retry found that the partner already had the file, and sent nothing.",
         DeliveryState::Delivered
         | DeliveryState::UnderWay
         | DeliveryState::AwaitsStandingOrder
         | DeliveryState::NotDelivered => {
             if record.family.answer(record.deciding_job()).is_some_and(|answer| answer.contradicts_the_record) {
-                "This contradicts our record, which says that it was not delivered."
+                "This contradicts the recorded outcome, which says that it was not delivered."
             } else {
                 "It is recorded as not delivered."
             }
@@ -175,7 +174,7 @@ fn undelivered(record: &Record, file: &FileName) -> String {
     let (job, partner, subject) = (record.deciding_job(), record.destination_name(), &file.subject);
     let says = match job.status {
         _ if record.family.found_the_file(job) => format!("was found at {partner}, but is not recorded as delivered"),
-        Status::Queued => format!("waits to be sent to {partner}"),
+        Status::Queued => format!("is waiting to be sent to {partner}"),
         Status::Running if job.stop_request.is_some() => format!("is being stopped, and will not be sent to {partner}"),
         Status::Running => format!("is being prepared for {partner}"),
         Status::Delivering => format!("is being sent, and can reach {partner} at any moment"),
@@ -208,9 +207,11 @@ fn reasons(record: &Record) -> Vec<String> {
         sending.map(|sending| sending.sentence("their", &record.zone, record.conditions.now)),
         cause(job, events),
         // The recorded text says so where the database's own message was withheld.
-        (events.last().and_then(|event| text(event, "/cause")).filter(|cause| cause.contains(SERVER_LOG)))
-            .map(|_| "The log of that database has the details, which may quote a row.".to_owned()),
-        partner.triggers.as_ref().map(|triggers| format!("That is the {}.", triggers.called())),
+        (events.last().and_then(|event| text(event, "/cause")).filter(|cause| cause.contains(SERVER_LOG))).map(|_| {
+            "See the source database's log for details. They are omitted here because they may contain row data."
+                .to_owned()
+        }),
+        partner.triggers.as_ref().map(|triggers| format!("Waybill could not confirm the {}.", triggers.called())),
         partner.answer.as_ref().map(|answer| match answer.kind {
             AnswerKind::Accepted => "The partner has accepted it.".to_owned(),
             other => format!("The partner {}.", other.verb()),
@@ -235,7 +236,7 @@ fn other_jobs(record: &Record) -> Vec<String> {
     let cause_of = |job: &Job| cause(job, record.family.events(job.id)).filter(|_| record.purged_at.is_none());
     let mut notes = Vec::new();
     if deciding.id != job.id {
-        let other = if deciding.replaces.is_some() { "a replacement" } else { "the original job" };
+        let other = if deciding.replaces.is_some() { "a retry" } else { "the original job" };
         let own = match job.status {
             Status::Failed if job.failure_reason != Some(FailureReason::OriginalDelivered) => "This job failed.",
             Status::OutcomeUnknown => "This job may have delivered the file too.",
@@ -246,9 +247,9 @@ fn other_jobs(record: &Record) -> Vec<String> {
         let is_made_good =
             job.status == Status::Failed && deciding.status == Status::Completed && deciding.replaces.is_some();
         notes.push(if is_made_good {
-            "A replacement delivered it, after this job had failed.".to_owned()
+            "This job failed, but a retry delivered the file.".to_owned()
         } else {
-            format!("That is the state of {other}. {own}")
+            format!("The status above comes from {other}. {own}")
         });
         notes.extend(cause_of(job));
     } else if let Some(latest) = record.family.jobs().first().filter(|latest| latest.id != job.id)
@@ -259,25 +260,26 @@ fn other_jobs(record: &Record) -> Vec<String> {
             Some(cause) => format!("did not deliver it either. {cause}"),
             None => "sent nothing.".to_owned(),
         };
-        notes.push(format!("Its latest replacement {says}"));
+        notes.push(format!("The latest retry {says}"));
     }
     if job.replaces.is_some() && job.status == Status::Failed && deciding.id == job.id {
-        notes.push("This job is a replacement, and it has failed too.".to_owned());
+        notes.push("This job is a retry, and it also failed.".to_owned());
     }
     let third = |other: &&Job| other.id != job.id && other.id != deciding.id;
     if delivery.state == DeliveryState::UnderWay
         && record.family.jobs().iter().filter(third).any(|other| other.status == Status::OutcomeUnknown)
     {
-        notes.push("An earlier job with its key may have delivered the file already.".to_owned());
+        notes.push("An earlier job for this delivery may have delivered the file already.".to_owned());
     }
     if delivery.state == DeliveryState::Unknown
         && record.family.jobs().iter().any(|other| record.family.found_the_file(other))
     {
-        notes.push("A replacement has found the file at the partner.".to_owned());
+        notes.push("A retry found that the partner has the file.".to_owned());
     }
     let mut answers = record.family.jobs().iter().filter(|other| other.id != deciding.id);
     if answers.any(|other| record.family.answer(other).is_some_and(|answer| answer.contradicts_the_record)) {
-        notes.push("The partner's answer contradicts our record of one of the jobs with this key.".to_owned());
+        notes
+            .push("The partner's answer contradicts the recorded outcome of another job for this delivery.".to_owned());
     }
     if matches!(delivery.state, DeliveryState::AwaitsStandingOrder | DeliveryState::NotDelivered) {
         notes.extend(delivery.sentence.as_deref().map(without_commands));

@@ -96,11 +96,11 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     }
     let is_dismissed = record.problem.as_ref().is_some_and(|problem| problem.dismissed_by.is_some());
     if is_dismissed && job.status != Status::Queued && !record.held && !record.key_in_doubt() {
-        let advice = "Let the later jobs pass. This one can then no longer be replaced.";
+        let advice = "Unblock the later jobs. You cannot retry this one afterward.";
         return steps.advise(advice, |action| matches!(action, Action::ReleaseTurn(_)));
     }
     if record.held || record.key_in_doubt() {
-        let advice = format!("Look for the file at the partner, or ask them whether they have it. {NOT_TWICE}");
+        let advice = format!("Check the partner's server for the file, or ask them whether they have it. {NOT_TWICE}");
         return steps.advise(&advice, |action| matches!(action, Action::Look(_)));
     }
     if record.partner.answer.as_ref().is_some_and(|answer| answer.contradicts_the_record)
@@ -116,7 +116,10 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let see_deciding = |advice: &str| Some((advice.to_owned(), Some(Action::Explain(deciding.into()))));
     match (record.delivery().state, deciding.id == job.id) {
         (DeliveryState::AwaitsStandingOrder, _) => {
-            return Some(("Wait. Do not send it another way: they could get it twice.".to_owned(), None));
+            return Some((
+                "Wait for the automatic retry. Do not send it another way: they could get it twice.".to_owned(),
+                None,
+            ));
         }
         (DeliveryState::UnderWay, false) => {
             return see_deciding("Wait for that job. Do not send it another way: they could get it twice.");
@@ -143,7 +146,7 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
 
 fn queued(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     if record.conditions.file_to_approve().is_some_and(kept_file::has_earlier_content) {
-        let advice = "Give it up, unless the partner must get the same content twice. Only then approve it.";
+        let advice = "Give it up. Approve it only if the partner should get the same content twice.";
         return Some((advice.to_owned(), super::way_out(record)));
     }
     let needs_a_person = |action: &Action| {
@@ -157,11 +160,12 @@ fn after_an_answer(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     Some(match record.partner.answer.as_ref()?.kind {
         AnswerKind::Received | AnswerKind::Accepted | AnswerKind::PartlyAccepted => return None,
         AnswerKind::Refused if record.rows.is_some() => steps.create(
-            "Correct the data, and resend the rows of this job, or a new file may leave them out as sent. Then send a new job with its own key.",
+            "Correct the data and mark this job's rows for resending, or they may be left out as already sent. Then \
+             create a job with a new delivery key.",
         ),
-        AnswerKind::Refused => steps.create("Correct the data, then send it as a new job with its own key."),
+        AnswerKind::Refused => steps.create("Correct the data, then create a job with a new delivery key."),
         AnswerKind::Duplicate | AnswerKind::OtherContent => {
-            (format!("Ask the partner what they have under this name. {NOT_TWICE}"), None)
+            (format!("Ask the partner what they received for this delivery. {NOT_TWICE}"), None)
         }
     })
 }
@@ -187,7 +191,8 @@ fn unknown(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     // No other step ends the unknown outcome, which keeps its rows out of every file.
     if record.rows.is_some() && record.partner.answer.as_ref().is_some_and(|answer| answer.kind == AnswerKind::Refused)
     {
-        let advice = "The partner has refused this file. Correct the data, then record it as not delivered, so that its rows can be sent again.";
+        let advice = "The partner refused this file. Correct the data, then settle the job as not delivered so that \
+             its rows can be sent again.";
         return steps.advise(advice, settles(Outcome::NotDelivered));
     }
     if let Some(advice) = after_an_answer(record, steps) {
@@ -195,18 +200,18 @@ fn unknown(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     }
     let partner = &record.partner;
     let ask = match (&partner.triggers, partner.awaited) {
-        (Some(_), _) => "Ask the partner whether they have the file and its trigger.",
+        (Some(_), _) => "Ask the partner whether they have both the file and its trigger file.",
         (None, Some(awaited)) if !awaited.over => {
             "Wait for the partner's answer, or ask them whether they have the file."
         }
         (None, _) => "Ask the partner whether they have the file.",
     };
-    steps.advise(&format!("{ask} {NOT_TWICE} If they have it, record that."), settles(Outcome::Completed)).or_else(
-        || {
-            let advice = format!("{ask} {NOT_TWICE} If they do not have it, record that.");
+    steps
+        .advise(&format!("{ask} {NOT_TWICE} If they have it, settle it as delivered."), settles(Outcome::Completed))
+        .or_else(|| {
+            let advice = format!("{ask} {NOT_TWICE} If they do not have it, settle it as not delivered.");
             steps.advise(&advice, settles(Outcome::NotDelivered))
-        },
-    )
+        })
 }
 
 fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
@@ -218,13 +223,12 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     if record.delivery().state == DeliveryState::Found {
         return after_an_answer(record, steps).or_else(|| {
             let earlier = record.family.arrivals().next().unwrap_or(record.family.original(job));
-            let advice =
-                "Ask the partner whether they have the file, then put the record of the job that sent it right.";
+            let advice = "Ask the partner whether they have the file, then settle the job that sent it.";
             Some((advice.to_owned(), (earlier.id != job.id).then(|| Action::Explain(earlier.into()))))
         });
     }
     if let Some(step) = adoption::step(job, &record.family).filter(|_| record.conditions.resends.is_none()) {
-        let advice = "Find out with the partner whose file that is. If it may be overwritten, adopt it.";
+        let advice = "Ask the partner where the existing file came from. If it is safe to overwrite, adopt it.";
         return Some((advice.to_owned(), step.action));
     }
     if job.failure_reason == Some(FailureReason::FinalNameOccupied) && record.family.adopted_file().is_none() {
@@ -240,7 +244,9 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         return Some(advice);
     }
     if rows::delivery_after_broken_build(record).is_some() {
-        let advice = "A later file was delivered, so a retry may send an empty one. If the query still returns the rows that were due for this job, give it up with its rows owed. Otherwise make it return them, and retry.";
+        let advice = "A later file was delivered, so a retry may send an empty file. If the query still returns \
+             this job's rows, give the job up and keep its rows owed. Otherwise, change the query to \
+             return them, then retry.";
         return Some((advice.to_owned(), Some(Action::GiveUp { job: job.into(), has_rows: true })));
     }
     let has_begun = record.conditions.set.as_ref().is_some_and(|set| set.has_begun);
@@ -255,15 +261,15 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
 fn replace(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let action = steps.find(|action| matches!(action, Action::Replace { .. }))?.action.clone();
     let advice = if matches!(action, Some(Action::Replace { file_removed: true, .. })) {
-        "The old file is still there. Have the partner delete it first, or this delivery can never be sent again. Then \
-         send a replacement."
+        "The old file is still on the server. Have the partner delete it before you retry, or this delivery can \
+         never be sent again."
             .to_owned()
     } else {
         match record.risk_of_replacing {
             None => {
-                "Fix the cause, then send the file. The partner has not got it, so it cannot arrive twice.".to_owned()
+                "Fix the cause, then retry. The partner did not receive the file, so it cannot arrive twice.".to_owned()
             }
-            Some(risk) => format!("{risk} If it is still needed, send a replacement."),
+            Some(risk) => format!("{risk} Retry only if the file is still needed."),
         }
     };
     Some((advice, action))
@@ -274,7 +280,8 @@ fn unsent(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let code = job.rejection.as_ref().and_then(|rejection| rejection.get("code")?.as_str());
     match (code, job.replaces) {
         (Some("nothing_to_send"), Some(_)) if record.problem.is_some() => Some(steps.create(
-            "The first file had rows, and the query no longer returns them. Make it return them, and create a new job. Then give this one up.",
+            "The query no longer returns the rows of the original file. Fix the query or the data, and create a new \
+             job. Then give this one up.",
         )),
         (Some("nothing_to_send"), _) => None,
         (_, Some(_)) => replace(record, steps),

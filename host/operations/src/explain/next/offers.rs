@@ -58,5 +58,5 @@ pub(super) fn correct(job: &Job, to: Outcome, instruction: &str) -> Step {
 
 pub(super) fn look_at_original(job: &Job) -> Step {
     let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
-    Step::new(Action::Explain(original), "See the original job, which this one was to replace, and settle its record.")
+    Step::new(Action::Explain(original), "Open the original job and settle its outcome.")
 }

@@ -9,13 +9,13 @@ use crate::explain::family::Family;
 use crate::explain::partner_side::{SeenFile, SeenKind};
 use crate::explain::step::{Consequence, Step};
 
-const AGAIN: &str = "Deliver it again with a replacement job, which has the same key.";
+const AGAIN: &str = "Send it again with the same delivery key.";
 
 /// Offers to replace the original, if its state allows that and no other replacement is in the way.
 pub(super) fn replace(job: &Job, family: &Family) -> Option<Step> {
     let original = family.original(job);
     if let Some(holder) = family.holder(original.id) {
-        let instruction = format!("See its replacement, {}, which is {}.", holder.id, holder.status);
+        let instruction = format!("See the retry job {}, which is {}.", holder.id, holder.status);
         return (holder.id != job.id).then(|| Step::new(Action::Explain(holder.into()), &instruction));
     }
     if !family.is_replaceable(original) {

@@ -27,14 +27,15 @@ pub(super) fn rejected(job: &Job, family: &Family) -> Vec<Step> {
     if job.replaces.is_some() {
         let fix = (!matches!(code, Some("overtaken" | "delivery_canceled"))).then(|| {
             Step::elsewhere(
-                "Fix the reason for the rejection. Another replacement starts with the original's scope and destination: if the destination's \
-                 rules reject those, change the rules first.",
+                "Fix the reason for the rejection. Every retry starts with the original's scope and destination, so \
+                 if the destination's rules reject those, change the rules first.",
             )
         });
         return fix.into_iter().chain([look_at_original(job)]).chain(replace(job, family)).collect();
     }
     let used_up = format!(
-        "Nothing was sent, but the delivery key {} is used up, because a rejected job can be neither edited nor replaced.",
+        "Nothing was sent, but the delivery key {} cannot be reused, because a rejected job cannot be edited or \
+         retried.",
         bounded(&job.delivery_key, KEY)
     );
     if matches!(code, Some("too_late" | "nothing_to_send")) {
@@ -92,7 +93,10 @@ mod tests {
         ] {
             let steps = rejected(&rejected_for(code), &Family::default());
             let [step] = steps.as_slice() else { panic!("{steps:?}") };
-            assert!(step.sentence().contains("key spring is used up") && step.sentence().contains(says), "{step:?}");
+            assert!(
+                step.sentence().contains("key spring cannot be reused") && step.sentence().contains(says),
+                "{step:?}"
+            );
             assert!(step.command().is_some_and(|said| said.contains(command)), "{step:?}");
         }
     }

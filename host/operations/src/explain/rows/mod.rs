@@ -31,33 +31,46 @@ pub(crate) async fn read(pool: &Pool, job: &Job, conditions: &Conditions) -> Res
     of_job::read(pool, job.id).await.map(Some)
 }
 
-/// What a build did with the rows of a query, such as `took 2 rows; 5 more went into earlier files or were skipped`.
+/// The counts of a query, such as `selected 2 rows, not counting 5 already in earlier files or skipped`.
 pub fn row_counts(rows: &RowsOfQuery) -> String {
-    let mut text = format!("took {}", counted(rows.taken, "row"));
+    let mut text = format!("selected {}", counted(rows.taken, "row"));
     if rows.send != SendRule::All && rows.deferred > 0 {
-        text += &format!(", and deferred {}", grouped(rows.deferred));
+        text += &format!(" ({} more postponed)", grouped(rows.deferred));
     }
     if rows.send != SendRule::All && rows.withheld > 0 {
-        text += &format!("; {} more went into earlier files or were skipped", grouped(rows.withheld));
+        text += &format!(", not counting {} already in earlier files or skipped", grouped(rows.withheld));
     }
     text
 }
 
-/// The sentences about the job's rows.
-pub(super) fn notes(record: &Record) -> Vec<String> {
+/// The sentences about the job's rows. Unless `in_full`, a count that the receipt or the total has is left out.
+pub(super) fn notes(record: &Record, in_full: bool) -> Vec<String> {
     // A resend repeats the rows of another job on purpose.
     let Some(rows) = record.rows.as_ref().filter(|_| record.conditions.resends.is_none()) else { return Vec::new() };
-    let subject = if record.conditions.set.is_some() { "its set" } else { "it" };
-    let counts = rows.queries.iter().filter(|one| one.is_complete);
+    let subject = if record.conditions.set.is_some() { "For the whole set, the query" } else { "The query" };
+    let has_one_query = rows.queries.len() == 1;
+    let has_count_elsewhere = has_one_query && (record.job.status == Status::Completed || !rows.sums.is_empty());
     let mut notes = arrived_twice(rows);
-    notes.extend(counts.map(|one| format!("Of the query {}, {subject} {}.", one.query, row_counts(one))));
+    for one in rows.queries.iter().filter(|one| one.is_complete) {
+        if in_full || !has_count_elsewhere || one.taken == 0 || one.deferred > 0 {
+            notes.push(format!("{subject}{} {}.", query_name(rows, one), row_counts(one)));
+        }
+    }
     if rows.queries.iter().any(|one| one.is_complete && one.deferred > 0) {
-        notes
-            .push("A deferred row has changed, and waits until the file with its older version is settled.".to_owned());
+        notes.push(
+            "A postponed row has changed, and waits until the outcome of the file with its previous version \
+                 is known."
+                .to_owned(),
+        );
     }
     notes.extend(owed::notes(rows));
     notes.extend(fate(record, rows));
     notes
+}
+
+/// The quoted name after a space, or nothing if the job has only one query.
+fn query_name(rows: &RowsOfJob, one: &RowsOfQuery) -> String {
+    if rows.queries.len() > 1 { format!(" \"{}\"", one.query) } else { String::new() }
 }
 
 /// The queries whose rows are in the job's file, and in no other.
@@ -77,18 +90,17 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
     }
     if let Some(later) = later_delivery(record) {
         return Some(format!(
-            "None of its rows is owed any more. The delivery {} has followed it.",
+            "None of its rows are still owed. See the later delivery {}.",
             bounded(&later.delivery_key, KEY)
         ));
     }
     if record.has_settled_rows() {
-        return Some(
-            "None of its rows is owed any more: each has arrived in another file, or was written off.".to_owned(),
-        );
+        return Some("None of its rows are still owed: each was delivered in another file or written off.".to_owned());
     }
     if let Some(later) = delivery_after_broken_build(record) {
         return Some(format!(
-            "The later delivery {} has brought what was due by then. This build broke off, so Waybill cannot tell whether it would have found other rows.",
+            "The later delivery {} contained the rows that were due at that time. This job's build did not finish, \
+             so Waybill cannot tell whether it would have found others.",
             bounded(&later.delivery_key, KEY)
         ));
     }
@@ -98,27 +110,26 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
         (rows.owed.is_known || has_rows) && !rows.owed.counts.contains_key(&WhyOwed::Due) && !rows.depends_on_period;
     let sentence = match rows.fate {
         FateOfRows::InDoubt if has_rows => {
-            "Its rows are held until its outcome is settled: no other delivery takes them. If the file did not arrive, they are due again."
+            "Its rows are unconfirmed, and are left out of other files until the outcome is settled. If the file \
+             did not arrive, they are owed again."
         }
         FateOfRows::Pending if record.keeps_rows_of_piece() => {
-            "This piece keeps its rows. Where a retry is possible, it sends the same bytes. To have corrected rows built anew by the next run, give it up with its rows owed."
+            "This piece's rows are left out of other files. A retry, if possible, sends the identical file. To send \
+             corrected rows in the next run, give the piece up and keep its rows owed."
         }
         FateOfRows::Pending if has_rows && in_set.is_some() => {
-            "The set keeps its rows until it is completed or given up: no other delivery takes them."
-        }
-        FateOfRows::Pending
-            if has_rows && record.job.status == Status::Queued && record.conditions.fixed_file().is_some() =>
-        {
-            "Its file keeps its rows while it waits: no other delivery takes them."
+            "This set's rows are left out of other files until the set is completed or given up."
         }
         FateOfRows::Returned if is_empty || is_decided || !is_undelivered(record) => return None,
         FateOfRows::Returned if rows.depends_on_period => {
-            "Its rows are still due. The query uses :period_start, so the file of a later period may not have them."
+            "The query filters by period (:period_start), so later files may not pick up this job's unsent rows."
         }
         FateOfRows::Returned if in_set.is_some_and(|set| set.has_begun) => {
-            "The rows of the set's files that did not arrive go into the next file whose query returns them, unless a file that did arrive has read them too, even only to count them. Release such rows with `waybill row resend`."
+            "Rows from the undelivered files go into the next file, if the query still returns them. Rows that were \
+             also used for a delivered file, even just for a count, are treated as sent. Send those with `waybill \
+             row resend`."
         }
-        FateOfRows::Returned => "Its rows go into the next file whose query returns them.",
+        FateOfRows::Returned => "Its rows go into the next file, if the query still returns them.",
         FateOfRows::Arrived | FateOfRows::InDoubt | FateOfRows::Pending => return None,
     };
     Some(sentence.to_owned())
@@ -157,7 +168,7 @@ pub(super) fn adjust_steps(record: &Record, steps: &mut Vec<Step>) {
         step.instruction =
             step.instruction.replace(delivery::NOT_TWICE, "Do not send its rows outside Waybill meanwhile.");
         if have_gone && matches!(step.action, Some(Action::Replace { .. })) {
-            step.instruction += " It builds a new file, with the rows that are due then.";
+            step.instruction += " The file is rebuilt with the rows that are due at that time.";
         }
     }
 }

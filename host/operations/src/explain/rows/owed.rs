@@ -84,29 +84,43 @@ impl Record {
 /// These sentences also go into mails, so they have no key of a row.
 pub fn owed_by_delivery(owed: &OwedByDelivery) -> Vec<String> {
     let dropped = (owed.dropped > 0).then(|| {
-        format!("Its builder reported {} fewer than it got, and all count as sent.", counted(owed.dropped, "row"))
+        format!(
+            "The builder reported writing {} fewer than the query gave it. The ledger still counts them all as sent.",
+            counted(owed.dropped, "row")
+        )
     });
     row_words::owed(&owed.counts).into_iter().chain(dropped).collect()
 }
 
 pub(super) fn notes(rows: &RowsOfJob) -> Vec<String> {
-    let mut notes = Vec::from_iter(row_words::sums(&rows.sums).map(|sums| format!("Its amounts add up to {sums}.")));
+    let mut notes = Vec::from_iter(row_words::sums(&rows.sums).map(|sums| format!("Total: {sums}.")));
     notes.extend(rows.queries.iter().filter(|one| one.gone > 0).map(|one| {
         format!(
-            "The query {} no longer returns {} of this file's rows. They leave with it all the same.",
-            one.query,
+            "The query{} no longer returns {} of this file's rows, but the file still contains them.",
+            super::query_name(rows, one),
             grouped(one.gone)
         )
     }));
     if let left @ 1.. = rows.queries.iter().map(|one| one.left_owed).sum::<u64>() {
-        notes.push(format!("Its build left out {} as bad, held, late or past max_rows.", counted(left, "due row")));
+        // The next note has the exact reasons if this delivery still owes those rows.
+        let is_explained = rows.owed.counts.values().sum::<u64>() == left && rows.owed.surplus == 0;
+        let why = if is_explained {
+            ""
+        } else {
+            " That happens when a row is invalid, on hold, older than the query's lookback, or over the max_rows limit."
+        };
+        notes.push(format!(
+            "{} {} left out of this file.{why}",
+            counted(left, "row"),
+            if left == 1 { "was" } else { "were" }
+        ));
     }
     notes.extend(owed_by_delivery(&rows.owed));
     notes.extend(
         rows.owed
             .counts
             .contains_key(&WhyOwed::Bad)
-            .then(|| "`waybill row owed` names the bad rows by their keys.".to_owned()),
+            .then(|| "`waybill row owed` lists the invalid rows and their errors.".to_owned()),
     );
     notes
 }
@@ -116,13 +130,11 @@ pub(super) fn release_step(record: &Record) -> Option<Step> {
     let action = record.release_of_refused().filter(|action| matches!(action, Action::ReleaseRows { .. }))?;
     if record.rows.as_ref().is_some_and(|rows| rows.is_before_loss) {
         return Some(Step::elsewhere(
-            "Its rows may have left again in the time that a restore has lost. Ask the partner which they lack, and resend those by their keys. Then give this job up, and write the others off.",
+            "Its rows may have been resent during the period lost in a database restore. Ask the partner which rows \
+             are missing, and resend those by key. Then give this job up and write off the rest.",
         ));
     }
-    Some(Step::new(
-        action,
-        "Correct the data, then retry the rows of this file. They go into the next file, and this problem closes when they have arrived.",
-    ))
+    Some(Step::new(action, "Correct the data, then retry this file's rows. They go into the next file."))
 }
 
 /// What to do, if the owed rows decide that and not the file.
@@ -130,7 +142,10 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
     let (rows, job) = (record.rows.as_ref()?, &record.job);
     if job.status == Status::Queued && record.conditions.keyed.waits.is_some_and(RowsWait::is_question) {
         let action = Action::AnswerQuestion { tenant: job.tenant, destination: job.destination };
-        return Some(Step::new(action, "Answer that question. The destination's details say what has changed."));
+        return Some(Step::new(
+            action,
+            "Answer the question about the ledger. The partner's details show what changed.",
+        ));
     }
     if let Some(step) = step_of_piece(record) {
         return Some(step);
@@ -147,7 +162,8 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
         && !rows.queries.iter().any(|one| one.withholds_taken);
     if let Some(copy) = record.unrefused_copy.as_ref().filter(|_| record.is_refused() && !is_released) {
         let text = format!(
-            "The same file went to the partner as {copy}, which they have not refused. Send none of its rows again. Once they have accepted that copy, give this one up."
+            "The same file went to the partner in the delivery “{copy}”, which they have not refused. Send none of \
+             its rows again. Once they have accepted that copy, give this one up."
         );
         let is_open = record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed);
         return is_open.then(|| Step::new(Action::Dismiss(job.into()), &text));
@@ -160,7 +176,7 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
         || record.holds_up());
     match rows.owed.state? {
         FileState::RowsToFollow if record.was_not_approved() && has(WhyOwed::OnItsWay) && !has(WhyOwed::Due) => {
-            return Some(Step::elsewhere("A later file has its rows. Review and approve that one."));
+            return Some(Step::elsewhere("These rows are now in a later file. Review and approve that file."));
         }
         FileState::RowsToFollow if !record.holds_up() => {
             return Some(Step::new(
@@ -169,14 +185,14 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
             ));
         }
         FileState::Failed | FileState::Rejected if is_overtaken && has(WhyOwed::OnItsWay) => {
-            return Some(Step::elsewhere("Wait until the later file with its rows is settled."));
+            return Some(Step::elsewhere("These rows are now in a later file. Wait for its outcome."));
         }
         FileState::Failed | FileState::Rejected if is_overtaken => {}
         FileState::RowsOwed => {}
         FileState::Contradicted if is_released && record.is_refused() && job.status == Status::Completed => {
             return Some(Step::new(
                 Action::Dismiss(job.into()),
-                "This file no longer keeps any row from leaving. Correct the data, and give this file up.",
+                "This file's rows can already be sent again. Correct the data, and give this file up.",
             ));
         }
         _ => return release_step(record),
@@ -184,42 +200,52 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
     Some(if has(WhyOwed::Bad) {
         Step::new(
             list,
-            "Correct the bad rows at the source. They then go into the next file, and this stays open until it is built. Without a schedule, create its job.",
+            "Correct the invalid rows in your database, and they go into the next file. If the partner has no \
+             schedule, create a job to send them.",
         )
     } else if has(WhyOwed::Held) && record.was_not_approved() {
         Step::new(
             Action::Retry(job.into()),
-            "Correct the data, then retry it. That builds the file again, with all its rows that are on hold, for a new approval.",
+            "Correct the data, then retry. The file is rebuilt with the rows that are on hold, and needs a new \
+             approval.",
         )
     } else if has(WhyOwed::Held) {
         Step::new(
             give_up,
-            "Correct the held rows at the source: each goes into the next file once its values have changed. Then say whether the others are owed as they are, or written off.",
+            "Correct the rows that are on hold in your database. Each goes into the next file once its values \
+             change. Then choose whether to send the rest unchanged or write them off.",
         )
     } else if has(WhyOwed::Late) {
         Step::new(
             list,
-            "A balance has found its rows further back than a run looks. Send them or write them off with the destination's balance.",
+            "These rows are older than the query's lookback, so no run will pick them up. Use the partner's balance \
+             to send them or write them off.",
         )
     } else if has(WhyOwed::Unsure) {
         Step::new(
             list,
-            "The partner may have these rows already. Ask them, resend by their keys those that they lack, and write the others off.",
+            "The partner may already have these rows. Ask them, resend the missing rows by key, and write off the \
+             rest.",
         )
     } else if has(WhyOwed::Missing) && rows.has_purged_rows {
         Step::new(
             give_up,
-            "If the partner must still get the missing rows, give them a recent time at the source. Do not let the query reach further back: a purge has forgotten older rows, which would leave again. Only if they were withdrawn, write them off.",
+            "If the partner still needs the missing rows, give those rows a recent timestamp in your database. Do \
+             not extend the query's lookback: older rows were purged from the ledger and would be sent twice. Write \
+             the rows off only if they were withdrawn.",
         )
     } else if has(WhyOwed::Missing) {
         Step::new(
             give_up,
-            "If the partner must still get the missing rows, make the query return them again, and they go into the next file. Only if they were withdrawn, write them off.",
+            "If the partner still needs the missing rows, make the query return them again, and they go into the \
+             next file. Write them off only if they were withdrawn.",
         )
     } else {
         Step::new(
             give_up,
-            "Compare the file with the source, and resend the rows that it lacks by their keys. Then write the difference off. If the builder makes one row of several, set merges_rows = true under [builder] in partner.toml.",
+            "Compare the file with your database, and resend any missing rows by key. Then write off the \
+             difference. If the builder combines rows on purpose, set merges_rows = true under [builder] in \
+             partner.toml.",
         )
     })
 }
@@ -227,11 +253,14 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
 /// What to do about a failed piece that a plain retry cannot help.
 fn step_of_piece(record: &Record) -> Option<Step> {
     let advice = if record.job.failure_reason == Some(FailureReason::FinalNameOccupied) {
-        "Its name is taken, as happens when rows of a value come or change after its file was sent. Tell the partner in another way, and give this piece up with its rows written off. If they accept a second file, add {key} to the name, and give it up with its rows owed. Its rows are owed too if the file in the way was not yours, and is gone."
+        "The file name is already in use, which happens when a piece's rows are added or changed after its file was \
+         sent. Notify the partner another way, then give this piece up and write off its rows. If they accept a \
+         second file, add {key} to the name template, then give the piece up and keep its rows owed. Also keep them \
+         owed if the conflicting file was not yours and is gone."
     } else if record.conditions.replacement_has_file {
         return None;
     } else {
-        "Its file can no longer be sent. Give it up with its rows owed, and the next run builds them anew."
+        "This file can no longer be sent. Give it up and keep its rows owed, so that the next run includes them."
     };
     record
         .keeps_rows_of_piece()

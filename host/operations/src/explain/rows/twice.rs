@@ -22,9 +22,10 @@ pub fn arrived_twice(rows: &RowsOfJob) -> Vec<String> {
         sentences.extend((!numbers.is_empty()).then(|| in_both(shared, &numbers)));
     }
     let others = rows.arrived_twice.saturating_sub(named as u64);
-    sentences.extend((others > 0).then(|| {
-        format!("That leaves out {} of them. The job's JSON lists up to 100 for each other file.", grouped(others))
-    }));
+    sentences.extend(
+        (others > 0)
+            .then(|| format!("This list omits {} of them. The job's JSON lists up to 100 per file.", grouped(others))),
+    );
     sentences
 }
 
@@ -33,9 +34,9 @@ fn in_both(shared: &SharedRows, numbers: &[RowNumbers]) -> String {
         numbers.iter().map(|one| number(one).to_string()).collect::<Vec<_>>().join(", ")
     };
     let name = |file: &Option<String>| bounded(file.as_deref().unwrap_or("its file"), NAME);
-    let (subject, verb) = if numbers.len() == 1 { ("Row", "is row") } else { ("Rows", "are rows") };
+    let (subject, verb) = if numbers.len() == 1 { ("Row", "is also row") } else { ("Rows", "are also rows") };
     format!(
-        "{subject} {} of {} {verb} {} of {}, in the delivery {}.",
+        "{subject} {} of {} {verb} {} of {}, in the delivery “{}”.",
         list(|one| one.row),
         name(&shared.file),
         list(|one| one.other_row),

@@ -225,7 +225,9 @@ fn can_08_what_the_partner_says_against_the_record_comes_first() {
     let partner = answer(&completed, AnswerKind::Refused);
     let said = status(&completed, Some("The checksum is the same."), &QueueReason::default(), &partner);
     assert!(
-        said.starts_with("The partner refused it (ANSWER, seen 1970-01-01 00:00:00Z), which contradicts our record. "),
+        said.starts_with(
+            "The partner refused it (answer ANSWER, seen 1970-01-01 00:00:00Z), which contradicts the recorded outcome. "
+        ),
         "{said}"
     );
     let said = to_the_partner(&completed, key(Beside::Nothing, 1), &partner);

@@ -50,7 +50,7 @@ async fn warning(pool: &Pool, job: &Job) -> Result<Option<String>, StoreError> {
     let conditions = waybill_store::job_conditions(pool, job.id).await?;
     Ok(if let Some(first) = &conditions.resends {
         Some(format!(
-            "This is a second copy. The partner has got the same file as {}.",
+            "This is a second copy. The partner already received the same file in the delivery “{}”.",
             bounded(&first.delivery_key, 200)
         ))
     } else if let Some(why) = conditions.kept.and_then(|kept| kept.waits_because) {
@@ -93,14 +93,14 @@ fn beside(what: &str, (own, _): &Figure, earlier: &[Figure]) -> Option<(String, 
     } else if own < least {
         if *least > 0.0 && *own < least / 2.0 { ("under half that of", true) } else { ("lower than in", false) }
     } else {
-        ("as in", false)
+        ("in line with", false)
     };
     let files = match earlier.len() {
         1 => "the last file".to_owned(),
         files => format!("the last {}", counted(files as u64, "file")),
     };
     let range = if least < most { format!("{least_shown} to {most_shown}") } else { most_shown.clone() };
-    Some((format!("Its {what} is {how} {files} ({range})."), is_unusual))
+    Some((format!("The {what} is {how} {files} ({range})."), is_unusual))
 }
 
 #[cfg(test)]
@@ -117,11 +117,11 @@ mod tests {
     fn a_file_is_unusual_far_outside_the_last_ones_or_in_a_new_currency() {
         let earlier = [&file(80, "1000.50", "EUR"), &file(95, "1200", "EUR")];
         for (own, words, is_unusual) in [
-            (file(89, "1100", "EUR"), "Its number of rows is as in the last 2 files (80 to 95).", false),
-            (file(89, "2400", "EUR"), "Its sum is higher than in the last 2 files (1,000.50 EUR to 1,200 EUR).", false),
-            (file(89, "2400.01", "EUR"), "Its sum is over twice", true),
-            (file(39, "1100", "EUR"), "Its number of rows is under half", true),
-            (file(89, "-1100", "EUR"), "Its sum is under half", true),
+            (file(89, "1100", "EUR"), "The number of rows is in line with the last 2 files (80 to 95).", false),
+            (file(89, "2400", "EUR"), "The sum is higher than in the last 2 files (1,000.50 EUR to 1,200 EUR).", false),
+            (file(89, "2400.01", "EUR"), "The sum is over twice", true),
+            (file(39, "1100", "EUR"), "The number of rows is under half", true),
+            (file(89, "-1100", "EUR"), "The sum is under half", true),
             (file(89, "1100", "USD"), "None of the last files had an amount in USD.", true),
         ] {
             let (sentences, found) = compared(&own, &earlier);

@@ -67,7 +67,7 @@ impl Excerpt {
     pub fn of(start: &[u8], is_whole: bool, most_lines: usize, encodings: Encodings) -> Self {
         let mut notes = Vec::new();
         let content: Box<dyn Read + '_> = if start.starts_with(b"\x1f\x8b") {
-            notes.push("The file is compressed with gzip. These lines are unpacked.".to_owned());
+            notes.push("The file is compressed with gzip. These lines are shown decompressed.".to_owned());
             Box::new(MultiGzDecoder::new(start))
         } else if start.starts_with(b"PK\x03\x04") {
             let Some((name, content)) = first_of_zip(start) else {
@@ -93,7 +93,7 @@ impl Excerpt {
         let (text, encoding, _) = detected.unwrap_or(WINDOWS_1252).decode(&head);
         if !is_text(&text) || (text.is_empty() && is_cut) {
             return Self::none(
-                "The file is binary, or was encrypted before it came here, so it is not shown. Download it to see it."
+                "The file is binary, or was uploaded already encrypted, so it is not shown. Download it to see it."
                     .to_owned(),
             );
         }

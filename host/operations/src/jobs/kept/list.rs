@@ -90,7 +90,8 @@ fn why_none(job: &Job, conditions: &Conditions) -> (&'static str, &'static str) 
         (true, _, true) => ("NotBuiltYet", "The file is not built yet."),
         (true, _, false) => (
             "NotBuiltYet",
-            "No file is kept yet, and none stays after its delivery, because `keep_files` is not set under [destination.rules].",
+            "No file is stored yet. None will be kept after delivery, because `keep_files` is not set under \
+             [destination.rules].",
         ),
         (false, false, _) => ("NotKept", "The job ended before a file was kept."),
         (false, true, true) => {

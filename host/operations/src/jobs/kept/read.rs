@@ -24,8 +24,8 @@ use crate::words::{at, counted, grouped};
 /// The most files of a set that one preview shows.
 const MOST_PREVIEWS: usize = 20;
 
-const NO_CLEAR_TEXT: &str = "Its clear text is not kept with it. With `keep_clear_text = true` under [destination.rules], the content \
-                             of future files is also kept unencrypted, for everybody with the role downloader.";
+const NO_CLEAR_TEXT: &str = "No unencrypted copy is stored. To store one for future files, set `keep_clear_text = true` under \
+     [destination.rules]. Anyone with the role downloader can then read it.";
 
 /// A kept file on its way to a person.
 pub struct Download {
@@ -92,7 +92,9 @@ pub struct Previews {
 pub fn caption(table: &RowTable) -> String {
     let listed = table.rows.len() as u64;
     let first = if listed < table.total { format!("The first {} of ", grouped(listed)) } else { String::new() };
-    format!("{first}{} of the query {}", counted(table.total, "row"), table.query)
+    let is_default = table.query == crate::titles::DEFAULT_QUERY;
+    let query = if is_default { String::new() } else { format!(" of the query {}", table.query) };
+    format!("{first}{}{query}", counted(table.total, "row"))
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -190,7 +192,7 @@ async fn excerpt(
         open(pool, uploads, &kept.name, stored).await?.stream.next().await.and_then(Result::ok).unwrap_or_default();
     let mut excerpt = Excerpt::of(&start, start.len() as u64 == stored.bytes, lines, encodings);
     if kept.clear_text.is_some() {
-        excerpt.notes.insert(0, "The file leaves encrypted. This is its clear text, which is kept too.".to_owned());
+        excerpt.notes.insert(0, "The file is sent encrypted. This is the stored unencrypted copy.".to_owned());
     }
     Ok(excerpt)
 }

@@ -15,18 +15,19 @@ pub async fn remove(pool: &Pool, job: JobRef) -> Result<&'static str, OperationE
     let (code, text) = match removal.map_err(|error| OperationError::of_write(error, Action::Show(job)))? {
         Removal::Removed => {
             return Ok(
-                "Nobody can download or resend what was kept of this delivery any more. Its content is erased at the next \
-                       sweep. Names and checksums stay on record.",
+                "This delivery's stored files can no longer be downloaded or resent. Their content is erased at \
+                 the next cleanup. Their names and checksums remain in the history.",
             );
         }
-        Removal::NotKept => ("NotKept", "Nothing is kept of this delivery, so nothing was removed."),
+        Removal::NotKept => ("NotKept", "This delivery has no stored files, so nothing was removed."),
         Removal::StillNeeded => (
             "StillNeeded",
-            "Nothing was removed, because the file may still be needed: its delivery or a resend is under way or needs a \
-             person, or the partner's server is still watched for it. Cancel, settle or dismiss that first, or wait.",
+            "Nothing was removed, because the file may still be needed: its delivery or a resend is in progress or \
+             needs attention, or Waybill is still checking the partner's server for it. Wait, or first cancel, \
+             settle or give up that delivery.",
         ),
         Removal::Held => {
-            ("Held", "The database was restored or failed over, and nothing is removed until the hold has ended.")
+            ("Held", "The database was restored or failed over. Files cannot be removed until recovery mode ends.")
         }
     };
     Err(OperationError::conflict(code, Message::new(text).see(Action::Explain(job))))

@@ -97,9 +97,9 @@ impl KeptFileSummary {
 
     /// For example `2 rows, 28 bytes, encrypted`.
     pub fn size(&self) -> String {
-        let encrypted = self
-            .is_encrypted
-            .then(|| if self.clear_text.is_some() { "encrypted, with its clear text" } else { "encrypted" }.to_owned());
+        let encrypted = self.is_encrypted.then(|| {
+            if self.clear_text.is_some() { "encrypted, with an unencrypted copy" } else { "encrypted" }.to_owned()
+        });
         let parts = [self.rows.map(|rows| counted(rows, "row")), Some(counted(self.bytes, "byte")), encrypted];
         parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }

@@ -156,7 +156,9 @@ impl Computation<'_> {
 
     fn encode(&mut self, value: &Value, encoding: TextEncoding) -> Result<Value, SigningError> {
         if self.inputs.is_body_secret && value.bodies() > 0 {
-            return Err(Permanent("the form of a login has secrets, so it can only be hashed or signed".to_owned()));
+            return Err(Permanent(
+                "the login form contains credentials, so it can only be hashed or signed".to_owned(),
+            ));
         }
         let (bytes, most) = (self.whole(value)?, value.most_bytes + self.body_bytes_in(value));
         let (text, most_bytes) = match encoding {

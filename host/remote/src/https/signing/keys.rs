@@ -232,7 +232,7 @@ fn private_key(text: &str) -> Result<PrivateKeyDer<'static>, &'static str> {
         } else if text.contains("PUBLIC KEY") || text.contains("CERTIFICATE") {
             "it is a public key or a certificate; use the private key"
         } else {
-            "it is no private key in PEM text; use one as `openssl genpkey` writes it"
+            "it is not a PEM private key; use one as `openssl genpkey` writes it"
         }
     })
 }

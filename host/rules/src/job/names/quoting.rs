@@ -12,7 +12,8 @@ impl NamePattern {
         if before.ends_with(blurs) || after.starts_with(blurs) || after.contains('/') || after.contains("{serial}") {
             return Err(NameError::Unusable {
                 name: text.to_owned(),
-                why: "{serial} may stand once, after the last `/`, and without a digit, `*` or placeholder next to it",
+                why: "{serial} may appear only once, after the last `/`, and without a digit, `*` or placeholder next \
+                    to it",
             });
         }
         let pieces = [Self::parse(before)?.pieces, vec![Piece::Serial], Self::parse(after)?.pieces].concat();

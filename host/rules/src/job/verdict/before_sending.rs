@@ -128,14 +128,12 @@ impl SendDecision {
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::Go => "The final name is free.",
-            Self::GoOver => {
-                "There is a file under the final name, which the agreement with the partner lets us replace."
-            }
+            Self::GoOver => "A file with the final name already exists, and the contract allows overwriting it.",
             Self::FinalNameOccupied => {
-                "There is a file under the final name that we may not replace; nothing was sent."
+                "A file with the final name already exists and must not be overwritten; nothing was sent."
             }
             Self::OriginalDelivered => {
-                "The original was delivered after all; nothing was sent. Someone must correct its record."
+                "The original was delivered after all; nothing was sent. Correct the original job's outcome."
             }
             Self::CannotTell => "The host could not determine whether the final name is free; nothing was sent.",
         }

@@ -38,21 +38,26 @@ reasons! {
     /// The kinds of evidence that complete a delivery.
     Proof {
         AcknowledgedAttempt = "acknowledged_attempt":
-            "The partner acknowledged this attempt or its exact content.",
+            "The partner's acknowledgment identifies this upload, or a file with exactly the same content.",
         AcknowledgedKey = "acknowledged_key":
             "The partner acknowledged the delivery key, and only this attempt could have published it.",
         Checksum = "checksum":
             "The file under the final name has the expected checksum, and this attempt put it there.",
         Listing = "listing":
-            "The final name was absent before, and the file there now has the expected size; by contract, final names appear only on complete files.",
+            "A new file with the final name and the expected size appeared, and the contract says that only complete \
+             files get a final name.",
         NameAndSize = "name_and_size":
-            "The final name was absent before, and the file there now has the expected size, which by contract identifies the delivery.",
+            "A new file with the final name and the expected size appeared, which the contract accepts as proof of \
+             delivery.",
         NewerTime = "newer_time":
-            "The replaced file has the expected size and a newer modification time, which by contract proves the overwrite.",
+            "The replaced file has the expected size and a newer modification time, which the contract accepts as \
+             proof of the overwrite.",
         Collected = "collected":
-            "The server acknowledged the publish of the complete file, and by contract the partner collects files immediately.",
+            "The server confirmed that the complete file was published, and the contract says that the partner \
+             collects files immediately.",
         DropBox = "drop_box":
-            "The server acknowledged the upload and the publish. It shows no files, and by contract its answer counts as delivery.",
+            "The server confirmed that the file was uploaded and published. The server does not list files, so the \
+             contract accepts that as proof of delivery.",
     }
 }
 
@@ -60,13 +65,17 @@ reasons! {
     /// The proofs that the final name was never written by this attempt.
     NotDeliveredProof {
         NeverSent = "never_sent":
-            "No request to publish was sent; whatever is under the final name is not from this attempt.",
+            "This attempt never asked the server to publish the file, so any file with the final name came from \
+             elsewhere.",
         RefusedAndUnchanged = "refused_and_unchanged":
-            "The server refused to publish, the final name is unchanged, and our temporary file, if there is one, is still complete.",
+            "The server refused to publish the file. Nothing changed under the final name, and the temporary file, if \
+             any, is still complete.",
         TemporaryRemoved = "temporary_removed":
-            "We removed the temporary file before it was published, and the final name is unchanged: the unanswered publish did not happen and no longer can.",
+            "The publish request got no conclusive reply. Waybill then removed the temporary file, and nothing \
+             changed under the final name, so the file was not published and no longer can be.",
         NoFence = "no_fence":
-            "The attempt lost the job before it was allowed to publish, so it never published and never will.",
+            "The job was taken over before this attempt was allowed to publish the file, so the attempt did not and \
+             cannot deliver it.",
     }
 }
 
@@ -78,9 +87,10 @@ reasons! {
         PartnerHadItBefore = "partner_had_it_before":
             "The partner reported the delivery as a duplicate.",
         AcceptedOtherContent = "accepted_other_content":
-            "The partner acknowledged this delivery key, but with a checksum that is not ours.",
+            "The partner acknowledged this delivery key, but with a checksum that does not match our file.",
         AcknowledgedThoughNeverSent = "acknowledged_though_never_sent":
-            "The partner answered about this delivery, although no request to publish was sent.",
+            "The partner sent an answer about this delivery, although Waybill never asked the server to publish the \
+             file.",
         AcceptedThoughRefused = "accepted_though_refused":
             "The partner acknowledged the delivery, although its server refused to publish it.",
         SizeDiffers = "size_differs":
@@ -88,45 +98,53 @@ reasons! {
         ChecksumDiffers = "checksum_differs":
             "The file under the final name does not have the expected checksum.",
         TriggerNotConfirmed = "trigger_not_confirmed":
-            "An agreed trigger file could not be confirmed.",
+            "Waybill could not confirm that the trigger file required by the contract was written.",
         Interrupted = "interrupted":
-            "The delivery was interrupted after the request to publish; a later check looks for evidence at the partner.",
+            "The delivery was interrupted after the request to publish the file. Waybill will check the partner's \
+             server for evidence.",
         TemporaryTaken = "temporary_taken":
             "Nothing was published, but the uploaded file is gone from its temporary name, or an API calls it complete: the partner may have taken it.",
         LookFailed = "look_failed":
-            "The final name could not be checked, or only too early to count.",
+            "Waybill could not check for the file on the server, or checked too early for the result to be reliable.",
         NotVisible = "not_visible":
-            "The server does not let us see the final name, and nothing else proves the delivery.",
+            "The server does not let Waybill see the file, and there is no other proof of delivery.",
         AcknowledgedButAbsent = "acknowledged_but_absent":
-            "The server acknowledged the publish, but there is no file under the final name, and nothing shows where it went.",
+            "The server confirmed that the file was published, but the file is not there, and nothing shows where it \
+             went.",
         UnansweredAndAbsent = "unanswered_and_absent":
-            "The request to publish was not answered, and there is no file under the final name.",
+            "Waybill got no conclusive reply to its request to publish the file, and there is no file under the final \
+             name.",
         BaselineNotKnown = "baseline_not_known":
-            "It is not known whether the final name was taken before, so a file there now proves nothing.",
+            "A file with this name may have existed before the upload, so finding one now does not prove delivery.",
         StillTheBaseline = "still_the_baseline":
             "The file under the final name is still the earlier one.",
         OverwriteNotProven = "overwrite_not_proven":
-            "A file was there before; only a checksum, an acknowledgment, or a modification time that the contract accepts can tell the two apart.",
+            "A file with this name existed before the upload. Telling the two apart requires a checksum, an \
+             acknowledgment, or a modification time that the contract accepts.",
         SizeNotShown = "size_not_shown":
             "The server does not show the size of the file under the final name.",
         AnotherAttempt = "another_attempt":
-            "Another attempt may have published under this name, and the file there could be either one's.",
+            "Another attempt may have used the same file name, so the file on the server could be from either attempt.",
         NotPromisedWhole = "not_promised_whole":
             "The size is as expected, but the contract does not accept name and size as proof.",
         TemporaryNotGone = "temporary_not_gone":
-            "The size is as expected, but it was not seen that our temporary file became this one.",
+            "The file has the expected size, but Waybill could not confirm that it is the file that was uploaded.",
         NotAsBefore = "not_as_before":
-            "The server refused to publish, but the final name was not seen to be unchanged.",
+            "The server refused to publish the file, but Waybill could not confirm that nothing changed under the \
+             final name.",
         TemporaryNotWhole = "temporary_not_whole":
-            "The server refused to publish, but our temporary file was not seen complete, so the refusal proves nothing.",
+            "The server refused to publish the file, but Waybill could not confirm that the temporary file is still \
+             complete, so the file may have arrived anyway.",
         NotOneStep = "not_one_step":
-            "The server refused to publish, but it publishes in two steps, and the partner may have taken the file in between.",
+            "The server refused to publish, but it publishes in two steps, and the partner may have collected the \
+             file in between.",
         StillOwned = "still_owned":
-            "The attempt still owns the job, so it may still publish.",
+            "The attempt has not ended, so it may still deliver the file.",
         Fenced = "fenced":
-            "The attempt was already cleared to publish, so it may have published.",
+            "The attempt already had permission to publish the file, so the file may have arrived.",
         DatabaseChanged = "database_changed":
-            "The database may have lost its last commits, so the missing record of a publish proves nothing.",
+            "The database may have lost its latest commits, so the file may have been published even though that is \
+             not recorded.",
     }
 }
 

@@ -15,13 +15,13 @@ pub const fn contradiction(completed: bool, facts: &VerdictFacts) -> Option<&'st
 const fn of_completed(facts: &VerdictFacts) -> Option<&'static str> {
     match facts.acceptance {
         Acceptance::Refused => {
-            return Some("The partner refused a delivery that is recorded as Completed.");
+            return Some("The partner refused a delivery that is recorded as delivered.");
         }
         Acceptance::Duplicate => {
-            return Some("The partner reported as a duplicate a delivery that is recorded as Completed.");
+            return Some("The partner reported a duplicate for a delivery that is recorded as delivered.");
         }
         Acceptance::OtherContent => {
-            return Some("The partner acknowledged different content for a delivery that is recorded as Completed.");
+            return Some("The partner acknowledged different content for a delivery that is recorded as delivered.");
         }
         Acceptance::None | Acceptance::Tied | Acceptance::KeyOnly { .. } => {}
     }
@@ -47,7 +47,7 @@ const fn of_failed(facts: &VerdictFacts) -> Option<&'static str> {
             FinalName::Present { checksum: Compared::Same, .. },
             Baseline::Absent | Baseline::Present(SinceBaseline::Newer | SinceBaseline::Changed),
             CompetingAttempts::None | CompetingAttempts::OtherContent,
-        ) => Some("The file of a delivery that is recorded as Failed is under its final name."),
+        ) => Some("The delivery is recorded as Failed, but its file is on the server under the final name."),
         _ => None,
     }
 }

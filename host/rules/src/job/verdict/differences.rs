@@ -64,7 +64,7 @@ fn is_told_of(read: &Acknowledged, told: &ReportedAcknowledgment) -> bool {
 pub fn of_listing(look: &Listing, reported: &Listing) -> Vec<String> {
     let mut found = Vec::new();
     if look.at != reported.at {
-        found.push(format!("the host looked at {:?}, the plugin reported {:?}", look.at, reported.at));
+        found.push(format!("the host checked {:?}, the plugin reported {:?}", look.at, reported.at));
     }
     match (&look.found, &reported.found) {
         (Found::Present(seen), Found::Present(told)) => {
@@ -92,7 +92,7 @@ const fn in_words(found: &Found) -> &'static str {
         Found::Absent => "no file",
         Found::Present(_) => "a file",
         Found::NotVisible { .. } => "that the name is not visible",
-        Found::Unknown { .. } => "nothing certain",
+        Found::Unknown { .. } => "an inconclusive result",
     }
 }
 

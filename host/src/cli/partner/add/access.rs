@@ -19,7 +19,7 @@ pub(super) struct AccessOptions {
     /// The private key's OpenSSH certificate.
     #[arg(long, value_name = "FILE")]
     certificate_file: Option<PathBuf>,
-    /// A file of OpenSSH's with the host keys, also those of the jump host.
+    /// An OpenSSH `known_hosts` file with the keys of the server and any jump host.
     #[arg(long, value_name = "FILE")]
     pub known_hosts_file: Option<PathBuf>,
     /// Old algorithms to allow for this server, separated by commas.
@@ -28,7 +28,7 @@ pub(super) struct AccessOptions {
     /// The SSH method that carries the password, for a server that offers both and accepts only one.
     #[arg(long, value_name = "METHOD", value_parser = ["password", "keyboard-interactive"])]
     password_method: Option<String>,
-    /// Do not ask the server to bring files to its disk.
+    /// Do not ask the server to flush files to disk.
     #[arg(long)]
     no_fsync: bool,
     #[arg(long, value_name = "URL", help = "socks5://[USER@]HOST:PORT or http://[USER@]HOST:PORT")]
@@ -36,10 +36,10 @@ pub(super) struct AccessOptions {
     /// A file with the password of the proxy's user.
     #[arg(long, value_name = "FILE", requires = "proxy")]
     proxy_password_file: Option<PathBuf>,
-    /// An SSH server through which the partner's is reached.
+    /// An SSH jump host through which to reach the partner's server.
     #[arg(long, value_name = "USER@HOST[:PORT]", requires = "jump_key_file")]
     jump: Option<String>,
-    /// Our private key for the jump host.
+    /// Your private key for the jump host.
     #[arg(long, value_name = "FILE", requires = "jump")]
     jump_key_file: Option<PathBuf>,
     /// A file with that key's passphrase.
@@ -48,7 +48,7 @@ pub(super) struct AccessOptions {
     /// The jump host's key or fingerprint.
     #[arg(long, value_name = "KEY", requires = "jump")]
     jump_host_key: Option<String>,
-    /// For a bucket: take a role's credentials from there, in place of keys.
+    /// For a bucket: where to get an IAM role's credentials, instead of using access keys.
     #[arg(long, value_parser = ["instance", "container", "web_identity"])]
     pub role: Option<String>,
     /// For a bucket: a file with the keys' session token.

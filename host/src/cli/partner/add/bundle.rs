@@ -109,7 +109,7 @@ impl Draft {
         self.write(&path, extent)?;
         let mut examined = examine(&path, true)?;
         if let Some(problem) = examined.problems.first() {
-            return Err(UsageError(format!("a host would refuse the bundle that these answers make: {problem}")).into());
+            return Err(UsageError(format!("these settings would create an invalid bundle: {problem}")).into());
         }
         let (manifest, destination) =
             examined.manifest.zip(examined.destinations.pop()).context("the new bundle has no destination")?;
@@ -157,7 +157,7 @@ impl Draft {
         }
         let (destination, temporary, contract) = match &self.api {
             None => (
-                "# It serves directories and buckets too.\nbuiltin = \"sftp\"",
+                "# This plugin also delivers to directories and buckets.\nbuiltin = \"sftp\"",
                 format!(
                     "[names]\n# A file has this name while it is uploaded. The partner must ignore it.\ntemporary = {}\n\n",
                     Value::from(self.file.temporary_name.as_str())
@@ -225,12 +225,12 @@ impl Draft {
         let files = if self.file.takes_finished_files() {
             ""
         } else {
-            "# Only what the query returns is sent. No job can bring a finished file.\nfiles = false\n"
+            "# Only the query's results are sent. Jobs cannot upload a file of their own.\nfiles = false\n"
         };
         let balance = self.query.as_ref().filter(|_| withholds).map(|query| {
             // Nobody has vouched for a proposed column, and an import can fill it with times from years ago.
             let days = if query.has_proposed_watermark { 3650 } else { 90 };
-            format!("# Each day, a host looks this far back for rows that no run has taken.\nbalance = \"{days}d\"\n")
+            format!("# A daily check searches this far back for rows that were missed.\nbalance = \"{days}d\"\n")
         });
         let balance = balance.unwrap_or_default();
         let keeping = self.keeping.rules(!self.file.has_query());
@@ -238,9 +238,11 @@ impl Draft {
         let schedule = schedule.map(|entries| format!("\n[[destination.schedule]]\n{}\n", lines(&entries)));
         let schedule = schedule.unwrap_or_else(|| EXPECTED.to_owned());
         format!(
-            "# Where the files go, and where their rows come from. The ids never change; secrets are only named here.\n\n\
-             [[destination]]\n{}\n\n{}\
-             [destination.rules]\n# A job with any other parameter is rejected.\nscope = {}\n{files}{balance}{serial}{keeping}{schedule}",
+            "# Where the files go, and where their rows come from. Do not change the ids or put secrets in \
+             this file.\n\n[[destination]]\n\
+             {}\n\n{}[destination.rules]\n\
+             # A job with any other parameter is rejected.\n\
+             scope = {}\n{files}{balance}{serial}{keeping}{schedule}",
             lines(&entry),
             query.unwrap_or_default(),
             Value::from(Vec::from_iter(self.parameters()))

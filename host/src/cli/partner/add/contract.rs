@@ -5,13 +5,14 @@ use toml::Value;
 use super::prompt::{Prompt, any_text, yes_or_no};
 use crate::cli::arguments::UsageError;
 
-const PUBLISHES_WHOLE: &str = "Does a file under its final name always show complete, never half-written?";
-const ONE_NAME_SPACE: &str = "Is the directory on one file system, so that a rename never copies?";
-const MAY_REMOVE_TEMPORARIES: &str = "May we remove temporary files that we left behind?";
-const COLLECTS: &str = "May the partner take a file away as soon as it appears?";
-const KEEPS: &str = "For how long, at least, does a file stay where we put it? (such as 30m, 12h or 7d)";
-const DONE_FILE: &str = "Does the partner wait for an empty second file, and what is it called? (such as {final}.done)";
-const AGREEMENT: &str = "Where is this agreed? (a document, a mail, a ticket)";
+const PUBLISHES_WHOLE: &str = "Once a file appears under its final name, is it always complete (never partly written)?";
+const ONE_NAME_SPACE: &str = "Are renames on the server atomic (within one file system, never a copy and delete)?";
+const MAY_REMOVE_TEMPORARIES: &str = "May Waybill delete its own temporary files after an interrupted upload?";
+const COLLECTS: &str = "Might the partner move or delete a file as soon as it appears?";
+const KEEPS: &str = "What is the minimum time that a delivered file stays in the folder? (such as 30m, 12h or 7d)";
+const DONE_FILE: &str =
+    "If the partner waits for an empty marker file after each delivery, what is its name? (such as {final}.done)";
+const AGREEMENT: &str = "Where is this agreement documented? (such as a document, an email or a ticket)";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Answers {
@@ -29,25 +30,29 @@ pub(super) struct Answers {
     pub done_file: Option<String>,
     #[arg(long, help = AGREEMENT, value_name = "WORDS")]
     agreement: Option<String>,
-    /// For a server that cannot refuse an existing name: where it is agreed that only we write these names.
+    /// For a server that cannot prevent overwrites: a reference to the partner's confirmation that only Waybill writes
+    /// these file names.
     #[arg(long, value_name = "WHERE")]
     sole_writer: Option<String>,
-    /// For a server that cannot rename: where it is agreed that they get a file only once it is closed.
+    /// For a server that cannot rename: a reference to the partner's confirmation that they see a file only after its
+    /// upload is closed.
     #[arg(long, value_name = "WHERE")]
     whole_at_close: Option<String>,
-    /// For a folder that shows nothing: where it is agreed that the server's yes counts as delivery.
+    /// For a folder that hides uploaded files: a reference to the partner's confirmation that the server's success
+    /// reply counts as delivery.
     #[arg(long, value_name = "WHERE")]
     drop_box: Option<String>,
-    /// For a file name that does not change: the partner agreed that later files use it again.
+    /// Confirm that the partner accepts the same file name for every delivery.
     #[arg(long)]
     pub names_reused: bool,
-    /// For such a name: where it is agreed that a file may replace our previous one.
+    /// For a reused file name: a reference to the partner's confirmation that a new file may overwrite the previous
+    /// one.
     #[arg(long, value_name = "WHERE", requires = "names_reused")]
     pub overwrites_last: Option<String>,
-    /// The only way to give a file its name, for a partner who watches for one.
+    /// Use only this method to give a file its final name, if the partner's import depends on it.
     #[arg(long, value_name = "METHOD", value_parser = ["link", "rename"])]
     publish_by: Option<String>,
-    /// How long their scanner may hold an uploaded file, such as 10s.
+    /// How long the partner's virus scanner may lock an uploaded file, such as 10s.
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     wait_before_publish: Option<u32>,
     /// Never read a delivered file back, for a server that removes a file once it is downloaded.
@@ -68,7 +73,8 @@ impl Answers {
                 prompt.fill(
                     answer,
                     &format!(
-                        "This server needs the partner's word that {fact}. Where is that agreed? (Enter if nowhere)"
+                        "To use this server, the partner must confirm that {fact}. Where is that documented? \
+                         (Enter if it is not)"
                     ),
                     any_text,
                 )?;
@@ -96,8 +102,8 @@ impl Answers {
     /// Asks what the options left open.
     pub fn complete(&mut self, prompt: Prompt) -> anyhow::Result<()> {
         prompt.say(
-            "What has the partner agreed to? Press Enter if you do not know: Waybill then does not rely on it,\n\
-             and more interrupted deliveries wait for a person.",
+            "What has the partner agreed to? Press Enter if you do not know: Waybill then does not rely on \
+             it,\nand more interrupted deliveries must be settled manually.",
         );
         for (answer, question) in [
             (&mut self.publishes_whole, PUBLISHES_WHOLE),
@@ -111,7 +117,9 @@ impl Answers {
             prompt.fill(&mut self.keeps, KEEPS, seconds)?;
         } else if self.keeps.is_some() {
             return Err(UsageError(
-                "a partner who may take a file at once does not keep it; leave out --keeps".to_owned(),
+                "--keeps cannot be used if the partner may remove a file as soon as it appears; leave out \
+                 --keeps"
+                    .to_owned(),
             )
             .into());
         }
@@ -137,7 +145,7 @@ impl Answers {
             ("collects", COLLECTS, self.collects.map(Value::from)),
             (
                 "keeps_seconds",
-                "For how many seconds, at least, does a file stay where we put it?",
+                "What is the minimum time, in seconds, that a delivered file stays in the folder?",
                 self.keeps.map(Value::from),
             ),
         ]
@@ -146,8 +154,7 @@ impl Answers {
     /// The `[contract]` of the manifest. An open question stays in it as a comment.
     pub fn toml(&self) -> String {
         let mut text =
-            "# Only what the partner agreed to. The host relies on nothing that is missing here.\n[contract]\n"
-                .to_owned();
+            "# List only what the partner has agreed to. Waybill assumes nothing else.\n[contract]\n".to_owned();
         let agreement = ("agreement", AGREEMENT, self.agreement.clone().map(Value::from));
         for (key, question, answer) in [agreement].into_iter().chain(self.terms()) {
             text += &match answer {

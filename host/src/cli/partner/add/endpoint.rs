@@ -23,22 +23,23 @@ pub(super) struct EndpointOptions {
     /// `sftp://USER@HOST[:PORT]/DIRECTORY` or `ftps://…`, `https://HOST/PATH`, `s3://BUCKET/PREFIX`,
     /// `az://CONTAINER/PREFIX`, or a directory.
     ///
-    /// Write `/~/DIRECTORY` for a directory below the login's own. The path of an API may have {key} or {name} in it.
+    /// Write `/~/DIRECTORY` for a directory inside the user's home directory. The path of an API may have {key} or
+    /// {name} in it.
     #[arg(long, value_name = "ADDRESS")]
     to: Option<String>,
     /// SFTP: the server's key or its SHA256 fingerprint, as the partner confirmed it. Without it, the key is shown.
     #[arg(long, value_name = "KEY")]
     host_key: Option<String>,
-    /// SFTP: the file with our private key.
+    /// SFTP: the file with your private key.
     #[arg(long, value_name = "FILE", group = "login")]
     key_file: Option<PathBuf>,
-    /// SFTP: the environment variable with our private key.
+    /// SFTP: the environment variable with your private key.
     #[arg(long, value_name = "NAME", group = "login")]
     key_env: Option<String>,
-    /// SFTP: make a key pair, and print the public key for the partner.
+    /// SFTP: generate a key pair, and print the public key for the partner.
     ///
-    /// Write --new-key=rsa for a server that does not know Ed25519. The server is not checked, because it cannot know the
-    /// key yet.
+    /// Write --new-key=rsa for a server that does not support Ed25519. The server is not checked, because the key is
+    /// not installed there yet.
     #[arg(long, value_name = "TYPE", group = "login", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "ed25519", value_parser = key_type)]
     new_key: Option<KeyType>,
@@ -55,7 +56,7 @@ pub(super) struct EndpointOptions {
     /// Bucket: its region.
     #[arg(long)]
     region: Option<String>,
-    /// Bucket or Azure: the address of a store other than Amazon's or Azure's public one.
+    /// Bucket or Azure: a custom endpoint URL, for a service other than public AWS or Azure.
     #[arg(long, value_name = "URL")]
     store: Option<String>,
     /// Bucket: the file with the access key [default: the variable `AWS_ACCESS_KEY_ID`].
@@ -71,10 +72,10 @@ pub(super) struct EndpointOptions {
     /// Without it, only a file that is too large for one request is sent in parts.
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(5..=4000))]
     part_mib: Option<u32>,
-    /// The certificate of the authority that signed the server's, if this machine does not trust it.
+    /// The CA certificate for verifying the server, if this machine does not already trust that CA.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    #[command(flatten, next_help_heading = "If the server needs more")]
+    #[command(flatten, next_help_heading = "Advanced connection options")]
     access: AccessOptions,
     /// The server that the host key belongs to.
     #[arg(skip)]
@@ -182,7 +183,7 @@ impl EndpointOptions {
             self.password_file = Some(prompt.require("Which file has the password?", missing, existing_file)?);
             return Ok(());
         }
-        let question = "Which file has our private key? (`new` or `new rsa` makes a key pair; Enter for a password)";
+        let question = "Which file has your private key? (`new` or `new rsa` makes a key pair; Enter for a password)";
         let parse = |text: &str| match text {
             "new" => Ok((None, Some(KeyType::Ed25519))),
             "new rsa" => Ok((None, Some(KeyType::Rsa))),
@@ -350,7 +351,7 @@ pub(super) fn in_terms_of_options(problem: &str) -> String {
         ("`passphrase_file`", "--passphrase-file, or --jump-passphrase-file for the jump host"),
         ("a staging folder", "--temporary-name 'FOLDER/{attempt}.part'"),
         ("`pinned_certificates", "--pinned-certificate"),
-        ("remove `implicit_tls", "leaving out --implicit-tls"),
+        ("remove `implicit_tls", "the same command without --implicit-tls"),
         ("`implicit_tls", "--implicit-tls"),
         ("`account`", "--account, --to and --store"),
         ("[api.status]", "--status-route"),
@@ -361,12 +362,15 @@ pub(super) fn in_terms_of_options(problem: &str) -> String {
         ("jump host", "--jump and its options"),
         ("the proxy", "--proxy"),
         ("`host_keys`", "--host-key"),
-        ("`directory`", "--to; a directory below the login's own is written USER@HOST/~/DIRECTORY"),
+        ("`directory`", "--to; a directory inside the user's home directory is written USER@HOST/~/DIRECTORY"),
         ("[names]", "--file-name or --temporary-name"),
         ("the secret", "--to and the option for the key or password"),
         ("destinations.toml", "--to"),
     ]
     .into_iter()
     .find(|(key, _)| problem.contains(key));
-    option.map_or_else(|| problem.to_owned(), |(_, option)| format!("{problem}\nIn this command, that is {option}."))
+    option.map_or_else(
+        || problem.to_owned(),
+        |(_, option)| format!("{problem}\nTo change this in `partner add`, use {option}."),
+    )
 }

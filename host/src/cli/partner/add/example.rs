@@ -237,7 +237,10 @@ impl Example {
             optional.ask(options, prompt)?;
         }
         if let Some((name, _)) = self.answers.filter(|_| lacks(options, ANSWERS)) {
-            let question = format!("What are the partner's answers called, below that folder? (or `none`) [{name}]");
+            let question = format!(
+                "What is the file name pattern of the partner's answers, relative to that \
+                 folder? (or `none`) [{name}]"
+            );
             options.extend(prompt.ask(&question, any_text)?.map(|name| (ANSWERS.to_owned(), name)));
         }
         Ok(())
@@ -250,7 +253,10 @@ impl Example {
 
     /// Says which files of returned payments are read, if the example has a reader for them.
     pub fn returns_in_words<'a>(&self, options: &'a [(String, String)]) -> Option<&'a str> {
-        self.returns.map(|_| given(options, RETURNS).unwrap_or("not read, because no --option returns=NAME was given"))
+        self.returns.map(|_| {
+            given(options, RETURNS)
+                .unwrap_or("reports of returned payments are not read; name their files with --option returns=NAME")
+        })
     }
 
     /// The tables that it adds to `partner.toml`.

@@ -26,17 +26,18 @@ const FORMATS: [(&str, &str); 7] = [
 pub(super) struct FileOptions {
     /// Start from a finished example: sepa or nacha for payments, x12 for an inventory advice.
     ///
-    /// It brings a template, a reader for the partner's answers, and serial numbers. The command says which columns and which
-    /// --option it needs. `--option answers=NAME` says what the answers are called, and `answers=none` reads none.
+    /// It includes a template, a reader for the partner's answers, and serial numbers. The command says which columns
+    /// and which --option it needs. `--option answers=NAME` says what the answers are called, and `answers=none` reads
+    /// none.
     #[arg(long, value_parser = EXAMPLES.each_ref().map(|example| example.name), hide_possible_values = true,
           conflicts_with_all = ["format", "finished_files"])]
     example: Option<String>,
     /// csv (the default), fixed-width, json-lines, xml, xlsx, openpgp, or file.
     ///
-    /// With `file`, there is no query, and each job brings a finished file.
+    /// With `file`, there is no query, and each job uploads a finished file.
     #[arg(long, value_parser = FORMATS.map(|(name, _)| name), hide_possible_values = true)]
     format: Option<String>,
-    /// Also take finished files, although there is a query.
+    /// Allow jobs to upload a finished file instead of running the query.
     ///
     /// Whoever may create a job can then have a file of their choice delivered, and signed if the destination signs.
     #[arg(long, conflicts_with_all = ["row_key", "send"])]
@@ -155,7 +156,7 @@ impl FileOptions {
                 let mut names =
                     FORMATS.iter().map(|(name, _)| *name).chain(EXAMPLES.iter().map(|example| example.name));
                 let name = names.find(|name| name.eq_ignore_ascii_case(text));
-                name.map(str::to_owned).ok_or_else(|| "write one of those words".to_owned())
+                name.map(str::to_owned).ok_or_else(|| "enter one of the listed choices".to_owned())
             };
             prompt.fill(&mut self.format, question, parse)?;
             self.example = self.format.take_if(|name| Example::named(name).is_some());
@@ -212,11 +213,11 @@ impl FileOptions {
                        --names-reused if the partner agreed to that. A file is then sent only once they have taken the \
                        previous one, unless you add --overwrites-last";
         if !prompt.require("Has the partner agreed to that? [yes/no]", missing, yes_or_no)? {
-            bail!(UsageError("then put {key}, {date} or {serial} into the name".to_owned()));
+            bail!(UsageError("add {key}, {date} or {serial} to the file name".to_owned()));
         }
         contract.names_reused = true;
-        let question =
-            "Where is it agreed that a file may replace our previous one? (Enter if nowhere: its job then waits)";
+        let question = "If the partner allows overwriting the previous file, where is that documented? (Enter if not: \
+             each job then waits until the previous file is gone)";
         prompt.fill(&mut contract.overwrites_last, question, any_text)
     }
 

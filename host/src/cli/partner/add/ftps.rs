@@ -15,7 +15,7 @@ pub(super) struct FtpsOptions {
     /// Without it, a trusted authority must have signed the certificate. If none has, the fingerprint is shown.
     #[arg(long, value_name = "FINGERPRINT", value_parser = pin, conflicts_with = "ca_file")]
     pinned_certificate: Option<String>,
-    /// FTPS: the server begins with TLS at once. This is the default for port 990.
+    /// FTPS: use implicit TLS. This is the default for port 990.
     #[arg(long)]
     implicit_tls: bool,
 }

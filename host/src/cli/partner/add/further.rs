@@ -56,7 +56,9 @@ impl Add {
         let mut files = NewFiles::new(&directory, &self.name, self.environment, &tenant);
         let file = format!("{}.toml", files.stem);
         let mut text = format!(
-            "# All else comes from [shared] in {DESTINATIONS_FILE}. Paths start at the bundle's folder.\n\n[[destination]]\n{}\n{}\n",
+            "# Other settings come from [shared] in {DESTINATIONS_FILE}. Paths are relative to the bundle's \
+             folder.\n\n[[destination]]\n\
+             {}\n{}\n",
             lines(&identity(id, &self.name, &tenant, self.environment)),
             self.address(&mut files, prompt).await?
         );
@@ -175,7 +177,9 @@ impl Add {
         };
         if let Some(other) = bundle.destinations.iter().find(has_same_keys) {
             let text = format!(
-                "its schedule would use the delivery keys of {}, and a tenant has each key only once. Remove the schedule's `key`, or write the new destination by hand, with its own [[destination.schedule]]",
+                "its schedule would use the delivery keys of {}, and keys must be unique within a tenant. \
+                 Remove the schedule's `key`, or write the new destination by hand, with its own \
+                 [[destination.schedule]]",
                 other.name
             );
             bail!(OperationError::conflict("Refused", Message::new(text)));
@@ -185,7 +189,8 @@ impl Add {
             && bundle.destinations.iter().any(|one| Environment::or_production(one.version().environment) != own)
         {
             bail!(UsageError(format!(
-                "the shared query names a database that may be another environment's; name the one for {own} with --from, --from-env or --from-file"
+                "the shared query's database may belong to another environment; specify the database for \
+                 {own} with --from, --from-env or --from-file"
             )));
         }
         Ok(())
@@ -226,19 +231,20 @@ impl Add {
     ) -> String {
         let (name, embedded) = (&self.name, if embedded { " --embedded" } else { "" });
         let of_tenant = if tenant.is_only { String::new() } else { format!(" --tenant {}", tenant.typed()) };
-        let moved =
-            if has_moved { ", which now has all of the first destination but its address and login" } else { "" };
-        let new = if tenant.is_new { "new; " } else { "" };
+        let moved = if has_moved {
+            ", which now contains the first destination's settings, except for its address and credentials"
+        } else {
+            ""
+        };
         let mut text = vec![
             format!("\nAdded: {}.toml", files.bundle.join(&files.stem).display()),
             format!("  shares    [shared] in {DESTINATIONS_FILE}{moved}"),
-            "  rows      it has its own record of rows, so it also gets those that other destinations have had"
-                .to_owned(),
-            format!("  tenant    {} ({new}:tenant in queries is {})", tenant.typed(), tenant.id),
+            "  rows      tracked separately, so it also gets rows already sent to other destinations".to_owned(),
         ];
+        text.extend(tenant.summary(false));
         text.extend(files.public_key.as_ref().map(|key| format!("Send the partner this public key:\n{key}")));
         let hosts = self.environment.map_or_else(|| "Hosts".to_owned(), |one| format!("Hosts of the {one} database"));
-        text.push(format!("{hosts} pick it up within seconds, and run its schedules. Next:"));
+        text.push(format!("{hosts} load it from their partners directory, and run its schedules. Next:"));
         text.extend(self.environment.map(|one| format!("  {}", super::naming(one, embedded))));
         text.extend((!is_checked).then(|| format!("  waybill partner check{embedded} {name} --as YOU")));
         text.push(format!("  waybill partner preview{embedded} {name}{of_tenant}"));
@@ -281,7 +287,9 @@ fn sharing(directory: &Path, bundle: &ExaminedBundle) -> anyhow::Result<(Destina
 
 fn nothing_shared(bundle: &ExaminedBundle) -> OperationError {
     let text = format!(
-        "it is unclear what a new destination of {} would get. In its {DESTINATIONS_FILE}, move what all have in common to [shared], as in [shared.queries.rows], [shared.rules] and [[shared.schedule]]. Then repeat this command",
+        "the bundle {} has no shared settings for a new destination to use. In its {DESTINATIONS_FILE}, move \
+         the common settings to [shared], as in [shared.queries.rows], [shared.rules] and [[shared.schedule]]. \
+         Then repeat this command",
         bundle.bundle
     );
     OperationError::conflict("NothingShared", Message::new(text))
@@ -349,7 +357,7 @@ impl Drop for NewFiles {
     fn drop(&mut self) {
         for file in &self.secrets {
             if let Err(error) = std::fs::remove_file(self.bundle.join(file)) {
-                tracing::warn!(file, %error, "this secret of a destination that was not added is left in the bundle");
+                tracing::warn!(file, %error, "this unused credential file could not be removed from the bundle");
             }
         }
     }

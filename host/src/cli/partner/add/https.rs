@@ -13,13 +13,13 @@ pub(super) struct HttpsOptions {
     /// API: the method of the request that delivers the file [default: POST].
     #[arg(long, value_parser = ["POST", "PUT"], ignore_case = true)]
     method: Option<String>,
-    /// API: the statuses by which the partner says that they have the file, such as 200,201.
+    /// API: the HTTP status codes that mean the partner received the file, such as 200,201.
     #[arg(long, value_name = "STATUSES", value_delimiter = ',')]
     delivered: Vec<u16>,
-    /// API: the statuses after which the partner has certainly kept nothing, such as 400,422,429.
+    /// API: the HTTP status codes that guarantee the partner stored nothing, such as 400,422,429.
     #[arg(long, value_name = "STATUSES", value_delimiter = ',')]
     refused: Vec<u16>,
-    /// API: a request that gets 200 for a delivery that the partner has, and otherwise 404, such as `GET /imports/{key}`.
+    /// API: a request that returns 200 if the partner has a delivery and 404 if not, such as `GET /imports/{key}`.
     #[arg(long, value_name = "REQUEST")]
     status_route: Option<String>,
     #[command(flatten)]
@@ -28,25 +28,25 @@ pub(super) struct HttpsOptions {
 
 #[derive(Debug, Default, clap::Args)]
 struct CredentialOptions {
-    /// API: the file with our token.
+    /// API: the file with your token.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// API: the environment variable with our token.
+    /// API: the environment variable with your token.
     #[arg(long, value_name = "NAME", conflicts_with = "token_file")]
     token_env: Option<String>,
-    /// API: the header for the token, if it is no bearer token.
+    /// API: the header for the token, if it is not a bearer token.
     #[arg(long, value_name = "NAME")]
     token_header: Option<String>,
-    /// API: where tokens of OAuth 2 are issued.
+    /// API: the OAuth 2 token endpoint.
     #[arg(long, value_name = "URL", requires = "oauth_client")]
     oauth_url: Option<String>,
-    /// API: our client id.
+    /// API: your client id.
     #[arg(long, value_name = "ID", requires = "oauth_url")]
     oauth_client: Option<String>,
-    /// API: the file with our client secret.
+    /// API: the file with your client secret.
     #[arg(long, value_name = "FILE")]
     oauth_secret_file: Option<PathBuf>,
-    /// API: the environment variable with our client secret.
+    /// API: the environment variable with your client secret.
     #[arg(long, value_name = "NAME", conflicts_with = "oauth_secret_file")]
     oauth_secret_env: Option<String>,
     /// API: the scope to ask for.
@@ -55,16 +55,17 @@ struct CredentialOptions {
     /// API: send the client id and secret as fields of the form, and not in a header.
     #[arg(long)]
     oauth_secret_in_body: bool,
-    /// API: a further field of the request for a token, such as `audience=orders`. It can be repeated.
+    /// API: an extra field in the token request, such as `audience=orders`. It can be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = named_value, requires = "oauth_url")]
     oauth_field: Vec<(String, String)>,
-    /// API: such a field whose value is a secret in a file, such as `refresh_token=acme.token`. It can be repeated.
+    /// API: an extra token request field whose secret value is read from a file, such as `refresh_token=acme.token`. It
+    /// can be repeated.
     #[arg(long, value_name = "NAME=FILE", value_parser = named_value, requires = "oauth_url")]
     oauth_field_file: Vec<(String, String)>,
-    /// API: a further header of the request for a token. It can be repeated, and must be no secret.
+    /// API: an extra header in the token request. It can be repeated. Do not use it for secrets.
     #[arg(long, value_name = "NAME=VALUE", value_parser = named_value, requires = "oauth_url")]
     oauth_header: Vec<(String, String)>,
-    /// API: the header for a second token beside the login, such as a gateway's key.
+    /// API: the header for an additional token, such as a gateway's key.
     #[arg(long, value_name = "NAME")]
     second_token_header: Option<String>,
     /// API: the file with that token.
@@ -73,7 +74,7 @@ struct CredentialOptions {
     /// API: the environment variable with that token.
     #[arg(long, value_name = "NAME", requires = "second_token_header", conflicts_with = "second_token_file")]
     second_token_env: Option<String>,
-    /// API: the file with our client certificate.
+    /// API: the file with your client certificate.
     #[arg(long, value_name = "FILE", requires = "client_key_file")]
     client_certificate_file: Option<PathBuf>,
     /// API: the file with that certificate's private key.
@@ -92,22 +93,24 @@ impl HttpsOptions {
             known.map(str::to_owned).ok_or_else(|| "write POST or PUT".to_owned())
         })?;
         self.delivered = prompt.require(
-            "By which statuses does the partner say that they have the file? (such as 200, 201)",
-            "an API needs --delivered, with the statuses by which the partner says that they have the file",
+            "Which HTTP status codes mean that the partner received the file? (such as 200, 201)",
+            "an API needs --delivered, with the HTTP status codes that mean the partner received the file",
             statuses,
         )?;
         if self.refused.is_empty() {
-            let question = "After which statuses have they certainly kept nothing? (such as 400, 422; add 429 if that holds for their rate limit; Enter if you do not know)";
+            let question = "Which status codes guarantee that the partner stored nothing? (such as 400, 422; add \
+                 429 if that is true of their rate limit; Enter if you do not know)";
             self.refused = prompt.ask(question, statuses)?.unwrap_or_default();
         }
-        let question = "Which request gets 200 for a delivery that they have, and otherwise 404? (such as GET /imports/{key}; Enter if none)";
+        let question = "Which request returns 200 if the partner has a delivery and 404 if not? (such as GET \
+             /imports/{key}; Enter if none)";
         prompt.fill(&mut self.status_route, question, |text| Ok(text.to_owned()))
     }
 
     /// Asks for a bearer token, unless an option has named a credential.
     pub fn ask_for_token(&mut self, prompt: Prompt) -> anyhow::Result<()> {
         if self.entries()?.is_empty() {
-            let question = "Which file has our bearer token? (Enter if the API needs none; --help has the other ways)";
+            let question = "Which file has your bearer token? (Enter if the API needs none; --help has the other ways)";
             self.credentials.token_file = prompt.ask(question, existing_file)?;
         }
         Ok(())
@@ -137,8 +140,11 @@ impl HttpsOptions {
         };
         let method = self.method.as_deref().unwrap_or("POST").to_uppercase();
         let mut text = format!(
-            "# The one irreversible request. Any other status, or none, leaves the outcome unknown.\n[api.commit]\n\
-             request = {}\n# The partner has the file.\ndelivered = {:?}\n# The partner has kept nothing.\nrefused = {:?}\n",
+            "# The request that delivers the file. An unlisted status code, or no response, leaves the \
+             outcome unknown.\n[api.commit]\n\
+             request = {}\n# The partner has the file.\n\
+             delivered = {:?}\n# The partner has kept nothing.\n\
+             refused = {:?}\n",
             Value::from(format!("{method} {target}")),
             self.delivered,
             self.refused
@@ -146,7 +152,9 @@ impl HttpsOptions {
         if let Some(route) = &self.status_route {
             let request = if route.starts_with('/') { format!("GET {route}") } else { route.clone() };
             text += &format!(
-                "\n# It is asked before a file is sent, and settles a lost reply.\n[api.status]\nrequest = {}\ndelivered = [200]\nabsent = [404]\n",
+                "\n# Asks whether the partner has the file. Used before sending, and after a lost response.\n\
+                 [api.status]\nrequest = {}\n\
+                 delivered = [200]\nabsent = [404]\n",
                 Value::from(request)
             );
         }

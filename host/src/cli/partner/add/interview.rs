@@ -276,7 +276,7 @@ impl Interview<'_> {
             && let Some(query) = &mut self.draft.query
         {
             (query.sql, query.has_proposed_watermark) = (plain, false);
-            self.prompt.reply("The query gets no watermark:");
+            self.prompt.reply("The query cannot be limited to recent rows:");
             self.prompt.reply_with_error(&error);
             self.describe_query().await?;
         }
@@ -290,7 +290,7 @@ impl Interview<'_> {
             let envelope = staged.destination.envelope().map_err(|error| UsageError(error.to_string()))?;
             for recipient in &envelope.recipients {
                 let key = &recipient.fingerprint;
-                self.output.say(&format!("The public key has the fingerprint {key}. Compare it with the partner."))?;
+                self.output.say(&format!("The public key has the fingerprint {key}. Confirm it with the partner."))?;
             }
         }
         Ok(())
@@ -400,7 +400,9 @@ impl Interview<'_> {
         if columns.is_none() && self.draft.query.is_some() {
             self.output.say(&match self.draft.file.example() {
                 Some(example) => format!("The query has not been checked. {}", example.needs()),
-                None => "The query has not been checked, so the test case has sample columns.".to_owned(),
+                None => {
+                    "The query has not been checked, so the generated test in tests/ uses sample columns.".to_owned()
+                }
             })?;
         }
         test_case::write(&staged.path, &self.draft, Extent::Whole, columns, self.prompt).await?;
@@ -414,7 +416,7 @@ impl Interview<'_> {
         }
         let mut request = TrialRequest::default();
         for name in self.draft.parameters().into_iter().filter(|_| !self.draft.schedule.is_set()) {
-            let value = self.prompt.ask(&format!("For a preview of the file, which value has :{name}?"), any_text)?;
+            let value = self.prompt.ask(&format!("Which value should :{name} have in the preview?"), any_text)?;
             request.scope.extend(value.map(|value| (name.clone(), value)));
         }
         let staged = self.draft.stage(self.partners(), Extent::Whole)?;

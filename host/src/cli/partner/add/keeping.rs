@@ -12,10 +12,11 @@ pub(super) struct KeepingOptions {
     /// Keep each file for this long after it was sent, such as 30d, so that it can be seen and sent again [default: no].
     #[arg(long, value_name = "TIME", value_parser = how_long)]
     keep_files: Option<String>,
-    /// What becomes of a file with the content of an earlier delivery. With `wait`, it needs an approval [default: deliver].
+    /// What to do with a file that has the same content as an earlier delivery. With `wait`, it needs an approval
+    /// [default: deliver].
     #[arg(long, value_parser = ["deliver", "wait"])]
     same_content: Option<String>,
-    /// Let each file wait until a second person has approved it.
+    /// Require a second person to approve each file.
     #[arg(long)]
     approval: bool,
 }
@@ -25,7 +26,7 @@ impl KeepingOptions {
     pub fn ask(&mut self, gets_finished_files: bool, has_payments: bool, prompt: Prompt) -> anyhow::Result<()> {
         let mut ask = || {
             if has_payments && !self.approval && prompt.is_interactive() {
-                let question = "Should a second person approve each file before it leaves? [yes]";
+                let question = "Should a second person approve each file before it is sent? [yes]";
                 // It stays on if the input ends here.
                 self.approval = true;
                 self.approval = prompt.ask(question, yes_or_no)?.unwrap_or(true);
@@ -65,7 +66,7 @@ impl KeepingOptions {
         let kept = self.kept_for().map_or_else(|| "no files".to_owned(), |time| format!("each file for {time}"));
         let kept = if self.approval { kept + "; a second person approves each file" } else { kept };
         if self.waits() {
-            format!("{kept}; a file with the content of an earlier one waits")
+            format!("{kept}; a file with the same content as an earlier one needs approval")
         } else if gets_finished_files && self.same_content.is_none() {
             format!("{kept}; to stop a file that is uploaded twice, set same_content = \"wait\" in destinations.toml")
         } else {

@@ -40,21 +40,21 @@ use self::interview::{Interview, Progress};
 use self::prompt::Prompt;
 use crate::cli::output::{Ended, Output};
 
-pub(super) const HELP: &str = "\
-Examples:
+pub(super) const HELP: &str = "Examples:
   waybill partner add acme          (asks for the rest)
   waybill partner add bank --example sepa
   waybill partner add acme --to sftp://alder@sftp.acme.example/inbox --key-file acme.key --host-key SHA256:… \\
-      --from-env CRM_URL --table orders --encrypt-to acme.asc --schedule 06:00 --time-zone Europe/Berlin --no-input
-  waybill partner add acme --bundle acme --environment production    (a further destination with the same query)
+      --from-env CRM_URL --table orders --encrypt-to acme.asc --schedule 06:00 --time-zone Europe/Berlin \
+--no-input
+  waybill partner add acme --bundle acme --environment production    (another destination with the same query)
 
-In a terminal, it asks for what the options leave open, checks each answer at once, and shows the first lines of the \
-file. Without a terminal, the query is prepared by its database, but not run. The server is checked with scratch files, \
-which are removed again. A term of the contract that nobody answers is not promised.
+In a terminal, it asks for any missing settings, checks each answer at once, and shows the first lines of the \
+file. Without a terminal, the query is prepared by its database, but not run. The server is checked with scratch \
+files, which are removed again. Waybill does not rely on contract terms that you leave unanswered.
 
-Exit code 0: added; 2: an answer is missing or wrong; 3: no such bundle; 4: the partner exists, the host key is not confirmed, or the server \
-or the query cannot be used as described; 5: the server or the database could not be reached. Unless it is 0, no bundle \
-is written.";
+Exit code 0: added; 2: an answer is missing or wrong; 3: no such bundle; 4: the partner exists, the host key is \
+not confirmed, or the server or the query cannot be used as described; 5: the server or the database could not be \
+reached. Unless it is 0, no bundle is written.";
 
 /// Leaves only the options that most partners need in the short help, under one heading.
 pub(super) fn shorten_help(argument: clap::Arg) -> clap::Arg {
@@ -78,10 +78,12 @@ pub(in crate::cli) struct Add {
     #[arg(long, conflicts_with_all = ["FileOptions", "ScheduleOptions", "Answers", "KeepingOptions"])]
     #[arg(conflicts_with_all = ["statement", "row_key", "send", "method", "delivered", "refused", "status_route"])]
     bundle: Option<String>,
-    /// Serve it only where the database is for this: development, test, staging or production.
+    /// The destination's environment: development, test, staging or production. Only hosts of that environment serve
+    /// it.
     #[arg(long, value_name = "NAME")]
     environment: Option<Environment>,
-    /// Whose data it gets: a name or an id. A new name makes a new tenant. Not needed while there is at most one.
+    /// The name or id of the tenant whose data is sent. A new name creates a new tenant. Not needed while there is at
+    /// most one.
     #[arg(long, env = "WAYBILL_TENANT")]
     tenant: Option<String>,
     /// Ask nothing, even in a terminal.
@@ -168,7 +170,8 @@ fn refuse_existing(name: &str, config: &Config) -> Result<(), OperationError> {
     let Some(holder) = holder else { return Ok(()) };
     let path = partners.join(&holder.bundle);
     let text = format!(
-        "{} already has the name {name}; edit the files there, or choose another name. To give it a further destination, add --bundle {}",
+        "{} already has the name {name}; edit the files there, or choose another name. To give it another \
+         destination, add --bundle {}",
         path.display(),
         holder.bundle
     );
@@ -223,6 +226,7 @@ fn added(draft: &Draft, bundle: &Path, config: &Config, embedded: bool, is_check
     let mut answers = answers.map(|name| format!("  answers   {name}\n")).unwrap_or_default();
     let returns = draft.file.example().and_then(|example| example.returns_in_words(&draft.file.options));
     answers.extend(returns.map(|words| format!("  returns   {words}\n")));
+    let uses_tenant = draft.query.as_ref().is_some_and(|query| query.sql.contains(":tenant"));
     let key = draft.new_key.as_ref().map(|key| {
         let file = bundle.join(endpoint::KEY_FILE);
         format!(
@@ -232,12 +236,10 @@ fn added(draft: &Draft, bundle: &Path, config: &Config, embedded: bool, is_check
         )
     });
     format!(
-        "\nAdded: {}\n{}{answers}  tenant    {} ({}:tenant in queries is {})\n  promised  {}\n  kept      {}\n{}Next:\n  {}",
+        "\nAdded: {}\n{}{answers}{}  promised  {}\n  kept      {}\n{}Next:\n  {}",
         bundle.display(),
         draft.summary(),
-        tenant.typed(),
-        if tenant.is_new { "new; " } else { "" },
-        tenant.id,
+        tenant.summary(uses_tenant).map(|line| line + "\n").unwrap_or_default(),
         if draft.api.is_some() {
             "the statuses under [api] in partner.toml".to_owned()
         } else {

@@ -100,7 +100,7 @@ impl Prompt {
         loop {
             match self.ask(question, &parse)? {
                 Some(answer) => return Ok(answer),
-                None => self.reply("this needs an answer; Ctrl-C ends without a bundle"),
+                None => self.reply("an answer is required; press Ctrl-C to quit without saving"),
             }
         }
     }

@@ -33,14 +33,14 @@ const LONGEST_QUERY_BYTES: u64 = 512 << 10;
 pub(super) struct QueryOptions {
     /// The database: `postgres://USER@HOST/NAME` or `mysql://USER@HOST/NAME`.
     ///
-    /// MariaDB has the address of MySQL. An address with a password is kept in a private file in the bundle. For a trial,
+    /// Use `mysql://` for MariaDB too. An address with a password is kept in a private file in the bundle. For a trial,
     /// `embedded` is the private database of `serve --embedded`.
     #[arg(long, value_name = "URL", group = "database")]
     from: Option<String>,
-    /// The environment variable with that address, here and for the host.
+    /// The environment variable with the database URL. Set it both for this command and for the host.
     #[arg(long, value_name = "NAME", group = "database")]
     from_env: Option<String>,
-    /// The file with that address.
+    /// The file with the database URL.
     #[arg(long, value_name = "FILE", group = "database")]
     from_file: Option<PathBuf>,
     /// The table or view whose new rows are sent. The key and the query are worked out from it.
@@ -48,7 +48,7 @@ pub(super) struct QueryOptions {
     /// Write TABLE or SCHEMA.TABLE, with capitals where the database has them.
     #[arg(long, value_name = "NAME", group = "statement")]
     pub table: Option<String>,
-    /// A query, in place of a table.
+    /// A query, instead of a table.
     ///
     /// `:tenant` is the tenant's id; any other `:name` comes from a job's --scope, as text. A schedule gives
     /// `:period_start` and `:period_end`.
@@ -195,7 +195,7 @@ impl QueryOptions {
             "the query does not use :tenant; {advice}, or say with --all-rows that all its rows belong to this tenant"
         );
         if query.all_rows && !self.all_rows && !prompt.require(question, &missing, yes_or_no)? {
-            bail!(UsageError(format!("then {advice}")));
+            bail!(UsageError(format!("to select only this tenant's rows, {advice}")));
         }
         self.all_rows |= query.all_rows;
         Ok(())
@@ -263,7 +263,7 @@ impl Query {
             Ok(columns) => {
                 let row_key = self.keyed.as_ref().map(|(row_key, _)| row_key);
                 let fault = row_key.zip(columns.as_ref()).and_then(|(key, columns)| key_columns(key, columns).err());
-                let refused = |fault| Message::new(format!("the query cannot be sent: {fault}"));
+                let refused = |fault| Message::new(format!("the query cannot be used: {fault}"));
                 fault.map_or(Ok(columns), |fault| Err(OperationError::conflict("QueryRefused", refused(fault))))
             }
             Err(SourceError::Unreachable { .. }) if self.is_embedded => Ok(None),

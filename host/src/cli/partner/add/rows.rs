@@ -9,7 +9,7 @@ use super::query::{Query, ask_for_key};
 use crate::cli::output::Output;
 
 pub(super) fn ask_which_rows(prompt: Prompt) -> anyhow::Result<String> {
-    let question = "Does each file have all rows, only new ones, or also changed ones? [all/new/changes]";
+    let question = "Should each file contain all rows, only new rows, or new and changed rows? [all/new/changes]";
     prompt.require(question, "", |text| match text.to_lowercase().as_str() {
         "all" => Ok("all".to_owned()),
         "new" | "once" => Ok("once".to_owned()),
@@ -52,7 +52,10 @@ impl Query {
         }
         let warning = "Warning: a query that selects by period can lose a row that is committed after its period's file was built.";
         let Some(proposed) = without_period_start(&self.sql, self.dialect) else {
-            output.notice(&format!("{warning} Select from :delivered_until less two days, or leave the period out. The first file then has all older rows, unless you skip them."));
+            output.notice(&format!(
+                "{warning} Select from :delivered_until minus two days, or leave the period \
+                 out. The first file then has all older rows, unless you skip them."
+            ));
             return Ok(());
         };
         output.notice(&format!(
@@ -82,9 +85,12 @@ impl Query {
     /// Shows the query, and says how it finds late rows.
     pub fn explanation(&self) -> String {
         let reading = if self.has_proposed_watermark {
-            "\nEach run looks back two days for rows that were committed late. A daily check reports older ones, for ten years."
+            "\nEach run looks back two days for rows that were committed late. A daily check reports any \
+             older missed rows from the last ten years."
         } else if self.begins_with_history() && !self.reads_delivered_until() {
-            "\nEach run reads all rows of this query, and leaves out those that were already sent. Reading only recent rows is proposed for the new rows of a whole table with a primary key and a time of creation: a column such as created_at, or one whose default is the current time."
+            "\nEach run reads all rows of this query, and leaves out those that were already sent. Waybill \
+             can propose a faster query if you send the new rows of a whole table that has a primary key and a \
+             creation time: a column such as created_at, or one whose default is the current time."
         } else {
             ""
         };

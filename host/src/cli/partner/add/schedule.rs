@@ -51,18 +51,21 @@ impl ScheduleOptions {
                 if self.schedule_scope.iter().all(|(given, _)| given != name) {
                     let missing =
                         format!("the query or the name needs :{name}; give it with --schedule-scope {name}=VALUE");
-                    let value =
-                        prompt.require(&format!("Which value has :{name} in scheduled files?"), &missing, any_text)?;
+                    let value = prompt.require(
+                        &format!("Which value should :{name} have in scheduled runs?"),
+                        &missing,
+                        any_text,
+                    )?;
                     self.schedule_scope.push((name.to_owned(), value));
                 }
             }
         } else if self.is_set() {
-            bail!(UsageError("a schedule needs a query, so it cannot go with --format file".to_owned()));
+            bail!(UsageError("a schedule needs a query, so it cannot be combined with --format file".to_owned()));
         }
         if self.is_set() || ["{date", "{time"].iter().any(|time| file_name.contains(time)) {
             prompt.fill(
                 &mut self.time_zone,
-                "In which time zone are dates and times? (such as Europe/Berlin) [UTC]",
+                "Which time zone should dates and times use? (such as Europe/Berlin) [UTC]",
                 zone,
             )?;
         }

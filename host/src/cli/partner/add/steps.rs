@@ -113,6 +113,6 @@ impl Choice {
         all.iter()
             .copied()
             .find(|one| one.word().eq_ignore_ascii_case(text))
-            .ok_or_else(|| "write one of those words".to_owned())
+            .ok_or_else(|| "enter one of the listed choices".to_owned())
     }
 }

@@ -25,6 +25,13 @@ impl ChosenTenant {
         self.is_only && self.name.as_deref() == Some(FIRST)
     }
 
+    /// The tenant's line in the summary of a new destination, unless the user has no need to know about tenants.
+    pub fn summary(&self, is_in_query: bool) -> Option<String> {
+        let new = if self.is_new { "new; " } else { "" };
+        (is_in_query || !self.is_implicit())
+            .then(|| format!("  tenant    {} ({new}:tenant in queries is {})", self.typed(), self.id))
+    }
+
     /// What follows `--tenant`: the name, if a shell takes it as it is.
     pub fn typed(&self) -> String {
         let plain = |name: &String| name.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));

@@ -97,8 +97,9 @@ fn case(draft: &Draft, extent: Extent) -> anyhow::Result<String> {
     let expected =
         example.map(|_| "serial = 1\n".to_owned()).unwrap_or_default() + &calendar.unwrap_or_default() + &expected;
     Ok(format!(
-        "# For `waybill plugin test`: the file that this job must make of these made-up rows, and its name.\n\
-         key = \"K-1\"\ncreated_at = {CREATED_AT}\nfinal_name = {final_name}\n{expected}\n\n\
+        "# For `waybill plugin test`: sample rows, and the expected file name and content.\n\
+         key = \"K-1\"\ncreated_at = {CREATED_AT}\n\
+         final_name = {final_name}\n{expected}\n\n\
          [scope]\n{scope}\n[rows]\nrows = \"rows/first.{rows}\"\n"
     ))
 }

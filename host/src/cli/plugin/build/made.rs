@@ -60,7 +60,7 @@ impl Made {
         let Some(digest) = before.or_else(|| digest_of(&self.bundle, read, "")) else { return };
         let kept = self.kept.parent().map_or(Ok(()), std::fs::create_dir_all);
         if let Err(error) = kept.and_then(|()| std::fs::write(self.mark(component), digest)) {
-            tracing::debug!(%error, path = %self.kept.display(), "what was built is not remembered");
+            tracing::debug!(%error, path = %self.kept.display(), "the build could not be cached");
         }
     }
 

@@ -69,7 +69,10 @@ impl Pins {
     pub fn refusal(&self) -> Option<String> {
         (!self.changed.is_empty()).then(|| {
             format!(
-                "this build would change the pin of {} in partner.toml, so the components and their pins stay as they were. If the change is meant, build without --locked. Otherwise use the component that was pinned: another version of Waybill or of the compiler builds other bytes, and outside Rust every build does.",
+                "this build would change the pin of {} in partner.toml, so the components and their pins stay \
+                 as they were. If the change is intended, build without --locked. Otherwise use the component \
+                 that was pinned: another version of Waybill or of the compiler produces a different checksum, as \
+                 does every JavaScript or Python build.",
                 self.changed.join(" and ")
             )
         })

@@ -73,7 +73,8 @@ pub(super) async fn build(
     };
     if wraps_unasked(&done.stdout, &[bundle, sources.as_path()]) {
         steps.warn(&format!(
-            "in the {}, a sum that is too large for its type silently becomes a wrong number; add `overflow-checks = true` under [profile.release] in Cargo.toml",
+            "in the {}, integer overflow silently produces a wrong number; add `overflow-checks = true` under \
+             [profile.release] in Cargo.toml",
             part.noun()
         ));
     }

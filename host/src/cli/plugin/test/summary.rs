@@ -47,7 +47,7 @@ impl End {
             Self::QueuedAgain => ("Queued again", "nothing was sent, and the job is tried again"),
             Self::Stopped => ("Stopped", "nothing was sent, as requested"),
             Self::SettledLater => ("Unknown", "but settled by a later check"),
-            Self::StillUnknown => ("Still unknown", "only a person could settle it; see below"),
+            Self::StillUnknown => ("Still unknown", "would have to be settled manually; see below"),
             Self::DidNotOccur => ("Did not occur", "the request that should fail is never made"),
             Self::NotTested => ("Not tested", "the contract or the case rules it out"),
         }
@@ -143,7 +143,8 @@ fn still_unknown(report: &Report) -> String {
         return String::new();
     }
     reasons.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-    let mut text = "\nStill unknown. A contract with the term in brackets would settle it:\n".to_owned();
+    let mut text =
+        "\nStill unknown. To settle these automatically, agree on the contract term in brackets:\n".to_owned();
     for ((because, terms), count) in reasons {
         let terms = if terms.is_empty() { "no term".to_owned() } else { terms.join(", ") };
         text += &indented(&format!("{count:9}  {because} [{terms}]"), 11);

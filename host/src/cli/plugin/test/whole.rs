@@ -69,7 +69,8 @@ fn one_case(text: &mut String, case: &CaseReport) {
     } else if !left.is_empty() {
         let _ = writeln!(
             text,
-            "Still unknown after everything that the partner in this case shows and answers, so a person must settle it ({} of {}): {}",
+            "Still unknown after all checks and answers, so these would have to be settled manually ({} of \
+             {}): {}",
             left.len(),
             case.placed().count(),
             left.join(", ")

@@ -156,7 +156,7 @@ impl Answers {
             let keys: Vec<_> = missing.iter().map(i32::to_string).collect();
             std::fs::write(world.acme.path("missing.txt"), keys.join("\n"))?;
             // It is refused if none of them is withheld. The check finds any that stay so.
-            let ran = world.acme.run(&format!("waybill row release {ANSWERED} --keys missing.txt --reason asked"));
+            let ran = world.acme.run(&format!("waybill row resend {ANSWERED} --keys missing.txt --reason asked"));
             println!("{}", ran.said.trim());
         }
         notes.released_rows = missing;

@@ -73,7 +73,9 @@ pub async fn recover(world: &World, dice: &mut StdRng, has_lost_a_journal: bool)
     anyhow::ensure!(applied["ends_hold"] == !must_ask, "{applied:#}");
     // This person no longer wants the cancellations and edits of the lost time.
     for name in applied["disabled"].as_array().unwrap() {
-        world.acme.ok(&format!("waybill destination enable {} --reason recovered", text(name)));
+        let ran = world.acme.run(&format!("waybill partner resume {} --reason recovered --anyway --json", text(name)));
+        // The exit code is 4 if the destination still waits for something else.
+        anyhow::ensure!(ran.json()["is_blocked"].is_boolean(), "{}", ran.said);
     }
     world.sets.commits_were_lost();
     if must_ask { accept_loss(world, dice).await } else { world.give_standing_orders().await }

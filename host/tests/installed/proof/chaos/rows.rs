@@ -203,7 +203,7 @@ pub fn skip_and_confirm<'a>(
         std::fs::write(world.acme.path("keys.txt"), keys.join("\n"))?;
         world.acme.ok(&format!("waybill row skip {destination} --keys keys.txt --reason 'their files'"));
     }
-    world.acme.ok(&format!("waybill row confirm {destination} --reason 'their files'"));
+    world.acme.ok(&format!("waybill partner resume {destination} --rows-complete --reason 'their files'"));
     Ok(())
 }
 

@@ -128,7 +128,7 @@ pub async fn resume(world: &World) -> anyhow::Result<()> {
             reached = sent.end;
         }
         world.acme.ok(&format!(
-            "waybill schedule skip-period {DESTINATION} {name} --start {} --reason 'their log'",
+            "waybill job give-up --destination {DESTINATION} --schedule {name} --start {} --reason 'their log'",
             text(&open["start"])
         ));
     }

@@ -46,7 +46,7 @@ impl Location {
 
     pub fn number(self, text: String, what: &str) -> Result<u64, String> {
         let number = whole_number(&self.word(text, what)?);
-        number.map(u64::from).ok_or_else(|| self.invalid_word(what, "is no whole number"))
+        number.map(u64::from).ok_or_else(|| self.invalid_word(what, "is not a whole number"))
     }
 
     pub fn too_long(self, what: &str) -> String {
@@ -58,7 +58,7 @@ impl Location {
     }
 
     fn invalid_word(self, what: &str, why: &str) -> String {
-        format!("the word for {what} at {self} {why}; ask the partner, or check the reader's settings")
+        format!("the value for {what} at {self} {why}; ask the partner, or check the reader's settings")
     }
 }
 
@@ -129,7 +129,7 @@ fn subject(subject: reported::Subject, at: Location) -> Result<Subject, String> 
         reported::Subject::Row(key) if (1..=MOST_KEY_COLUMNS).contains(&key.len()) => {
             Subject::Row(key.into_iter().map(|word| at.word(word, "a row")).collect::<Result<_, _>>()?)
         }
-        reported::Subject::Row(_) => return Err(by_the_reader("a row whose key has no word, or more than 16")),
+        reported::Subject::Row(_) => return Err(by_the_reader("a row whose key has no values, or more than 16")),
         reported::Subject::Line(number) => Subject::Line(at.number(number, "a line")?),
         reported::Subject::Position((row, of)) if (1..=of).contains(&row) => {
             Subject::Position { row: row.into(), of: of.into() }
@@ -159,7 +159,7 @@ fn skipped(found: reported::Finding, at: Location, meanings: &Meanings) -> Resul
     }
     let finding = statement(reported::Finding { verdict: Some(Verdict::Received), ..found }, false, at, meanings)?;
     if matches!(finding.subject, Subject::File | Subject::Count(_)) {
-        return Err(by_the_reader("a skipped record that is about no row"));
+        return Err(by_the_reader("a skipped record that does not refer to a row"));
     }
     Ok(Some(Finding { kind: RecordKind::Skipped, result: meaning.unwrap_or(AnswerResult::Accepted), ..finding }))
 }
@@ -173,7 +173,7 @@ fn bank_entry(
     let is_notice = found.verdict == Some(Verdict::Accepted);
     let finding = statement(found, is_notice, at, meanings)?;
     if !matches!(finding.subject, Subject::Row(_)) {
-        return Err(by_the_reader("a bank's entry that is about no row"));
+        return Err(by_the_reader("a bank entry that does not refer to a row"));
     }
     let amount = |reported::Amount { value, implied_decimals, currency }| -> Result<Amount, String> {
         let (value, currency) = (at.word(value, "an amount")?, at.optional_word(currency, "a currency")?);

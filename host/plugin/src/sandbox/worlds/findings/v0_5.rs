@@ -148,7 +148,7 @@ impl Cutter {
     async fn text(&mut self, span: Span, escaping: Escaping, what: &str) -> Result<String, Refusal> {
         let Span { at, length } = span;
         if at.checked_add(length.into()).is_none_or(|end| end > self.pages.file_bytes()) {
-            return Err(by_the_reader(&format!("a word for {what} that lies outside the file")).into());
+            return Err(by_the_reader(&format!("a value for {what} that lies outside the file")).into());
         }
         if length as usize > MOST_SPAN_BYTES {
             return Err(location(span).too_long(what).into());

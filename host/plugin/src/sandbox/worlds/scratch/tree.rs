@@ -117,7 +117,9 @@ impl Tree {
         }
         // The root is among the nodes, and does not count.
         if self.nodes.len() > ENTRIES {
-            let detail = format!("/tmp is full: it holds {ENTRIES} files and directories; remove those that are done");
+            let detail = format!(
+                "/tmp is full: it contains {ENTRIES} files and directories; remove those that are no longer needed"
+            );
             return Err(FileError::Full(HostTrap::Limit { limit: LimitKind::Handles, detail }));
         }
         self.newest += 1;

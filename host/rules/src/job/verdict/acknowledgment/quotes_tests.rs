@@ -40,9 +40,11 @@ fn a_word_ties_only_if_it_fits_this_delivery_alone() {
             assert_eq!(weigh(&[(known, Another)]), (None, false, None));
             assert_eq!(weigh(&[(known, SameKey)]), (None, false, None));
             let (said, perhaps, alert) = weigh(&[(known, Several)]);
-            assert!(said.is_none() && perhaps == (verb == "OK") && alert.unwrap().contains("fits several deliveries"));
+            assert!(
+                said.is_none() && perhaps == (verb == "OK") && alert.unwrap().contains("matches several deliveries")
+            );
             let (said, perhaps, alert) = weigh(&[]);
-            assert!(said.is_none() && !perhaps && alert.unwrap().contains("fits no delivery"));
+            assert!(said.is_none() && !perhaps && alert.unwrap().contains("matches no delivery"));
         }
     }
 }

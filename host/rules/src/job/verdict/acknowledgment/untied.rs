@@ -49,11 +49,11 @@ impl Untied {
     ) -> Option<String> {
         let Quoted { words, own_name } = described.quoted(pattern, &self.file, captured, parts);
         let fitting = |fit| words.iter().chain(&own_name).find(|word| described.fit(word) == fit);
-        let of = |Quote { kind, word }: &Quote| format!("it says {says} of the {kind} {}", quoted(word));
+        let of = |Quote { kind, word }: &Quote| format!("it says {says} for the {kind} {}", quoted(word));
         let is_named_for_us = described.key_in_name(pattern, &self.file, parts);
         match (captured("key").filter(|key| key != parts.key), captured("attempt")) {
             (Some(key), _) if is_named_for_us => {
-                return Some(format!("its name is this delivery's, and it says {says} of {}", quoted(&key)));
+                return Some(format!("its name matches this delivery, but it says {says} for {}", quoted(&key)));
             }
             (Some(key), _) => {
                 self.other_keys.insert((says, key));
@@ -63,26 +63,27 @@ impl Untied {
             // It is the answer to another attempt.
             (None, Some(attempt)) if uuid::Uuid::try_parse(&attempt).is_ok() => return None,
             (None, Some(attempt)) => {
-                return Some(format!("it says {says} of {}, which is no attempt's id", quoted(&attempt)));
+                return Some(format!("it says {says} for {}, which is not the id of any attempt", quoted(&attempt)));
             }
             (None, None) => {}
         }
         if let Some(word) = words.iter().find(|word| described.fit(word).is_none()) {
-            return Some(format!("{}, which fits no delivery", of(word)));
+            return Some(format!("{}, which matches no delivery", of(word)));
         }
         if let Some(word) = words.iter().find(|word| described.fit(word) == Some(Fit::Another)) {
             let names_us = is_named_for_us || captured("key").is_some() || fitting(Some(Fit::Only)).is_some();
-            return names_us.then(|| format!("it names this delivery, and {}, which is another one's", of(word)));
+            return names_us
+                .then(|| format!("it names this delivery, but also {}, which belongs to another delivery", of(word)));
         }
         if fitting(Some(Fit::SameKey)).is_some() {
             return None;
         }
         if let Tie::Shared(_) = described.about(pattern, says, &self.file, captured, parts) {
             self.is_shared = true;
-            return fitting(Some(Fit::Several)).map(|word| format!("{}, which fits several deliveries", of(word)));
+            return fitting(Some(Fit::Several)).map(|word| format!("{}, which matches several deliveries", of(word)));
         }
         Some(if described.named.iter().any(|(_, named)| named == pattern) {
-            format!("it says {says}, and its name could be any delivery's")
+            format!("it says {says}, but its name could match any delivery")
         } else {
             format!("it says {says}, and names no delivery")
         })
@@ -102,9 +103,10 @@ impl Untied {
     pub fn sentence(&self, known_keys: &BTreeSet<String>) -> Option<String> {
         // A refusal sorts after the others, and is the one to show.
         let unknown = self.other_keys.iter().rev().find(|(_, key)| !known_keys.contains(key));
-        let unknown = unknown.map(|(says, key)| format!("it says {says} of {}, which is no delivery key", quoted(key)));
+        let unknown =
+            unknown.map(|(says, key)| format!("it says {says} for {}, which is not a delivery key", quoted(key)));
         let why = self.hopeless.clone().or(unknown)?;
-        Some(format!("{:?} is there, but cannot be tied to a delivery: {why}", self.file))
+        Some(format!("{:?} exists, but cannot be matched to a delivery: {why}", self.file))
     }
 }
 

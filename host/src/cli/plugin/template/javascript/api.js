@@ -1,6 +1,6 @@
 // Creates an upload at the partner's API, sends the file, and commits it. The routes are in partner.toml.
 
-/** Every attempt must get the same name, so it is made of what never changes. */
+/** Every attempt must get the same name, so use only values that never change. */
 export function finalName(job) {
   return `contacts-${job.deliveryKey}.csv`;
 }

@@ -24,7 +24,7 @@ export function build(job, output) {
       const [number, name, city, newsletter] = places.map((place) => row[place]);
       count += 1n;
       if ([number, name, city].some(({ tag }) => tag === 'null')) {
-        // A failure's text is shown to the operators: name the place, and do not quote the row.
+        // Operators see this message, so say where the error is, but do not quote the row.
         throw { tag: 'other', val: `row ${count} lacks a number, a name or a city` };
       }
       line(number.val, name.val, city.val, newsletter.val ? 'Y' : 'N');

@@ -17,7 +17,7 @@ class WitWorld:
             raise Err(Failure_Other("the last line is not END, so the file is incomplete"))
         for number, line in enumerate(lines, 1):
             if line.count("|") != 3:
-                # A failure's text is shown to the operators: name the place, and do not quote the file.
+                # Operators see this message, so say where the error is, but do not quote the file.
                 raise Err(Failure_Other(f"line {number} does not have four fields"))
             file, row, code, reason = line.split("|")
             report([Finding(file, Subject_Row([row]), code, [reason], verdict=None, review=None, place=None)])

@@ -10,7 +10,7 @@ from wit_world.imports.types import Failure_Other, FileFacts, Job, Setting
 
 class WitWorld:
     def final_name(self, job: Job) -> str:
-        """Every attempt must get the same name, so it is made of what never changes."""
+        """Every attempt must get the same name, so use only values that never change."""
         return f"contacts-{job.delivery_key}.csv"
 
     def deliver(

@@ -31,7 +31,7 @@ class WitWorld:
                 number, name, city, newsletter = (row[place] for place in places)
                 count += 1
                 if Value_Null() in (number, name, city):
-                    # A failure's text is shown to the operators: name the place, and do not quote the row.
+                    # Operators see this message, so say where the error is, but do not quote the row.
                     raise Err(Failure_Other(f"row {count} lacks a number, a name or a city"))
                 line(number.value, name.value, city.value, "Y" if newsletter == Value_Boolean(True) else "N")
         line("TRAILER", count)

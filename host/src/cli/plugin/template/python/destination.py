@@ -7,7 +7,7 @@ from wit_world.imports.types import FileFacts, Job
 
 class WitWorld:
     def final_name(self, job: Job) -> str:
-        """Every attempt must get the same name, so it is made of what never changes."""
+        """Every attempt must get the same name, so use only values that never change."""
         time = next(entry.value for entry in job.extra if entry.name == "local-time")
         return f"inbox/contacts-{time[:10].replace('-', '')}-{job.delivery_key}.@EXTENSION@"
 
@@ -15,7 +15,7 @@ class WitWorld:
         self, job: Job, file: FileFacts, before: Listing, auxiliary: list[str], look: Reader, send: Writer
     ) -> None:
         send.send()
-        # The host gets here with a file present only if the partner agreed to have it overwritten.
+        # A file can already exist here only if the partner has agreed to overwrites.
         if isinstance(before.found, Found_Present):
             send.publish_over()
         else:

@@ -18,7 +18,7 @@ export function readAnswer(): FileKind {
   if (lines.pop() !== 'END') throw { tag: 'other', val: 'the last line is not END, so the file is incomplete' };
   for (const [index, line] of lines.entries()) {
     const [delivery, row, code, ...reason] = line.split('|');
-    // A failure's text is shown to the operators: name the place, and do not quote the file.
+    // Operators see this message, so say where the error is, but do not quote the file.
     if (reason.length !== 1) throw { tag: 'other', val: `line ${index + 1} does not have four fields` };
     report([{ delivery, subject: { tag: 'row', val: [row] }, code, reason }]);
   }

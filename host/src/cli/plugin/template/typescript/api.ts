@@ -3,7 +3,7 @@
 import type * as host from 'waybill:partner/destination@0.6.0';
 import type { ApiReply } from 'waybill:partner/remote@0.6.0';
 
-/** Every attempt must get the same name, so it is made of what never changes. */
+/** Every attempt must get the same name, so use only values that never change. */
 export const finalName: typeof host.finalName = (job) => {
   return `contacts-${job.deliveryKey}.csv`;
 };

@@ -25,7 +25,7 @@ export function build(job: Job, output: File): Built {
       const [number, name, city, newsletter] = places.map((place) => row[place]);
       count += 1n;
       if (number.tag === 'null' || name.tag === 'null' || city.tag === 'null') {
-        // A failure's text is shown to the operators: name the place, and do not quote the row.
+        // Operators see this message, so say where the error is, but do not quote the row.
         throw { tag: 'other', val: `row ${count} lacks a number, a name or a city` };
       }
       line(number.val, name.val, city.val, newsletter.tag === 'boolean' && newsletter.val ? 'Y' : 'N');

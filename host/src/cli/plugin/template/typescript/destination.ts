@@ -2,7 +2,7 @@
 
 import type * as host from 'waybill:partner/destination@0.6.0';
 
-/** Every attempt must get the same name, so it is made of what never changes. */
+/** Every attempt must get the same name, so use only values that never change. */
 export const finalName: typeof host.finalName = (job) => {
   const time = job.extra.find(({ name }) => name === 'local-time')?.value ?? job.createdAt;
   return `inbox/contacts-${time.slice(0, 10).replaceAll('-', '')}-${job.deliveryKey}.@EXTENSION@`;
@@ -10,7 +10,7 @@ export const finalName: typeof host.finalName = (job) => {
 
 export const deliver: typeof host.deliver = (_job, _file, before, auxiliary, _look, send) => {
   send.send();
-  // The host gets here with a file present only if the partner agreed to have it overwritten.
+  // A file can already exist here only if the partner has agreed to overwrites.
   if (before.found.tag === 'present') send.publishOver();
   else send.publish();
   for (const name of auxiliary) send.put(name, new Uint8Array());
