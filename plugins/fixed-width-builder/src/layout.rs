@@ -112,7 +112,7 @@ mod tests {
             ("number", "does not begin with a width"),
             ("0", "does not begin with a width"),
             ("-1", "does not begin with a width"),
-            ("10 centre", "\"centre\" is no word"),
+            ("10 centre", "\"centre\" is not a field option"),
             ("10 zero", "zero needs right"),
             ("10 right zero truncate", "change its value"),
         ] {

@@ -254,7 +254,7 @@ mod tests {
     #[test]
     fn names_that_cannot_stand_are_refused_with_their_column() {
         let failure = file(&[("columns", "id=Full name")], vec![]).unwrap_err();
-        let told = "the column \"id\" in the setting \"columns\": \"Full name\" is no name";
+        let told = "the column \"id\" in the setting \"columns\": \"Full name\" is not a valid name";
         assert!(failure.reason().starts_with(told), "{failure:?}");
         let failure = file(&[("columns", "id=Straße"), ("encoding", "us-ascii")], vec![]).unwrap_err();
         assert!(failure.reason().contains("\"Straße\" has the character 'ß'"), "{failure:?}");

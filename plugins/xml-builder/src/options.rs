@@ -96,8 +96,8 @@ mod tests {
     fn settings_that_make_no_sense_are_refused_by_name() {
         for (settings, told) in [
             (vec![("encoding", "utf-16le")], "use one of: utf-8, us-ascii"),
-            (vec![("root", "a b")], "the setting \"root\": \"a b\" is no name"),
-            (vec![("row", "")], "the setting \"row\": \"\" is no name"),
+            (vec![("root", "a b")], "the setting \"root\": \"a b\" is not a valid name"),
+            (vec![("row", "")], "the setting \"row\": \"\" is not a valid name"),
             (vec![("values", "text")], "use one of: elements, attributes"),
             (vec![("values", "attributes"), ("null", "nil")], "only an element can be"),
             (vec![("columns", "=name")], "write column=name"),

@@ -117,7 +117,7 @@ async fn rpl_01_no_replacement_is_made_in_passing_while_the_refused_file_lies_th
     let gone = db.unknown(true).await?;
     seen(&db, gone, Some("refused"), gone.job, ours(gone.job)).await?;
     seen(&db, gone, Some("refused"), gone.job, Found::Absent).await?;
-    let told = db.explain(gone.job)?.says(0, &["had no such file", "waybill job resend"]);
+    let told = db.explain(gone.job)?.says(0, &["no file with that name", "waybill job resend"]);
     told.omits(&["--file-removed", "remove the file first"]);
     db.replaced(gone.job, &["--cannot-upload", "its host was scrapped"])?;
     Ok(())

@@ -93,7 +93,7 @@ async fn an_acknowledged_finding_is_quiet_for_its_time_and_hides_no_other() -> a
     api_host.admin.get("/metrics").is(200, &[r#"{check="database_settings"} 0"#]);
 
     acknowledge("disk --for 1h").says(4, &["disk"]);
-    acknowledge("undelivered --for 1h").says(4, &["waybill job give-up"]);
+    acknowledge("undelivered --for 1h").says(4, &["DismissInstead", "waybill job explain"]);
     acknowledge("mistyped --for 1h").says(3, &[]);
     acknowledge("database_settings --for 2years").says(2, &["a year"]);
     acknowledge("database_settings --withdraw --matching fsync").says(0, &[]);

@@ -61,7 +61,7 @@ async fn the_check_finds_a_server_that_removes_what_is_read_and_names_the_settin
     let _host = acme.serve(&["once"]).await?;
     let job = acme.create_at("once", "a");
     acme.until("waybill partner list --tenant main", "read_back_mib = 0").await?;
-    let check = acme.run("waybill partner check once").says(4, &["read_back_mib = 0", "by a hard link, which refused"]);
+    let check = acme.run("waybill partner check once").says(4, &["read_back_mib = 0", "by a hard link;"]);
     assert!(!check.said.contains("staging"), "{}", check.said);
     acme.run("waybill partner enable once --reason hope").says(4, &["only download"]);
 

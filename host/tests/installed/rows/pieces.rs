@@ -273,10 +273,10 @@ async fn values_and_amounts_of_pieces_reach_only_a_downloader_and_a_purge_keeps_
         has_no_content(&process.log());
     }
 
-    let remove = "for job in {mon,tue}-p{1,2}; do waybill job remove-file $job --reason erasure; done";
+    acme.ok("for job in {mon,tue}-p{1,2}; do waybill job remove-file $job --reason erasure; done");
     let left = "SELECT 'left', (SELECT count(piece_value) FROM deliveries) + (SELECT count(*) FROM row_amounts) \
                 + (SELECT count(*) FROM events WHERE detail::text LIKE '%order-%')";
-    acme.until(&format!("{remove}; waybill purge --admin-url $DB; psql $DB -Atc \"{left}\""), "left|0").await?;
+    acme.until(&format!("waybill purge --admin-url $DB; psql $DB -Atc \"{left}\""), "left|0").await?;
     has_no_content(&acme.ok("pg_dump --data-only --exclude-schema source $DB").stdout);
     acme.server.collect("/order-CANARYC.csv");
     sql(&acme, "DELETE FROM source.pay WHERE id <> 'CANARYC'");

@@ -143,8 +143,7 @@ fn still_unknown(report: &Report) -> String {
         return String::new();
     }
     reasons.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-    let mut text =
-        "\nStill unknown. To settle these automatically, agree on the contract term in brackets:\n".to_owned();
+    let mut text = "\nStill unknown. To settle these, agree on the contract term in brackets:\n".to_owned();
     for ((because, terms), count) in reasons {
         let terms = if terms.is_empty() { "no term".to_owned() } else { terms.join(", ") };
         text += &indented(&format!("{count:9}  {because} [{terms}]"), 11);
