@@ -20,12 +20,12 @@ async fn a_mended_copy_or_a_statement_takes_the_place_of_an_unreadable_answer() 
 
     let hand_in = |rows: &str, more: &str| {
         std::fs::write(acme.path("copy.csv"), format!("file,row,result,reason\n{rows}\n")).unwrap();
-        acme.run(&format!("waybill answer add acme --file copy.csv --reason mended --as ada --wait {more}"))
+        acme.run(&format!("waybill answer add acme --file copy.csv --reason edited --as ada --wait {more}"))
     };
     hand_in("pay,1,perhaps,", &format!("--for {id}")).says(4, &["cannot be read"]);
     assert_eq!(acme.count("answers WHERE needs_person"), 2);
     for told in ["is recorded", "already recorded"] {
-        hand_in("pay,1,ok,\npay,2,ok,", &format!("--for {id}")).says(0, &[told, "ada added", "mended"]);
+        hand_in("pay,1,ok,\npay,2,ok,", &format!("--for {id}")).says(0, &[told, "ada added", "edited"]);
         assert_eq!((acme.count("answers"), acme.count("answers WHERE needs_person")), (3, 0));
     }
     acme.run("waybill job receipt pay").says(0, &["2 of 2 accepted", "ada added"]);
@@ -69,7 +69,7 @@ async fn a_statement_needs_no_reader_settles_an_outcome_and_sends_nothing_by_its
 
     add(&acme, 3);
     acme.delivered("before").await?;
-    acme.ok("waybill job retry pay --reason mended");
+    acme.ok("waybill job retry pay --reason edited");
     acme.delivered("after").await?;
     assert_eq!([lines(&acme, "before"), lines(&acme, "after")], [["3,10"], ["2,10"]]);
     record(partly).says(0, &["AlreadyAdded"]);

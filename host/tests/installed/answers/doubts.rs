@@ -17,7 +17,7 @@ async fn a_refused_row_that_was_accepted_too_stays_withheld() -> anyhow::Result<
     acme.delivered("a").await?;
     let refusal = format!("{HEADER}a,1,ok,\na,2,rejected,\n");
     answer(&acme, "1.csv", refusal.clone()).await?;
-    acme.ok("waybill job retry a --reason mended");
+    acme.ok("waybill job retry a --reason edited");
 
     // The acceptance withdraws the release, and a copy of the refusal does not end the dispute.
     answer(&acme, "2.csv", format!("{HEADER}a,2,ok,\n")).await?;
@@ -60,7 +60,7 @@ async fn an_old_refusal_does_not_follow_its_row_and_a_restore_forgets_releases()
     acme.delivered("a").await?;
     answer(&acme, "1.csv", "row,result\n1,ok\n2,rejected\n").await?;
     let host = dump_while_stopped(&acme, host).await?;
-    acme.ok("waybill job retry a --reason mended");
+    acme.ok("waybill job retry a --reason edited");
     acme.delivered("b").await?;
     // The partner's list grows through the day.
     let grown = answer(&acme, "2.csv", "row,result\n1,ok\n2,rejected\n2,ok\n").await?;
@@ -96,7 +96,7 @@ async fn a_late_answer_that_quotes_a_reused_name_needs_a_person() -> anyhow::Res
     // The next file has all rows, whatever is released.
     acme.ok(&format!("waybill answer tie {late} --job monday --reason asked"));
     acme.explain("monday").says(0, &["1 of 2 accepted"]).omits(&["job retry"]);
-    acme.run("waybill row release --job monday --refused --reason mended").says(4, &["send = \"all\""]);
+    acme.run("waybill row release --job monday --refused --reason edited").says(4, &["send = \"all\""]);
     Ok(())
 }
 
@@ -137,7 +137,7 @@ async fn ans_01_a_refusal_of_the_whole_file_is_raised_and_hides_no_acceptance() 
         format!("<TxInfAndSts><OrgnlEndToEndId>{row}</OrgnlEndToEndId><TxSts>{status}</TxSts></TxInfAndSts>")
     };
     answer(&acme, "1.xml", report("a", "", &(payment(1, "ACSC") + &payment(2, "RJCT")))).await?;
-    acme.ok("waybill job retry a --reason mended");
+    acme.ok("waybill job retry a --reason edited");
     acme.until("waybill doctor; echo ended with $?", "ended with 0").await?;
     answer(&acme, "2.xml", report("a", "RJCT", "")).await?;
     acme.run("waybill doctor").says(4, &["rows_refused"]);
