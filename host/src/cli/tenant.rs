@@ -34,7 +34,12 @@ pub(super) struct TenantNames(Vec<installation::Tenant>);
 
 impl TenantNames {
     pub async fn read(session: &Session, output: Output) -> anyhow::Result<Self> {
-        if output.is_json() || session.tenant().is_some() {
+        if session.tenant().is_some() { Ok(Self(Vec::new())) } else { Self::read_all(session, output).await }
+    }
+
+    /// For a list that spans tenants even if the command or its profile names one.
+    pub async fn read_all(session: &Session, output: Output) -> anyhow::Result<Self> {
+        if output.is_json() {
             return Ok(Self(Vec::new()));
         }
         let all = session.call(installation::ListTenants {}).await?;

@@ -30,7 +30,7 @@ impl List {
             match session.call(ListPartners { retired: self.retired }).await {
                 Ok(mut found) => {
                     let destinations = found.items.iter_mut().flat_map(|bundle| &mut bundle.destinations);
-                    TenantNames::read(&session, output)
+                    TenantNames::read_all(&session, output)
                         .await?
                         .add_to(destinations.map(|one| (one.tenant, &mut one.name)));
                     output.answer(&found.items, || told(&found.items, &found.directory))?;

@@ -38,7 +38,7 @@ impl Show {
             (bundle, destination) => (bundle.ok(), destination.ok()),
         };
         if let Some(bundle) = bundle.as_mut().filter(|bundle| bundle.destinations.len() > 1) {
-            let names = TenantNames::read(&backend.open(Role::Reader, &Tenant::NONE, None).await?, output).await?;
+            let names = TenantNames::read_all(&session, output).await?;
             names.add_to(bundle.destinations.iter_mut().map(|one| (one.stands.tenant, &mut one.stands.name)));
         }
         let mut document = bundle.as_ref().map_or(Ok(json!({})), serde_json::to_value)?;

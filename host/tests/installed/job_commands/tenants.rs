@@ -41,6 +41,9 @@ async fn cli_01_one_tenant_is_never_typed_and_one_of_two_is_never_guessed() -> a
     for (job, tenant) in [(&job, "Tenant: alder"), (&other, "Tenant: birch")] {
         api.get(&format!("/jobs/{}", job.as_str().unwrap())).is(200, &[tenant]);
     }
+    // Bundles span tenants, even for a profile that has a default tenant.
+    installation.ok(&format!("echo {} | waybill login {} --profile own --tenant alder", api.token, api.url));
+    installation.run("waybill partner list --profile own").says(0, &["first of alder", "third of birch"]);
 
     installation.ok("sed -i s/birch/cedar/ partners/third/destinations.toml");
     host.logs("the changed bundle is served").await?;
@@ -48,6 +51,10 @@ async fn cli_01_one_tenant_is_never_typed_and_one_of_two_is_never_guessed() -> a
 
     installation
         .ok("mkdir other; waybill partner add first --tenant cedar --bundle first --to other --from-env DB --all-rows");
-    installation.run("waybill partner show first --tenant alder").says(0, &["first of alder:", "first of cedar:"]);
+    for option in ["--tenant alder", "--profile own"] {
+        installation
+            .run(&format!("waybill partner show first {option}"))
+            .says(0, &["first of alder:", "first of cedar:"]);
+    }
     Ok(())
 }
