@@ -9682,7 +9682,7 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     WHERE id = named AND counts_debts AND built_at IS NULL
 $$;
 COMMENT ON FUNCTION note_dropped_rows IS
-    'Records that the builder has reported fewer rows than it got. The file leaves, and then needs a person.';
+    'Records that the builder has reported fewer rows than it got. The file is sent, and then needs attention.';
 REVOKE ALL ON FUNCTION note_dropped_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_dropped_rows TO waybill_worker;
 
@@ -11008,7 +11008,7 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION release_refused_rows IS
-    'Lets exactly the rows leave again that the partner has refused of this job. Without a person, it only counts.';
+    'Marks the refused rows of this job for resending. If person is null, it only counts them.';
 REVOKE ALL ON FUNCTION release_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_refused_rows TO waybill_api;
 

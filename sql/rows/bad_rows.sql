@@ -61,6 +61,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     WHERE id = named AND counts_debts AND built_at IS NULL
 $$;
 COMMENT ON FUNCTION note_dropped_rows IS
-    'Records that the builder has reported fewer rows than it got. The file leaves, and then needs a person.';
+    'Records that the builder has reported fewer rows than it got. The file is sent, and then needs attention.';
 REVOKE ALL ON FUNCTION note_dropped_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_dropped_rows TO waybill_worker;

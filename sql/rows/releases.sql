@@ -112,7 +112,7 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION release_refused_rows IS
-    'Lets exactly the rows leave again that the partner has refused of this job. Without a person, it only counts.';
+    'Marks the refused rows of this job for resending. If person is null, it only counts them.';
 REVOKE ALL ON FUNCTION release_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_refused_rows TO waybill_api;
 

@@ -144,7 +144,7 @@ fn tab_of(kind: &str) -> &'static str {
     }
 }
 
-/// `None` if what the check finds is mended outside the console.
+/// `None` if what the check finds is fixed outside the console.
 fn page_of_check(check: &str) -> Option<&'static str> {
     match check {
         "open_periods" | "schedules_overlap" | "query_changed" | "bundles" => Some("/partners"),

@@ -110,7 +110,7 @@ async fn returns_find_payments_that_a_restore_had_forgotten_and_each_gets_its_ow
     acme.ok("waybill job give-up first --rows written-off --reason 'paid by check'");
     answer(&acme, "return-2", ach_return(2)).await?;
     acme.until("waybill partner balance acme", "1 refused (total 20.00 USD)").await?;
-    acme.ok("waybill job retry first --reason mended");
+    acme.ok("waybill job retry first --reason fixed");
     assert_eq!(entries(&acme, "second").await?, ["R-1002 003"]);
     assert_eq!(state(&acme, "first"), "delivered");
     Ok(())
@@ -135,7 +135,7 @@ async fn the_only_payment_of_an_accepted_file_comes_back_and_no_change_sends_it_
     acme.delivered("second").await?;
     acme.until("waybill partner balance acme", "1 refused (total 10.00 USD)").await?;
     assert_eq!(state(&acme, "first"), "rows_refused");
-    acme.ok("waybill job retry first --reason mended");
+    acme.ok("waybill job retry first --reason fixed");
     acme.delivered("third").await?;
     let has_it = |name| String::from_utf8(acme.server.read(name).unwrap()).unwrap().contains("R-1001");
     assert_eq!(["/second.csv", "/third.csv"].map(has_it), [false, true]);

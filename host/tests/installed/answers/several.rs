@@ -96,7 +96,7 @@ async fn silence_counts_only_where_a_refusal_would_have_been_seen() -> anyhow::R
 
     answer(&acme, "return", format!("{HEADER}pay,2,rejected,closed\n")).await?;
     acme.run("waybill job explain pay").says(0, &["1 of 2 refused, and the rest accepted by silence"]);
-    acme.ok("waybill job retry pay --reason mended");
+    acme.ok("waybill job retry pay --reason fixed");
     acme.delivered("again").await?;
     assert_eq!(ids(&acme, "again"), [2]);
 

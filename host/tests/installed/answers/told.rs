@@ -53,7 +53,7 @@ async fn ans_01_a_partly_accepted_file_is_never_sent_again_and_its_reasons_are_c
 
     acme.run("waybill row release --job pay --refused --dry-run").says(0, &["DryRun", "2 rows"]);
     admin.get("/jobs/pay").is(200, &["Retry the refused rows"]);
-    let form = format!("known={}&reason=mended", json!({ "destination": "acme", "job": "pay", "refused": true }));
+    let form = format!("known={}&reason=fixed", json!({ "destination": "acme", "job": "pay", "refused": true }));
     admin.send("POST", "/actions/row.release", &form, &[&new_key()]).is(200, &["Marked 2 rows"]);
     acme.run("waybill row release --job pay --refused --reason twice").says(4, &["NothingToRelease", "already"]);
     acme.run("waybill job explain pay").says(0, &["2 now marked", "waybill partner run acme"]);

@@ -81,7 +81,7 @@ async fn three_commands_bring_back_files_rows_numbers_runs_and_refusals_that_the
     acme.run("waybill row find 5").says(0, &["3.csv", "closed account"]);
     let key =
         acme.ok("psql $DB -Atc \"SELECT delivery_key FROM export_jobs WHERE expected_file_name = '3.csv'\"").stdout;
-    acme.ok(&format!("waybill job retry {} --reason mended", key.trim()));
+    acme.ok(&format!("waybill job retry {} --reason fixed", key.trim()));
     run_with(&acme, 8).await?;
     assert_eq!(ids(&acme, "5"), [5, 8]);
     assert_eq!((acme.count("row_amounts"), acme.count("open_periods")), (9, 0));

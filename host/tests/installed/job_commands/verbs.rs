@@ -11,7 +11,7 @@ async fn retry_sends_only_what_has_not_arrived_and_give_up_lets_nothing_leave() 
     let _host = acme.host().await?;
     acme.unsent("a").await?;
     acme.run("waybill job retry a --dry-run").says(0, &["--confirm"]);
-    acme.ok("waybill job retry a --reason mended --wait");
+    acme.ok("waybill job retry a --reason fixed --wait");
     acme.run("waybill job retry a --reason again").says(4, &["AlreadyDelivered", "job resend"]);
     assert_eq!(acme.publishes("a"), 1);
 
@@ -20,7 +20,7 @@ async fn retry_sends_only_what_has_not_arrived_and_give_up_lets_nothing_leave() 
     }
     acme.run(&format!("waybill job settle b --outcome not-delivered {DECIDED}")).says(4, &["AlreadySettled"]);
     acme.ok("waybill job give-up b --reason withdrawn");
-    acme.run("waybill job retry --destination acme --reason mended --wait").says(0, &["Created: 1 job "]);
+    acme.run("waybill job retry --destination acme --reason fixed --wait").says(0, &["Created: 1 job "]);
     assert_eq!((acme.publishes("b"), acme.publishes("c")), (0, 1));
 
     acme.unsent("d").await?;

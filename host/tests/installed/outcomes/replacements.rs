@@ -112,7 +112,7 @@ async fn only_what_cannot_have_arrived_is_replaced_in_bulk() -> anyhow::Result<(
     let sent = acme.delivered("c").await?;
     assert!(acme.server.collect("/c.csv"));
     acme.ok(&format!("waybill job settle {sent} --outcome not-delivered --anyway {DECIDED}"));
-    let bulk = "waybill job replace-unsent --destination acme --reason mended";
+    let bulk = "waybill job replace-unsent --destination acme --reason fixed";
     acme.run(&format!("{bulk} --since 2999-01-01T00:00:00Z")).says(0, &["Created: 0 jobs"]);
     acme.run(&format!("{bulk} --dry-run")).says(0, &["DryRun: 2 jobs", &unsent[0], &unsent[1]]);
     acme.run(bulk).says(0, &["Created: 2 jobs"]);
@@ -148,7 +148,7 @@ async fn a_standing_order_replaces_later_unsent_jobs_so_many_times_in_its_givers
     acme.tells(&acme.unsent("once").await?, "delivered the file").await?;
     let counts = ["earlier", "sent", "twice", "once"].map(|key| (jobs(key).len(), acme.publishes(key)));
     assert_eq!(counts, [(1, 0), (1, 1), (2, 0), (2, 1)]);
-    acme.run(&format!("{order} --times 0 --reason mended")).says(0, &["NoOrder"]);
+    acme.run(&format!("{order} --times 0 --reason fixed")).says(0, &["NoOrder"]);
     Ok(())
 }
 

@@ -56,7 +56,7 @@ async fn a_graceful_stop_and_a_missing_spool_spend_no_attempt() -> anyhow::Resul
 
     acme.edit("partners/acme/destinations.toml", "sleep(600)", "sleep(0)");
     let host = acme.host().await?;
-    acme.ok("mv data/spool away; waybill partner resume acme --reason mended");
+    acme.ok("mv data/spool away; waybill partner resume acme --reason fixed");
     host.logs("until its spool can be used").await?;
     acme.ok("mv away data/spool; waybill partner resume acme --anyway");
     acme.becomes(&job, "Completed").await?;

@@ -61,7 +61,7 @@ async fn prb_01_a_refused_file_closes_when_its_released_rows_have_arrived() -> a
     acme.server.put("/a.csv.ack", "NO a")?;
     acme.until("waybill job explain a", "job retry a").await?;
     acme.run("waybill job dismiss a --reason seen").says(4, &["2 refused rows"]);
-    acme.ok("waybill job retry a --reason mended");
+    acme.ok("waybill job retry a --reason fixed");
     assert_eq!(state(&acme, "a"), "rows_to_follow");
     assert_eq!((next_file(&acme, "b").await?, state(&acme, "a").as_str()), (vec![1, 2], "rows_settled"));
 
@@ -115,8 +115,8 @@ async fn a_refusal_of_one_copy_lets_no_row_leave_again_while_the_other_copy_stan
     approve("a/resend-1").await?;
     acme.server.put("/a.csv.ack", "NO a")?;
     acme.until("waybill job explain a", "Send none").await?.omits(&["job retry"]);
-    acme.run("waybill job retry a --reason mended").says(4, &["AlreadyDelivered"]);
-    acme.run("waybill row resend --job a --reason mended").says(4, &["OtherCopy", "a/resend-1", "--anyway"]);
+    acme.run("waybill job retry a --reason fixed").says(4, &["AlreadyDelivered"]);
+    acme.run("waybill row resend --job a --reason fixed").says(4, &["OtherCopy", "a/resend-1", "--anyway"]);
     acme.run("waybill row resend --job a --anyway --reason 'they have no copy'").says(0, &["2 rows"]);
     acme.run("waybill job explain a").says(0, &["waybill partner run acme"]);
     Ok(())

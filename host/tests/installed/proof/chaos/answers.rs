@@ -138,7 +138,7 @@ impl Answers {
     }
 
     async fn release(&self, world: &World, job: &Value) {
-        let terms = json!({ "job": job["job"], "refused": true, "reason": "mended" });
+        let terms = json!({ "job": job["job"], "refused": true, "reason": "fixed" });
         let answer = world.api.once(0, &format!("POST destinations/{ANSWERED}/row-releases"), &terms, None).await;
         if !matches!(answer, Answer::Refused(_)) {
             self.0.borrow_mut().released.insert(text(&job["delivery_key"]).to_owned());
