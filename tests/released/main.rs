@@ -26,6 +26,11 @@ mod version_0_4_0 {
     include!("callers/waybill-0.4.0.rs");
 }
 
+#[allow(warnings, clippy::all, clippy::pedantic, clippy::restriction, reason = "generated code that is never run")]
+mod version_0_5_0 {
+    include!("callers/waybill-0.5.0.rs");
+}
+
 /// A module that is exported as a whole would also export whatever is added to it later.
 #[test]
 fn the_library_exports_items_and_no_module_of_another_crate() {

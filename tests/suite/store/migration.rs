@@ -52,7 +52,7 @@ async fn ops_01_migrating_twice_and_at_once_does_it_once_and_tells_what_was_done
 }
 
 /// The last migration of the latest release. `CONTRIBUTING.md` says when to raise it.
-const RELEASED_SCHEMA: i64 = 107;
+const RELEASED_SCHEMA: i64 = 112;
 /// Whether hosts of the latest release may keep running on the new schema.
 const IS_ROLLING_UPGRADE: bool = false;
 

@@ -62,6 +62,23 @@ async fn the_database_of_0_4_0_is_migrated_with_every_row_and_every_job_is_expla
 }
 
 #[tokio::test]
+async fn the_database_of_0_5_0_is_migrated_with_every_row_and_every_job_is_explained() -> anyhow::Result<()> {
+    let database = Database::empty("UTF8").await?;
+    let installation = migrated(&database, "0.5.0", "applied 0113")?;
+    let states = explain_every_job(&installation, 33);
+    assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
+    for bundle in ["dues", "halves", "orders", "pay", "prices"] {
+        installation
+            .ok(&format!("waybill plugin inspect {}/tests/released/bundles-0.5.0/{bundle}", repository().display()));
+    }
+    installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
+    installation.run("waybill status").says(4, &["dues", "halves"]);
+    installation.run("waybill destination list --retired").says(0, &["retired"]);
+    installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_upgrade_brings_back_the_failures_of_the_last_week_and_no_older_ones() -> anyhow::Result<()> {
     let dump = repository().join("tests/released/waybill-0.2.0.sql").display().to_string();
     for (days_ago, expected) in [(6, &["failed", "rejected", "unknown"][..]), (9, &["unknown"])] {
