@@ -14,6 +14,7 @@ use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
 use crate::owed::incidents::Incident;
 use crate::owed::problems::FileState;
+use crate::piece_content::{self, PieceContent};
 
 /// A change of a job or destination: the body of a webhook, and the data of a server-sent event.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -152,8 +153,8 @@ pub async fn between(pool: &Pool, tenants: &[Uuid], after: i64, through: i64) ->
     run!(pool, "events_between", query.fetch_all)
 }
 
-/// The event that an outbox row carries to a webhook, or to mail or chat. The values of pieces are masked.
-pub async fn of_message(pool: &Pool, message: Uuid) -> Result<Event, StoreError> {
+/// The event that an outbox row carries to a webhook, or to mail or chat.
+pub async fn of_message(pool: &Pool, message: Uuid, pieces: PieceContent) -> Result<Event, StoreError> {
     let query = sqlx::query_as!(
         Event,
         r#"-- store::event_of_message
@@ -162,8 +163,11 @@ pub async fn of_message(pool: &Pool, message: Uuid) -> Result<Event, StoreError>
         message
     );
     let event = run!(pool, "event_of_message", query.fetch_one)?;
+    if pieces == PieceContent::Shown {
+        return Ok(event);
+    }
     let mut data = serde_json::json!(event.data);
-    crate::piece_content::mask_document(pool, &mut data, None).await?;
+    piece_content::mask_document(pool, &mut data, None).await?;
     let data = serde_json::from_value(data).map_err(|error| StoreError::unreadable("event_of_message", error))?;
     Ok(Event { data, ..event })
 }

@@ -20,6 +20,13 @@ const SHORTEST_IN_SENTENCES: usize = 4;
 /// These fields can consist of a value alone. Other fields without a blank are codes, dates and keys, which must stay valid.
 const NAMING_FIELDS: [&str; 6] = ["file", "file_name", "name", "quote", "reference", "references"];
 
+/// Whether a receiver of events gets the values of pieces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PieceContent {
+    Shown,
+    Masked,
+}
+
 tokio::task_local! {
     static UNMASKED_TENANTS: Vec<Uuid>;
 }

@@ -120,6 +120,9 @@ pub struct Webhook {
     pub events: Vec<String>,
     /// The id of the one tenant whose events the webhook gets. Without it, the webhook gets those of all tenants.
     pub tenant: Option<uuid::Uuid>,
+    /// Whether the webhook gets `***` in place of a piece's value, such as the order number in a file's name.
+    #[serde(default)]
+    pub mask_pieces: bool,
     /// How often posting an event may fail before the event becomes a dead letter.
     #[serde(default = "number::<12>")]
     pub max_failures: u16,

@@ -15,6 +15,7 @@ use url::Url;
 use uuid::Uuid;
 use waybill_broker::Published;
 use waybill_outbox::{DispatcherSettings, Drain, DrainPolicy, Emission, Emitter};
+use waybill_store::piece_content::PieceContent;
 use waybill_store::{ClaimedEntry, Pool, events};
 use waybill_telemetry::log::error_chain;
 
@@ -37,6 +38,8 @@ pub fn drain(
         return Err(unknown);
     }
     let (url, keys) = (url(webhook)?, keys(webhook)?);
+    let client = http_client(&url, ANSWER_WITHIN_SECONDS)?;
+    let pieces = if webhook.mask_pieces { PieceContent::Masked } else { PieceContent::Shown };
     let channel = format!("webhook:{}", webhook.name);
     let settings = DispatcherSettings {
         publish_timeout: Duration::from_secs(2 * ANSWER_WITHIN_SECONDS),
@@ -46,7 +49,7 @@ pub fn drain(
     };
     Ok(Drain {
         pool: pool.clone(),
-        emitter: Arc::new(Sender { client: http_client(&url, ANSWER_WITHIN_SECONDS)?, pool, url, keys, console }),
+        emitter: Arc::new(Sender { client, pool, url, keys, console, pieces }),
         policy: DrainPolicy { max_failures: policy.max_failures.and(Some(webhook.max_failures.into())), ..policy },
         channel,
         settings,
@@ -111,6 +114,7 @@ struct Sender {
     keys: Vec<hmac::Key>,
     console: ConsoleAddress,
     client: reqwest::Client,
+    pieces: PieceContent,
 }
 
 #[async_trait::async_trait]
@@ -122,7 +126,7 @@ impl Emitter for Sender {
 
 impl Sender {
     async fn send(&self, id: Uuid) -> Emission {
-        let body = match events::of_message(&self.pool, id).await {
+        let body = match events::of_message(&self.pool, id, self.pieces).await {
             Ok(mut event) => {
                 event.data.link = self.console.about(event.data.tenant, event.data.destination, event.data.job);
                 json!(event).to_string()

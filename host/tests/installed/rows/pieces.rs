@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use waybill_tests::api_host::receiver;
+use waybill_tests::api_host::{documents, receiver};
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
-use waybill_tests::{ApiHost, SftpPartner};
+use waybill_tests::{ApiHost, SftpPartner, wait};
 
 use super::{DESTINATIONS, MANIFEST, add, dump_while_stopped, lines, payments, sql, state};
 use crate::kept_files::statements::zone_at_noon;
@@ -245,7 +245,8 @@ async fn values_and_amounts_of_pieces_reach_only_a_downloader_and_a_purge_keeps_
     has_no_content(&acme.run("waybill config plan partners").says(0, &["order-{value}.csv (1 row"]).said);
     acme.ok("echo whsec_YSBzZWNyZXQgb2YgdGhlIHRlc3RzLCBsb25nIGVub3VnaA== >secret");
     let ((mail, channel), (hook, url)) = (mail_server(&acme).await?, receiver(&acme).await?);
-    let channels = format!("{channel}[[webhook]]\nname = 'shop'\nurl = '{url}'\nsecret_file = 'secret'");
+    let channels =
+        format!("{channel}[[webhook]]\nname = 'shop'\nurl = '{url}'\nsecret_file = 'secret'\nmask_pieces = true");
     let acme = ApiHost::of(acme, &channels).await?;
     acme.server.once(When::Before, Action::Write, Fault::Cut);
     acme.run(&format!("{RUN} mon")).says(4, &["1 of 2 delivered, 1 failed"]);
@@ -313,5 +314,29 @@ async fn values_and_amounts_of_pieces_reach_only_a_downloader_and_a_purge_keeps_
     assert_eq!(acme.server.appearances("/order-CANARYC.csv").len(), 1);
     acme.host.logs("order-***.csv").await?;
     has_no_content(&acme.host.log());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_webhook_learns_which_order_was_delivered_unless_it_is_set_to_mask_pieces() -> anyhow::Result<()> {
+    let acme = warehouse().await?;
+    acme.ok("echo whsec_YSBzZWNyZXQgb2YgdGhlIHRlc3RzLCBsb25nIGVub3VnaA== >secret");
+    let ((shop, shop_url), (tickets, tickets_url)) = (receiver(&acme).await?, receiver(&acme).await?);
+    let webhook = |name, url| format!("[[webhook]]\nname = '{name}'\nurl = '{url}'\nsecret_file = 'secret'\n");
+    let webhooks = format!("{}{}mask_pieces = true", webhook("shop", shop_url), webhook("tickets", tickets_url));
+    let acme = ApiHost::of(acme, &webhooks).await?;
+    acme.ok(&format!("{RUN} mon"));
+    for (receiver, expected) in
+        [(&shop, ["order-1.csv", "order-2.csv", "order-3.csv"]), (&tickets, ["order-***.csv"; 3])]
+    {
+        let mut files = wait::until("an event for each piece", async || {
+            let of_pieces = documents(receiver).into_iter().filter(|event| event["data"]["piece_of"].is_string());
+            let files: Vec<_> = of_pieces.map(|event| event["data"]["file"].as_str().unwrap().to_owned()).collect();
+            Ok((files.len() == 3).then_some(files))
+        })
+        .await?;
+        files.sort();
+        assert_eq!(files, expected);
+    }
     Ok(())
 }

@@ -10,6 +10,7 @@ use url::Url;
 use uuid::Uuid;
 use waybill_outbox::{DispatcherSettings, Drain, DrainPolicy, Emission, Emitter};
 use waybill_store::owed::incidents;
+use waybill_store::piece_content::PieceContent;
 use waybill_store::{ClaimedEntry, Pool, StoreError, events};
 use waybill_telemetry::log::error_chain;
 
@@ -163,7 +164,7 @@ impl Sender {
     }
 
     async fn send(&self, id: Uuid) -> Result<Emission, StoreError> {
-        let (channel, event) = (&self.channel, events::of_message(&self.pool, id).await?);
+        let (channel, event) = (&self.channel, events::of_message(&self.pool, id, PieceContent::Masked).await?);
         // If the beginning came after the end, its reader would take the file for undelivered, and might send it by hand.
         if let Some(incident) = event.data.incident.as_ref().filter(|_| event.kind == "incident.closed")
             && incidents::has_unsent_beginning(&self.pool, id, incident.id).await?
