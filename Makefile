@@ -2,16 +2,21 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-rest test-all quick upgrade-check check mutants-sql services plugins prepare lint deny advisories clean-services package dist dist-check package-check chart-check examples simulation ledger-simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check plan-check bench bench-quick bench-api bench-edit bench-console screenshots
+.PHONY: help program demo test test-rest test-installed test-all quick upgrade-check check mutants-sql services plugins prepare clippy lint rustdoc deny advisories clean-services package dist dist-check package-check chart-check examples simulation ledger-simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check plan-check bench bench-quick bench-api bench-edit bench-console screenshots
 
-# Cargo's profile for the demo and the tests: dev builds quickly, and release is what users install.
+# Cargo's profile for the demo, the tests and the checks of CI: dev builds quickly, and release is what users install.
 PROFILE = dev
+BUILT_PROGRAM = $(CURDIR)/target/$(PROFILE:dev=debug)/waybill
 
 # What `cargo clippy -- -D warnings` sets. With it, `cargo doc` takes our crates as clippy has checked them, and does not check them again.
 AS_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$$(rustc --print sysroot)/bin/clippy-driver CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
 
 help: ## This list.
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1|\2/' | column -t -s '|'
+
+program:
+	@tests/setup.sh demo
+	@cargo build --profile $(PROFILE) --bin waybill
 
 demo: ## Deliveries under failures, with private servers. ARGUMENTS=--keep leaves the console running.
 	@tests/setup.sh demo
@@ -20,8 +25,11 @@ demo: ## Deliveries under failures, with private servers. ARGUMENTS=--keep leave
 test: ## The core tests, which cover every guarantee, with their set-up.
 	@tests/run.sh core $(PROFILE)
 
-test-rest: ## The other tests that CI runs. Their set-up adds a browser, Node.js and further tools.
+test-rest: ## The other tests, except the long checks. Their set-up adds a browser, Node.js and further tools.
 	@tests/run.sh rest $(PROFILE)
+
+test-installed: ## Installs the program, runs its demo without a compiler, and opens every page of the console in Chromium.
+	@tests/installed.sh $(PROFILE)
 
 test-all: PROFILE = release
 test-all: test test-rest chart-check ## Also further servers, a second PostgreSQL, Helm and plugins with libraries. Needs micromamba.
@@ -30,9 +38,9 @@ test-all: test test-rest chart-check ## Also further servers, a second PostgreSQ
 quick: ## Some tests after an edit: TESTS='--test suite functions::'. Needs nextest.
 	@tests/quick.sh $(TESTS)
 
-upgrade-check: ## Builds the latest release, migrates under its running host, recovers from its journal, and runs its plugins.
-	@tests/released/build.sh
-	@tests/long.sh --run-ignored only database::released_host:: database::released_plugins::
+upgrade-check: program ## Builds the latest release, migrates under its running host, recovers from its journal, and runs released plugins.
+	@tests/released/build.sh $(PROFILE)
+	@TEST_PROFILE=$(PROFILE) tests/long.sh --run-ignored only database::released_host:: database::released_plugins::
 
 check: ## Formatting, lints and unit tests of the crates that you changed, or of CRATES="store rules".
 	@tests/check.sh $(CRATES)
@@ -61,11 +69,9 @@ examples: ## Builds the bundles of plugins/examples with their libraries, and ha
 	@tests/setup.sh examples
 	@tests/long.sh --run-ignored only plugin_commands::
 
-simulation: ## Real hosts with simulated partners and operators: ARGUMENTS='--seeds 1-999 --minutes 30', or --mutants.
-	@tests/setup.sh packages
+simulation: program ## Real hosts with simulated partners and operators: ARGUMENTS='--seeds 1-999 --minutes 30', or --mutants.
 	@tests/setup.sh bench
-	@cargo build --release --bin waybill
-	@PYTHONPATH=tests/bench target/bench/python/bin/python -B tests/simulation/main.py $(ARGUMENTS)
+	@WAYBILL="$(BUILT_PROGRAM)" PYTHONPATH=tests/bench target/bench/python/bin/python -B tests/simulation/main.py $(ARGUMENTS)
 
 ledger-simulation: ## A year of the ledger alone, with replicas and damaged journals, for each of SEEDS=1-200, or SEEDS=36,71.
 	@SEEDS=$(or $(SEEDS),1-200) tests/long.sh simulation::
@@ -89,11 +95,9 @@ large-object-check: ## A file of more than 5 GiB, in parts to MinIO. Needs micro
 scale-check: ## The pages that the frequent statements read at ten million jobs.
 	@tests/long.sh --run-ignored only store::large::
 
-plan-check: ## The work of each statement about rows and answers at two sizes, with no, fresh and stale statistics.
-	@tests/setup.sh packages
+plan-check: program ## The work of each statement about rows and answers at two sizes, with no, fresh and stale statistics.
 	@tests/setup.sh bench
-	@cargo build --release --bin waybill
-	@target/bench/python/bin/python -B tests/bench/plans.py $(ARGUMENTS)
+	@WAYBILL="$(BUILT_PROGRAM)" target/bench/python/bin/python -B tests/bench/plans.py $(ARGUMENTS)
 
 bench: ## All of docs/reference/benchmarks.md, or some groups: ARGUMENTS="files rows". Allow two hours.
 	@tests/setup.sh
@@ -116,7 +120,7 @@ bench-console: ## Pages at a million jobs, beside their limit.
 	@tests/bench/console.sh
 
 screenshots: ## Pictures of every page in target/screenshots, and those of docs/guides/deliveries/today.md.
-	@SCREENSHOTS=$$PWD/target/screenshots tests/installed.sh
+	@SCREENSHOTS=$$PWD/target/screenshots tests/installed.sh $(PROFILE)
 	@cp target/screenshots/{day,job}-light.png docs/pictures/
 
 mutants-sql: ## Takes each predicate of each SQL statement and function out and expects a test to fail. Long; goes on where it stopped.
@@ -135,17 +139,22 @@ plugins: ## Builds the plugins into target/plugins.
 prepare: ## Rewrites the unreleased migration from sql/, checks all SQL, and regenerates .sqlx, schema.sql and tests/messages.
 	@tests/prepare.sh
 
-lint: ## Formatting, lints and rustdoc; nothing is changed.
+clippy:
+	@cargo clippy --all-targets -- -D warnings
+	@cargo clippy -p waybill -p waybill-tests -p bench-probe --example bench-probe -- -D warnings
+	@cargo clippy --quiet --locked --manifest-path host/postgres/no-roots/Cargo.toml --target-dir target -- -D warnings
+	@plugins/lint.sh
+
+lint: clippy ## Formatting, lints and type checks of all languages; nothing is changed.
+	@tests/setup.sh gate
 	@cargo fmt --all --check
 	@rustfmt --check --edition 2024 plugins/examples/*/*/src/lib.rs host/src/cli/plugin/template/rust/*.rs.txt host/postgres/no-roots/src/lib.rs
 	@shellcheck .ci/run .ci/cache .cargo/*.sh tests/*.sh tests/bench/*.sh tests/released/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
 	@python3 tests/tools/sql_sources.py check
 	@promtool check rules deploy/alerts.yml
 	@promtool test rules tests/alerts.yml
-	@tests/setup.sh tools
 	@target/tools/python/bin/ruff check --quiet --no-cache deploy tests/bench tests/simulation tests/tools tests/servers tests/released tests/examples plugins/python/*.py plugins/examples/{workbook,workbook-answers,http-signatures} host/src/cli/plugin/build/python host/tests/installed/plugin_commands/mistakes.py
 	@target/tools/python/bin/ruff check --quiet --no-cache --line-length 120 host/src/cli/plugin/template/python
-	@tests/setup.sh bench
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py tests/tools/sql_sources.py tests/tools/messages.py tests/tools/kubelet.py tests/tools/chart_references.py
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports plugins/examples/workbook/builder plugins/examples/workbook-answers/*.py plugins/examples/http-signatures/destination
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports host/src/cli/plugin/{build,template}/python
@@ -155,11 +164,10 @@ lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@target/tools/node/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 --module es2022 host/console/assets/*.{js,ts}
 	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/src/cli/plugin/{build/javascript/*.js,template/typescript/*.ts} plugins/examples/*/answers/*.ts host/tests/installed/plugin_commands/*.{js,ts}
 	@plugins/lint-typescript.sh
-	@cargo clippy --release --all-targets -- -D warnings
-	@cargo clippy --release -p waybill -p waybill-tests -p bench-probe --example bench-probe -- -D warnings
-	@$(AS_CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc --quiet --release --no-deps --document-private-items
-	@cargo clippy --quiet --locked --manifest-path host/postgres/no-roots/Cargo.toml --target-dir target -- -D warnings
-	@plugins/lint.sh
+
+rustdoc: ## Builds the documentation of the crates, and fails on a warning such as a broken link.
+	@$(AS_CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc --quiet --no-deps --document-private-items
+	@RUSTDOCFLAGS="-D warnings" cargo doc --quiet --no-deps -p waybill-guest --all-features
 
 deny: ## Checks the licenses and sources of all dependencies, and that no banned crate is among them.
 	@cargo fetch --quiet --locked

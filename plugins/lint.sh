@@ -7,4 +7,3 @@ cargo clippy --quiet -p waybill-guest -p '*-builder' -p '*-destination' -p csv-a
     -p json-answers -p xml-answers -p bank-returns -p camt054-answers -p nacha-answers -p fixed-width-answers --all-targets -- -D warnings
 # No plugin here asks for gzip, so the outside caller of all that waybill-guest exports needs a command of its own.
 cargo clippy --quiet -p waybill-guest --all-features --test released -- -D warnings
-RUSTDOCFLAGS="-D warnings" cargo doc --quiet --no-deps -p waybill-guest --all-features

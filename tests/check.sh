@@ -22,5 +22,5 @@ done
 cargo fmt --check "${packages[@]}"
 # Cargo chooses features by the packages that are named. mutants-sql depends on everything and has no library, so naming
 # it builds nothing, and every crate finds the dependencies that `make test` and `make lint` have compiled.
-cargo clippy --release "${packages[@]}" -p mutants-sql --lib -- -D warnings
+cargo clippy "${packages[@]}" -p mutants-sql --lib -- -D warnings
 cargo test "${packages[@]}" -p mutants-sql --lib --quiet

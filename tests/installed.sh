@@ -5,12 +5,18 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-tests/setup.sh tools
+case "$#:${1:-}" in
+    1:dev | 1:release) profile=$1 ;;
+    *) echo "usage: $0 dev|release" >&2 && exit 2 ;;
+esac
+
+tests/setup.sh packages
+tests/setup.sh gate
 tools=$PWD/target/tools/node
 place=$(mktemp -d)
 trap 'jobs -p | xargs -r kill; wait; rm -rf "$place"' EXIT
 chmod 755 "$place"
-cargo install --locked --path host --root "$place" --quiet
+cargo install --locked --path host --profile "$profile" --root "$place" --quiet
 for tool in psql sftp ssh ssh-keygen; do ln -s "$(command -v "$tool")" "$place/bin/"; done
 mkdir "$place/empty"
 cd "$place/empty"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs one of the long tests, with its output. The arguments are nextest's.
+# Runs one of the long tests, with its output. The arguments are nextest's, and TEST_PROFILE may name Cargo's profile.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -8,4 +8,4 @@ tests/setup.sh packages
 tests/setup.sh services
 trap 'tests/setup.sh stop' EXIT
 trap 'exit 130' INT TERM
-cargo nextest run --release --profile long --no-capture "$@" </dev/null
+cargo nextest run --cargo-profile "${TEST_PROFILE:-release}" --profile long --no-capture "$@" </dev/null

@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 python3 tests/tools/sql_sources.py check
-tests/setup.sh packages
+tests/setup.sh gate-packages
 python3 -B tests/tools/messages.py
 new=$(mktemp -d)
 trap 'rm -rf "$new"' EXIT
@@ -23,7 +23,7 @@ cp "$new/schema.sql" schema.sql
 mkdir -p .sqlx
 # The macros run when the crate is compiled, which a new SQLX_OFFLINE_DIR brings about. For mutants-sql, see check.sh.
 DATABASE_URL=$url SQLX_OFFLINE=false SQLX_OFFLINE_DIR=$new \
-    cargo clippy --release -p waybill-store -p mutants-sql --lib -- -D warnings </dev/null
+    cargo clippy -p waybill-store -p mutants-sql --lib -- -D warnings </dev/null
 find .sqlx -name 'query-*.json' -delete
 find "$new" -name 'query-*.json' -exec cp {} .sqlx/ \;
 echo "prepare: $(find .sqlx -name 'query-*.json' | wc -l) statements in .sqlx" >&2

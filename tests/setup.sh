@@ -3,6 +3,8 @@
 #
 #   tests/setup.sh            all that `make test` and `make test-rest` use
 #   tests/setup.sh core       only what `make test` uses
+#   tests/setup.sh gate       only what the linters, `make prepare` and the simulation use
+#   tests/setup.sh gate-packages  only the packages among that
 #   tests/setup.sh packages   only the packages: installs them as root, else says what to install
 #   tests/setup.sh demo       only the packages that the build and the demo use
 #   tests/setup.sh dist       only what `make dist` uses, into target/tools; it needs micromamba
@@ -14,7 +16,6 @@
 #   tests/setup.sh tools      only the linters, the fuzzer and the provider of sign-ins, into target/tools
 #   tests/setup.sh bench      only the benchmarks' peers, into target/bench
 #   tests/setup.sh examples   only the packages and the judges of plugins/examples, into target/examples and target/tools
-#   tests/setup.sh downloads  all that CI downloads, and its plugin in Python; it needs micromamba
 #   tests/setup.sh cargo-deny prints where cargo-deny is; it needs micromamba, unless cargo-deny is on the PATH
 #   tests/setup.sh nextest    prints where cargo-nextest is, for the CI workflow; it needs micromamba
 #   tests/setup.sh newest     prints where the newest PostgreSQL is, for TEST_POSTGRES; it needs micromamba
@@ -72,25 +73,34 @@ find_missing_for_core() {
     [ -x /usr/sbin/nats-server ] || missing+=(nats-server)
     [ -x /usr/bin/curl ] || missing+=(curl ca-certificates)
     command -v rclone >/dev/null || missing+=(rclone)
+    command -v openssl >/dev/null || missing+=(openssl)
+    [ -x /usr/sbin/pgbouncer ] || missing+=(pgbouncer)
     # Without ensurepip a virtual environment has no pip.
     python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv)
 }
 
-packages() {
+find_missing_for_gate() {
     find_missing_for_core
     compgen -G '/usr/share/postgresql/*/extension/plpgsql_check.control' >/dev/null || missing+=("postgresql-$(postgres_version)-plpgsql-check")
+    command -v node >/dev/null || missing+=(nodejs)
+    command -v npm >/dev/null || missing+=(npm)
+    command -v shellcheck >/dev/null || missing+=(shellcheck)
+    [ -x /usr/bin/promtool ] || missing+=(prometheus)
+}
+
+gate_packages() {
+    find_missing_for_gate
+    install_missing
+}
+
+packages() {
+    find_missing_for_gate
     command -v 7zz >/dev/null || command -v 7z >/dev/null || missing+=(7zip)
     command -v zip >/dev/null || missing+=(zip)
     wasi_target
-    command -v node >/dev/null || missing+=(nodejs)
-    command -v npm >/dev/null || missing+=(npm)
     command -v microsocks >/dev/null || missing+=(microsocks)
     command -v tinyproxy >/dev/null || missing+=(tinyproxy-bin)
-    command -v openssl >/dev/null || missing+=(openssl)
     command -v chromium >/dev/null || missing+=(chromium fonts-dejavu-core)
-    command -v shellcheck >/dev/null || missing+=(shellcheck)
-    [ -x /usr/sbin/pgbouncer ] || missing+=(pgbouncer)
-    [ -x /usr/bin/promtool ] || missing+=(prometheus)
     install_missing
 }
 
@@ -190,9 +200,11 @@ rust_plugins() {
     if [ -d target/cache/waybill/compiled ]; then find target/cache/waybill/compiled -type f -mtime +7 -delete; fi
 }
 
-# What `make test-rest` and the linters need of JavaScript and Python. The examples take minutes to build, and are left out.
+javascript_tools() { plugins/build-interpreted.sh target/plugins javascript-tools >/dev/null; }
+
+# What `make test-rest` needs of JavaScript and Python. The examples take minutes to build, and are left out.
 interpreted_for_tests() {
-    plugins/build-interpreted.sh target/plugins javascript-tools >/dev/null
+    javascript_tools
     plugins/build-interpreted.sh target/plugins misbehaving
 }
 
@@ -300,12 +312,11 @@ link_tool() {
 }
 
 # Nothing here calls Cargo, so it can run beside a build.
-downloads() {
-    interpreted_for_tests
-    servers
+gate() {
+    gate_packages
+    javascript_tools
     tools tools
     tools bench
-    cargo_deny >/dev/null
 }
 
 # PostgreSQL refuses to run as root.
@@ -458,6 +469,8 @@ schema() {
 case "${1:-all}" in
     all) packages; rust_plugins; interpreted_for_tests; servers; tools tools ;;
     core) find_missing_for_core; install_missing; rust_plugins; core_servers ;;
+    gate) gate ;;
+    gate-packages) gate_packages ;;
     packages) packages ;;
     demo) find_missing_for_demo; install_missing ;;
     dist) dist_tools ;;
@@ -466,9 +479,9 @@ case "${1:-all}" in
     servers) servers ;;
     stores) stores ;;
     helm) link_helm ;;
-    tools | bench) tools "$1" ;;
+    tools) tools tools ;;
+    bench) gate_packages; tools bench ;;
     examples) packages; python_packages servers; python_packages tools; tools examples ;;
-    downloads) downloads ;;
     cargo-deny) cargo_deny ;;
     nextest) conda_package cargo-nextest 0.9 ;;
     newest) newest_postgres ;;
@@ -477,5 +490,5 @@ case "${1:-all}" in
     stop) stop_services ;;
     clean) clean_services ;;
     schema) schema ;;
-    *) fail "unknown: $1 (core, packages, demo, dist, dist-check, plugins, servers, tools, bench, examples, downloads, cargo-deny, nextest, newest, mysql, stores, helm, services, stop, clean, schema, or nothing for all set-up)" ;;
+    *) fail "unknown: $1 (core, gate, gate-packages, packages, demo, dist, dist-check, plugins, servers, tools, bench, examples, cargo-deny, nextest, newest, mysql, stores, helm, services, stop, clean, schema, or nothing for all set-up)" ;;
 esac

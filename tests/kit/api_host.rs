@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::services::free_port;
 use crate::sftp_partner::KEEPS;
-use crate::{Installation, Process, SftpPartner, repository};
+use crate::{Installation, Process, SftpPartner, extra_tool, repository};
 
 /// An [`SftpPartner`] whose host is running and listens for HTTP, with a client in the role admin.
 pub struct ApiHost {
@@ -167,8 +167,8 @@ pub fn new_key() -> String {
 /// Starts `tests/tools/receiver.py`, which logs webhooks, and returns its address too.
 pub async fn receiver(installation: &Installation) -> anyhow::Result<(Process, String)> {
     let (root, port) = (repository().display().to_string(), free_port()?);
-    let receiver = installation
-        .start(&format!("exec {root}/target/tools/python/bin/python {root}/tests/tools/receiver.py {port}"))?;
+    let python = extra_tool("target/tools/python/bin/python");
+    let receiver = installation.start(&format!("exec {python} {root}/tests/tools/receiver.py {port}"))?;
     receiver.logs("ready").await?;
     Ok((receiver, format!("http://127.0.0.1:{port}")))
 }

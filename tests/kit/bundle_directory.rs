@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use serde_json::Value;
 
 use crate::files::copy;
-use crate::{program, repository};
+use crate::{built_plugin, program, repository};
 
 /// A program's name, and the shell script that stands for it.
 pub type Tool<'a> = (&'a str, &'a str);
@@ -113,7 +113,7 @@ impl BundleDirectory {
 
     /// A component that our set-up built, as this part of the bundle.
     pub fn component(&self, part: &str, guest: &str) -> anyhow::Result<()> {
-        let built = repository().join("target/plugins").join(format!("{guest}.wasm"));
+        let built = built_plugin(guest);
         std::fs::copy(&built, self.path().join(format!("{part}.wasm")))
             .with_context(|| format!("{} is not built; run tests/setup.sh plugins", built.display()))?;
         Ok(())

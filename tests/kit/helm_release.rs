@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 
 use serde_json::Value;
 
-use crate::{CommandOutput, Installation, Process, program, repository};
+use crate::{CommandOutput, Installation, Process, extra_tool, program, repository};
 
 /// The kinds of the chart's workloads. Each has a root directory with that name, and a script `KIND.sh` that starts it.
 const WORKLOADS: [&str; 2] = ["Job", "StatefulSet"];
@@ -45,9 +45,9 @@ impl<'a> HelmRelease<'a> {
     pub fn upgrade(&self, values: &Value) -> anyhow::Result<String> {
         fs::write(self.installation.path("values.json"), values.to_string())?;
         let root = repository().display().to_string();
-        let render =
-            format!("{root}/target/tools/helm/helm template waybill {root}/deploy/helm/waybill -f values.json");
-        let kubelet = format!("{root}/target/tools/python/bin/python {root}/tests/tools/kubelet.py");
+        let (helm, python) = (extra_tool("target/tools/helm/helm"), extra_tool("target/tools/python/bin/python"));
+        let render = format!("{helm} template waybill {root}/deploy/helm/waybill -f values.json");
+        let kubelet = format!("{python} {root}/tests/tools/kubelet.py");
         let script = format!(
             "{render} >rendered.yaml
              {kubelet} Job rendered.yaml objects Job >Job.sh

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use anyhow::Context as _;
 
 use crate::in_process_host::compiled;
-use crate::{CommandOutput, Database, Process, Sshd, program};
+use crate::{CommandOutput, Database, Process, Sshd, program, programs};
 
 /// All that is on the PATH beside the program.
 const TOOLS: [&str; 13] =
@@ -22,6 +22,7 @@ pub const ROWS: &str =
 pub const CSV: &str = "id,name\r\n1,Ann\r\n2,Jürg\r\n";
 
 /// A temporary directory in which Bash scripts run, with only the program and a few tools on the PATH.
+/// A script that needs more finds them in `$PROGRAMS`.
 pub struct Installation {
     directory: tempfile::TempDir,
     pub environment: Vec<(&'static str, String)>,
@@ -67,7 +68,8 @@ impl Installation {
     fn shell(&self, script: &str) -> Command {
         let mut shell = Command::new("/bin/bash");
         shell.args(["-euc", script]).current_dir(self.path("")).stdin(Stdio::null());
-        shell.env_clear().env("PATH", self.path("bin")).env("HOME", self.path("")).envs(self.environment.clone());
+        shell.env_clear().env("PATH", self.path("bin")).env("HOME", self.path(""));
+        shell.env("PROGRAMS", programs()).envs(self.environment.clone());
         shell
     }
 
@@ -100,7 +102,7 @@ impl Installation {
 fn location(tool: &str) -> PathBuf {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let newest = versions.map(|version| version.path().join("bin").join(tool)).filter(|path| path.exists()).max();
-    newest.unwrap_or_else(|| Path::new("/usr/bin").join(tool))
+    newest.unwrap_or_else(|| Path::new(&programs()).join(tool))
 }
 
 /// Options of `partner add` for the login's own directory on this server, without its host key.

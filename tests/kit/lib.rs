@@ -24,6 +24,7 @@ pub mod services;
 pub mod sftp_partner;
 pub mod switchover;
 pub mod tmpfs;
+mod tools;
 pub mod wait;
 
 pub use api_host::ApiHost;
@@ -51,4 +52,5 @@ pub use servers::{https_api, moto, mysql, nats, object_store, partner_server, sf
 pub use sftp_partner::SftpPartner;
 pub use sftp_server::SftpServer;
 pub use tmpfs::SmallDisk;
+pub use tools::{built_plugin, extra_tool, programs};
 pub use waybill_simulated::{self as sftp_server, ssh};

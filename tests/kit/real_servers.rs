@@ -27,7 +27,7 @@ impl RealServers {
         let database = Database::fresh().await?;
         let mut installation = Installation::on(&database)?;
         installation.environment.extend_from_slice(environment);
-        installation.ok(r"PATH=/usr/bin; umask 077; mkdir files partners; head -c 1000000 /dev/urandom >content
+        installation.ok(r"PATH=$PROGRAMS; umask 077; mkdir files partners; head -c 1000000 /dev/urandom >content
             ssh-keygen -q -t ed25519 -N '' -f host; ssh-keygen -q -t ed25519 -N '' -f key; cp key.pub authorized
             echo 'open sesame' >password; printf '#!/bin/sh\n/bin/cat password\n' >ask; chmod +x ask
             echo 'plugins.every_seconds = 1' >waybill.toml; mkdir -p /run/sshd || true");

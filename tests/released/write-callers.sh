@@ -12,7 +12,7 @@ RUSTC_BOOTSTRAP=1 exec rustdoc -Zunstable-options --output-format json "$@"
 WRAPPER
 chmod +x target/rustdoc-json
 export RUSTDOC=$PWD/target/rustdoc-json
-cargo doc --release --lib --no-deps
+cargo doc --lib --no-deps
 cargo doc --lib --no-deps -p waybill-guest --all-features
 for library in waybill waybill_guest; do
     python3 tests/released/write_caller.py target/doc "$library" >"tests/released/callers/$library-$1.rs"

@@ -130,7 +130,7 @@ fn run(page: &str) -> anyhow::Result<()> {
         .args(["150", "bash", "-euc", &format!("{CLEAN_UP}\n{}", commands.join("\n"))])
         .current_dir(home.path())
         .env_clear()
-        .env("PATH", format!("{}:/usr/bin:/bin", programs.display()))
+        .env("PATH", format!("{}:{}", programs.display(), waybill_tests::programs()))
         .env("HOME", home.path())
         .env("WAYBILL_HTTP_LISTEN", &free)
         .env("WAYBILL_PLUGIN_CACHE", repository.join("target/cache/waybill/compiled"))

@@ -170,9 +170,8 @@ impl InProcessHost {
         fill(&admin, plan.rows).await?;
         let partner = directory.path().join("partners").join("acme");
         std::fs::create_dir_all(&partner)?;
-        let guests = plugins()?;
         for (file, guest) in [("builder.wasm", plan.builder), ("destination.wasm", plan.plugin)] {
-            let from = guests.join(format!("{guest}.wasm"));
+            let from = crate::built_plugin(guest);
             std::fs::copy(&from, partner.join(file)).with_context(|| format!("copying {}", from.display()))?;
         }
         std::fs::write(partner.join("partner.toml"), format!("partner = 'acme'\nrevision = 1\n{}", plan.manifest))?;

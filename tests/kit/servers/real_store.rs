@@ -11,7 +11,7 @@ use tokio::process::{Child, Command};
 use crate::object_store::{ACCESS_KEY, BUCKET, KeyFiles, PREFIX, REGION, SECRET_KEY};
 use crate::partner_server::{bound_to_the_test, private};
 use crate::services::{self, TestDirectory, free_port};
-use crate::{repository, wait};
+use crate::{extra_tool, wait};
 
 /// The key of Azurite's account `acme`. The tokens below are signed with it.
 const ACCOUNT_KEY: &str = "Y2FuYXJ5LWFjY291bnQta2V5LTNlOGE=";
@@ -47,7 +47,7 @@ pub struct RealStore {
 
 impl RealStore {
     pub async fn azurite() -> anyhow::Result<Self> {
-        let (installed, port) = (repository().join("target/servers/node"), free_port()?);
+        let (installed, port) = (PathBuf::from(extra_tool("target/servers/node")), free_port()?);
         let mut command = bound_to_the_test(installed.join("node"));
         command.arg(installed.join("node_modules/azurite/dist/src/blob/main.js"));
         command.args(["--blobHost", "127.0.0.1", "--blobPort", &port.to_string()]);
@@ -63,7 +63,7 @@ impl RealStore {
     /// It needs `tests/setup.sh stores`.
     pub async fn minio() -> anyhow::Result<Self> {
         let address = format!("127.0.0.1:{}", free_port()?);
-        let mut command = bound_to_the_test(repository().join("target/servers/minio/minio"));
+        let mut command = bound_to_the_test(extra_tool("target/servers/minio/minio"));
         command.args(["server", "--address", &address, "--certs-dir", "certificates", "data"]);
         command.envs([("MINIO_ROOT_USER", ACCESS_KEY), ("MINIO_ROOT_PASSWORD", SECRET_KEY)]);
         command.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);

@@ -1,6 +1,6 @@
 //! Bundles on disk, rows in memory, and jobs, for tests of one call at a time.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -14,7 +14,7 @@ use waybill_spool::Spool;
 
 /// The bytes of a built guest.
 pub fn guest(name: &str) -> Vec<u8> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/plugins").join(format!("{name}.wasm"));
+    let path = waybill_tests::built_plugin(name);
     std::fs::read(&path).unwrap_or_else(|error| panic!("{} cannot be read ({error}): run make plugins", path.display()))
 }
 

@@ -12,3 +12,4 @@ mod sources;
 mod statements;
 mod stored_state;
 mod terms;
+mod tools;

@@ -2,13 +2,13 @@
 
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::sftp_server::{Action, When};
-use waybill_tests::{Database, Installation, Process, SftpPartner, repository, wait};
+use waybill_tests::{Database, Installation, Process, SftpPartner, extra_tool, wait};
 
 use super::recoveries::recover;
 use crate::rows::{add, ids, with_payments};
 
 fn released() -> String {
-    repository().join("target/released/waybill").display().to_string()
+    extra_tool("target/released/waybill")
 }
 
 async fn start_released_host(acme: &SftpPartner) -> anyhow::Result<Process> {
@@ -25,14 +25,8 @@ fn create_with_row(acme: &SftpPartner, key: &str, row: u32) {
 /// An installation of the latest release, whose host has delivered the rows 1 to 3 as `first`.
 async fn released_installation() -> anyhow::Result<(SftpPartner, Process)> {
     let database = Database::empty("UTF8").await?;
-    // On PostgreSQL 15.20, the released program stops at migration 0099.
-    let repair = repository().join("host/store/src/database/before_0099.sql");
-    let migrate = format!("{} migrate --admin-url $DB", released());
-    Installation::on(&database)?.ok(&format!("{migrate} || {{ psql $DB -f '{}' && {migrate}; }}", repair.display()));
+    Installation::on(&database)?.ok(&format!("{} migrate --admin-url $DB", released()));
     let acme = with_payments(SftpPartner::on(database, &[KEEPS]).await?, "once", "");
-    // That release needs two settings that `partner add` leaves out.
-    acme.edit("partners/acme/partner.toml", "[builder]", "revision = 1\n[builder]");
-    acme.edit("partners/acme/partner.toml", "[names]", "[names]\nfinal = '{key}.csv'");
     acme.edit("waybill.toml", "lease_seconds = 60", "lease_seconds = 10, shutdown_seconds = 10");
     let host = start_released_host(&acme).await?;
     create_with_row(&acme, "first", 3);

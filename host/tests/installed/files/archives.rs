@@ -13,7 +13,7 @@ const PASSWORD: &str = "canary 7e41";
 /// Runs 7-Zip, whose program has another name in newer versions of Debian.
 #[track_caller]
 pub fn seven_zip(acme: &SftpPartner, arguments: &str) -> CommandOutput {
-    acme.run(&format!("PATH=$PATH:/usr/bin; LC_ALL=C.UTF-8 $(command -v 7zz || command -v 7z) {arguments} </dev/null"))
+    acme.run(&format!("PATH=$PATH:$PROGRAMS; LC_ALL=C.UTF-8 $(command -v 7zz || command -v 7z) {arguments} </dev/null"))
 }
 
 fn fetch(acme: &SftpPartner, name: &str) -> anyhow::Result<()> {

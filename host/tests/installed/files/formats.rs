@@ -120,10 +120,12 @@ async fn a_template_escapes_by_format_and_neither_rounds_nor_overflows() -> anyh
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_payment_examples_pass_a_schema_and_a_parser_of_others() -> anyhow::Result<()> {
     let (acme, root) = (SftpPartner::new(&[]).await?, waybill_tests::repository().display().to_string());
+    let python = waybill_tests::extra_tool("target/tools/python/bin/python");
     for (bundle, ending) in [("sepa", "xml"), ("nacha", "ach")] {
         let script = format!(
             "cd {root}; waybill plugin test plugins/bundles/{bundle} --fault plain
-             target/tools/python/bin/python tests/tools/payments.py {bundle} plugins/bundles/{bundle}/tests/golden/payments.{ending}");
+             {python} tests/tools/payments.py {bundle} plugins/bundles/{bundle}/tests/golden/payments.{ending}"
+        );
         acme.run(&script).says(0, &["2 1200.30"]);
     }
     Ok(())

@@ -8,7 +8,7 @@ use waybill_tests::{CommandOutput, Installation, SftpPartner};
 #[track_caller]
 pub fn gpg(installation: &Installation, script: &str) -> CommandOutput {
     installation.ok(&format!(
-        r#"PATH=$PATH:/usr/bin; umask 077; trap 'gpgconf --kill all' EXIT
+        r#"PATH=$PATH:$PROGRAMS; umask 077; trap 'gpgconf --kill all' EXIT
         mkdir -p .gnupg; echo s2k-count 65536 >.gnupg/gpg-agent.conf
         gpg() {{ command gpg --batch --pinentry-mode loopback --passphrase "${{phrase:-}}" "$@"; }}
         then_() {{ gpg --faked-system-time '20200101T000000!' "$@"; }}

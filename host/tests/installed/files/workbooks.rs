@@ -10,7 +10,8 @@ const MANIFEST: &str = "partners/acme/partner.toml";
 
 fn read_workbook(acme: &SftpPartner, file: &str) -> Value {
     let root = waybill_tests::repository().display().to_string();
-    acme.ok(&format!("{root}/target/tools/python/bin/python {root}/tests/tools/workbook.py {file}")).json()
+    let python = waybill_tests::extra_tool("target/tools/python/bin/python");
+    acme.ok(&format!("{python} {root}/tests/tools/workbook.py {file}")).json()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use waybill_tests::api_host::{documents, receiver};
 use waybill_tests::services::free_port;
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{ApiHost, SftpPartner, repository, wait};
+use waybill_tests::{ApiHost, SftpPartner, extra_tool, wait};
 
 const RELOADED: &str = "configuration reloaded";
 const REFUSED: &str = "configuration not reloaded";
@@ -92,7 +92,7 @@ async fn a_reload_applies_all_or_nothing_and_loses_neither_an_event_nor_a_delive
     // `read_only` is not in force yet.
     api_host.admin.queued();
 
-    let tools = repository().join("target/tools/node").display().to_string();
+    let tools = extra_tool("target/tools/node");
     let provider = api_host.start(&format!("exec {tools}/node {tools}/provider.js {port} {own}/login/callback"))?;
     provider.logs("ready").await?;
     let sign_in = format!(

@@ -3,7 +3,7 @@
 use waybill_tests::certificates::Authority;
 use waybill_tests::services::free_port;
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{SftpPartner, repository};
+use waybill_tests::{SftpPartner, extra_tool};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn three_destinations_share_the_one_consumer_of_an_account_with_tls_and_credentials() -> anyhow::Result<()> {
@@ -18,7 +18,7 @@ async fn three_destinations_share_the_one_consumer_of_an_account_with_tls_and_cr
         std::fs::write(acme.path(&format!("{name}.pem")), identity.pem())?;
         std::fs::write(acme.path(&format!("{name}.key")), identity.key_pem())?;
     }
-    let tools = repository().join("target/tools/node").display().to_string();
+    let tools = extra_tool("target/tools/node");
     let nats = acme.start(&format!(
         "{tools}/node {tools}/nats_account.js
          exec /usr/sbin/nats-server -c accounts.conf -js -sd nats -a 127.0.0.1 -p {port} \

@@ -6,7 +6,7 @@ use waybill_tests::api_host::{ApiClient, new_key};
 use waybill_tests::certificates::Authority;
 use waybill_tests::services::free_port;
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{ApiHost, Proxy, SftpPartner, repository};
+use waybill_tests::{ApiHost, Proxy, SftpPartner, extra_tool};
 
 /// The role that each operation needs beside admin; with `*`, for all tenants.
 const NEEDS: [(&str, &str); 9] = [
@@ -219,7 +219,7 @@ async fn people_sign_in_at_a_provider_and_get_the_roles_of_their_groups() -> any
          access = [{{ claim = 'groups', value = 'ops', roles = ['operator'], tenants = ['*'] }}]"
     );
     let api_host = ApiHost::of(acme, &oidc).await?;
-    let (url, tools) = (&api_host.admin.url, repository().join("target/tools/node").display().to_string());
+    let (url, tools) = (&api_host.admin.url, extra_tool("target/tools/node"));
     api_host.admin.get("/login").is(503, &["provider"]);
     let provider = api_host.start(&format!("exec {tools}/node {tools}/provider.js {port} {url}/login/callback"))?;
     provider.logs("ready").await?;

@@ -4,7 +4,7 @@ use serde_json::json;
 use waybill_tests::api_host::{ApiClient, documents, listen, new_key, receiver};
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::sftp_server::{Action, When};
-use waybill_tests::{ApiHost, Process, SftpPartner, is_current, repository};
+use waybill_tests::{ApiHost, Process, SftpPartner, extra_tool, is_current, repository};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn api_01_the_document_is_current() -> anyhow::Result<()> {
@@ -23,8 +23,9 @@ async fn api_01_a_fuzzer_finds_no_answer_outside_the_document() -> anyhow::Resul
     let jobs = [api_host.delivered("a").await?, api_host.unsent("b").await?, api_host.admin.queued()].join(",");
     let own = api_host.admin.get("/v1/tokens").at("/0/id");
     let root = repository().display().to_string();
+    let schemathesis = extra_tool("target/tools/python/bin/schemathesis");
     api_host.ok(&format!(
-        "OWN_TOKEN={own} JOBS={jobs} PYTHONDONTWRITEBYTECODE=1 SCHEMATHESIS_HOOKS={root}/tests/tools/fuzz_hooks.py {root}/target/tools/python/bin/schemathesis \
+        "OWN_TOKEN={own} JOBS={jobs} PYTHONDONTWRITEBYTECODE=1 SCHEMATHESIS_HOOKS={root}/tests/tools/fuzz_hooks.py {schemathesis} \
          run {url}/v1/openapi.json -H 'Authorization: Bearer {token}' --phases coverage,fuzzing --max-examples 15 --seed 1 \
          --suppress-health-check all \
          --checks not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"

@@ -2,7 +2,7 @@
 
 use waybill_tests::api_host::ApiClient;
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{ApiHost, repository};
+use waybill_tests::{ApiHost, extra_tool, repository};
 
 use crate::answers::{BY_FILE, answer, read_answers};
 use crate::rows::payments;
@@ -17,7 +17,7 @@ async fn generated_clients_in_python_and_typescript_create_and_follow_a_job() ->
     let ApiClient { url, token } = api_host.client("shop --role creator");
     std::fs::write(api_host.path("openapi.json"), api_host.admin.get("/v1/openapi.json").text)?;
     let root = repository().display().to_string();
-    let (python, node) = (format!("{root}/target/tools/python/bin"), format!("{root}/target/tools/node"));
+    let (python, node) = (extra_tool("target/tools/python/bin"), extra_tool("target/tools/node"));
     std::os::unix::fs::symlink(format!("{node}/node_modules"), api_host.path("node_modules"))?;
 
     // A warning would mean that an operation or a type is left out. The hooks only format the code.

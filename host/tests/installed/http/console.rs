@@ -2,11 +2,11 @@
 
 use waybill_tests::services::free_port;
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{ApiHost, Installation, SftpPartner, repository};
+use waybill_tests::{ApiHost, Installation, SftpPartner, extra_tool, repository};
 
 #[track_caller]
 pub fn browse(installation: &Installation, address: &str, token: &str, flows: &str) {
-    let tools = repository().join("target/tools/node").display().to_string();
+    let tools = extra_tool("target/tools/node");
     installation.ok(&format!("{tools}/node {tools}/browser.js '{address}' {token} {flows}"));
 }
 

@@ -55,7 +55,7 @@ async fn ops_03_what_needs_a_person_reaches_webhooks_metrics_and_doctor_beside_a
         .text;
     assert!(!metrics.contains(&job));
     std::fs::write(api_host.path("metrics"), &metrics)?;
-    api_host.ok("/usr/bin/promtool check metrics <metrics");
+    api_host.ok("$PROGRAMS/promtool check metrics <metrics");
 
     let read = |file| std::fs::read_to_string(repository().join(file));
     let (alerts, guide, dashboard) = (
@@ -97,7 +97,7 @@ async fn ops_03_what_needs_a_person_reaches_webhooks_metrics_and_doctor_beside_a
         api_host.path("panels.yml"),
         json!({ "groups": [{ "name": "panels", "rules": rules }] }).to_string(),
     )?;
-    api_host.ok("/usr/bin/promtool check rules panels.yml");
+    api_host.ok("$PROGRAMS/promtool check rules panels.yml");
     Ok(())
 }
 
@@ -165,7 +165,7 @@ async fn out_02_out_08_leases_that_are_off_and_owners_that_collide_are_said() ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_doctor_names_a_partners_key_that_ends_soon() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    let key = acme.ok("PATH=/usr/bin; gpg --batch --passphrase '' --quick-gen-key them future-default default 3d; gpgconf --kill all; gpg -a --export").stdout;
+    let key = acme.ok("PATH=$PROGRAMS; gpg --batch --passphrase '' --quick-gen-key them future-default default 3d; gpgconf --kill all; gpg -a --export").stdout;
     acme.edit("partners/acme/partner.toml", "[options]", &format!("[options]\nrecipients = '''{key}'''"));
     acme.edit("partners/acme/partner.toml", "builtin = \"csv\"", "builtin = \"openpgp\"");
     let _host = acme.serve(&["acme"]).await?;

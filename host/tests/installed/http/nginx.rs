@@ -3,7 +3,7 @@
 use waybill_tests::certificates::Identity;
 use waybill_tests::services::free_port;
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{SftpPartner, repository};
+use waybill_tests::{SftpPartner, extra_tool, repository};
 
 /// What Debian's own configuration has around the example. Everything stays in the test's directory.
 const AROUND: &str = "
@@ -36,8 +36,8 @@ async fn a_large_file_its_events_and_the_clients_address_pass_through_the_exampl
     for line in ["waybill config-reference", "the bundle is served", "listening on"] {
         host.logs(line).await?;
     }
-    let program = repository().join("target/servers/nginx/usr/sbin/nginx");
-    let _nginx = acme.start(&format!("exec {} -p $PWD -c nginx.conf -e stderr", program.display()))?;
+    let program = extra_tool("target/servers/nginx/usr/sbin/nginx");
+    let _nginx = acme.start(&format!("exec {program} -p $PWD -c nginx.conf -e stderr"))?;
     let curl = "curl -sS --cacert waybill.crt --interface 127.0.0.7";
     acme.until(&format!("{curl} https://{outer}/readyz"), "ok\n").await?;
     acme.run(&format!("{curl} --fail https://{outer}/metrics")).says(22, &["401"]);

@@ -3,7 +3,7 @@
 use waybill_tests::api_host::listen;
 use waybill_tests::services::free_port;
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{Process, SftpPartner, repository};
+use waybill_tests::{Process, SftpPartner, extra_tool};
 
 const RULES: &str = "access = [
     { claim = 'realm_access.roles', value = 'desk', roles = ['operator'], tenants = ['*'] },
@@ -20,8 +20,7 @@ async fn the_claims_of_common_providers_give_roles_and_a_refusal_says_what_came(
     let oidc = format!(
         "public_url = 'URL'\n[http.oidc]\nissuer = 'http://127.0.0.1:{port}'\nclient_id = 'waybill'\nsecret_file = 'secret'\n{RULES}"
     );
-    let (url, tools) =
-        (listen(&acme, "api.toml", &oidc)?.url, repository().join("target/tools/node").display().to_string());
+    let (url, tools) = (listen(&acme, "api.toml", &oidc)?.url, extra_tool("target/tools/node"));
     let provider = acme.start(&format!("exec {tools}/node {tools}/provider.js {port} {url}/login/callback"))?;
     provider.logs("ready").await?;
     // The host is no proxy, so a sign-in would fail if requests to loopback obeyed this variable.

@@ -12,7 +12,7 @@ use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
 use waybill_tests::{ApiHost, Installation, RealServers, SftpPartner, cap_resources};
 
 /// `x 3 a` prints `aaa`; `fill FILE SIZE` pads a file with a comment.
-const HELPERS: &str = r#"PATH=$PATH:/usr/bin; x() { head -c $1 /dev/zero | tr '\0' "${2:-x}"; }; fill() { x $(($2 - $(wc -c <$1))) '#' >>$1; };"#;
+const HELPERS: &str = r#"PATH=$PATH:$PROGRAMS; x() { head -c $1 /dev/zero | tr '\0' "${2:-x}"; }; fill() { x $(($2 - $(wc -c <$1))) '#' >>$1; };"#;
 
 /// The keys of `[limits]`, each with its least and its greatest value.
 const PLUGIN_LIMITS: [(&str, u32, u32); 3] =

@@ -29,8 +29,8 @@ pub(crate) async fn mail_server(acme: &Installation) -> anyhow::Result<(Process,
     std::fs::write(acme.path("mail.pem"), identity.key_pem() + &identity.pem())?;
     std::fs::write(acme.path("authority.pem"), authority.pem())?;
     std::fs::write(acme.path("mail-password"), "open sesame\n")?;
-    let server =
-        acme.start(&format!("exec {root}/target/tools/python/bin/python {root}/tests/tools/mail_server.py {port}"))?;
+    let server = acme
+        .start(&format!("exec {root}/target/servers/python/bin/python {root}/tests/servers/mail_server.py {port}"))?;
     server.logs("ready").await?;
     let channel = format!(
         "[[notify]]\nname = 'ops'\nkind = 'mail'\nsmtp_url = 'smtp://waybill@localhost:{port}'\nsecret_file = 'mail-password'\n\

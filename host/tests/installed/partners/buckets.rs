@@ -2,7 +2,7 @@
 
 use waybill_tests::object_store::{Fault, ObjectStore};
 use waybill_tests::services::free_port;
-use waybill_tests::{RealServers, repository};
+use waybill_tests::{RealServers, extra_tool};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn headers_session_tokens_and_roles_reach_the_store() -> anyhow::Result<()> {
@@ -18,7 +18,7 @@ async fn headers_session_tokens_and_roles_reach_the_store() -> anyhow::Result<()
     ])
     .await?;
     servers.ok(&format!(
-        "PATH=/usr/bin; umask 077; cp {} access; cp {} secret; printf ours >token
+        "PATH=$PROGRAMS; umask 077; cp {} access; cp {} secret; printf ours >token
         openssl req -x509 -newkey ed25519 -nodes -keyout sts.key -out sts.pem -subj /CN=sts \
         -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE",
         store.key_files().access().display(),
@@ -40,7 +40,7 @@ async fn headers_session_tokens_and_roles_reach_the_store() -> anyhow::Result<()
     store.once("GET", "", Fault::Answer(429));
     servers.add("no", &keys).says(5, &["429"]);
     servers.deliver("d", &format!("{keys} --checksum --acl bucket-owner-full-control --kms-key theirs")).await?;
-    let digest = servers.ok("PATH=/usr/bin; openssl sha256 -binary content | base64").stdout;
+    let digest = servers.ok("PATH=$PROGRAMS; openssl sha256 -binary content | base64").stdout;
     assert_eq!(
         ["security-token", "acl", "server-side-encryption", "server-side-encryption-aws-kms-key-id", "checksum-sha256"]
             .map(|header| sent("d", header)),
@@ -55,11 +55,10 @@ async fn seaweedfs_gets_its_file() -> anyhow::Result<()> {
     let mut servers =
         RealServers::start(&[("AWS_ACCESS_KEY_ID", "ours".to_owned()), ("AWS_SECRET_ACCESS_KEY", "secret".to_owned())])
             .await?;
-    let (weed, filer) = (repository().join("target/servers/seaweedfs/weed"), free_port()?);
+    let (weed, filer) = (extra_tool("target/servers/seaweedfs/weed"), free_port()?);
     let mut command = format!(
-        "exec {} server -dir files -ip 127.0.0.1 -master.peers none -master.telemetry=false -volume.max 100 \
-                               -volume.minFreeSpace 0 -s3 -s3.port PORT -s3.port.iceberg 0 -filer.port {filer}",
-        weed.display()
+        "exec {weed} server -dir files -ip 127.0.0.1 -master.peers none -master.telemetry=false -volume.max 100 \
+                               -volume.minFreeSpace 0 -s3 -s3.port PORT -s3.port.iceberg 0 -filer.port {filer}"
     );
     for part in
         ["master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port.grpc", "s3.port.grpc"]

@@ -27,7 +27,7 @@ async fn ftps_servers_of_four_makers() -> anyhow::Result<()> {
         let (own, url) = (own.display(), format!("{scheme}://127.0.0.1:{}", server.port));
         // With TLS 1.3, curl has no ticket left for its second upload to ProFTPD.
         servers.ok(&format!(
-            "PATH=/usr/bin; rm -r files; ln -s {own}/files files
+            "PATH=$PROGRAMS; rm -r files; ln -s {own}/files files
              curl -sS --noproxy '*' --ssl-reqd --tls-max 1.2 --cacert {own}/authority.pem -u \"ftp:$(cat {own}/password)\" \
                   -T content {url}/{name}.control -T ask {url}/{name}-taken.dat && cmp content files/{name}.control"
         ));

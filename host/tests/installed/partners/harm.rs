@@ -188,7 +188,7 @@ async fn a_kept_session_ends_when_its_folder_moves_or_its_host_key_is_revoked() 
     let mut servers = RealServers::start(&[]).await?;
     let account = servers.sshd("", "").await?;
     servers.ok(&format!(
-        "PATH=/usr/bin; mkdir files/old files/new; ln -s old files/in; ssh-keyscan -t ed25519 -p {} 127.0.0.1 >known",
+        "PATH=$PROGRAMS; mkdir files/old files/new; ln -s old files/in; ssh-keyscan -t ed25519 -p {} 127.0.0.1 >known",
         account.rsplit(':').next().unwrap()
     ));
     // The key is in `host_keys` too, which its revocation must outweigh.

@@ -8,7 +8,7 @@ use waybill_tests::services::free_port;
 #[tokio::test]
 async fn keys_with_passphrases_certificates_and_host_keys_as_people_have_them() -> anyhow::Result<()> {
     let mut servers = RealServers::start(&[]).await?;
-    servers.ok("PATH=/usr/bin; ssh-keygen -q -t ed25519 -a 1 -N 'open sesame' -f locked; cat locked.pub >>authorized
+    servers.ok("PATH=$PROGRAMS; ssh-keygen -q -t ed25519 -a 1 -N 'open sesame' -f locked; cat locked.pub >>authorized
             ssh-keygen -q -t rsa -b 2048 -N '' -f rsa; ssh-keygen -q -t dsa -N '' -f dsa; ssh-keygen -q -s key -I us -n $(id -un) rsa.pub
             chmod 600 key.pub");
     let account = servers.sshd("-h $PWD/rsa -oTrustedUserCAKeys=$PWD/key.pub", "").await?;
@@ -69,7 +69,7 @@ async fn a_key_and_a_password_together_in_either_order() -> anyhow::Result<()> {
     let (mut servers, model) = (RealServers::start(&[]).await?, PartnerServer::start(Product::ProFtpd).await?);
     let own = model.files().parent().unwrap().display();
     servers.ok(&format!(
-        "PATH=/usr/bin; cp {own}/host_key.pub host.pub; cp {own}/password .; ssh-keygen -ef key.pub >authorized"
+        "PATH=$PROGRAMS; cp {own}/host_key.pub host.pub; cp {own}/password .; ssh-keygen -ef key.pub >authorized"
     ));
     for (name, methods) in [("a", "publickey+password"), ("b", "password+publickey")] {
         let port = servers.listen(&format!(
@@ -89,10 +89,10 @@ async fn proxies_and_jump_hosts_are_used_and_named_when_they_refuse() -> anyhow:
     let (account, nobody) = (servers.sshd("", "").await?, format!("x@127.0.0.1:{}", free_port()?));
     servers.ok("echo secret >password");
     for (scheme, command) in [
-        ("socks5", "exec /usr/bin/microsocks -i 127.0.0.1 -p PORT -u us -P secret"),
+        ("socks5", "exec $PROGRAMS/microsocks -i 127.0.0.1 -p PORT -u us -P secret"),
         (
             "http",
-            r"printf 'Port PORT\nListen 127.0.0.1\nBasicAuth us secret\n' >proxy; exec /usr/bin/tinyproxy -dc proxy",
+            r"printf 'Port PORT\nListen 127.0.0.1\nBasicAuth us secret\n' >proxy; exec $PROGRAMS/tinyproxy -dc proxy",
         ),
     ] {
         let proxy = format!(

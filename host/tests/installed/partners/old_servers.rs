@@ -5,7 +5,7 @@ use waybill_tests::{FtpsServer, RealServers};
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn old_tls_is_named_exactly_and_a_pinned_certificate_counts_by_its_key() -> anyhow::Result<()> {
     let mut servers = RealServers::start(&[]).await?;
-    servers.ok("PATH=/usr/bin; new='openssl req -nodes -subj /CN=127.0.0.1 -newkey'
+    servers.ok("PATH=$PROGRAMS; new='openssl req -nodes -subj /CN=127.0.0.1 -newkey'
         $new rsa:2048 -x509 -keyout ca.key -out ca.pem; $new rsa:1024 -x509 -keyout short.key -out short.pem
         $new rsa:2048 -keyout old.key -out request; openssl x509 -req -in request -signkey old.key -out old.pem
         echo subjectAltName=IP:127.0.0.1 >names; openssl x509 -req -in request -CA ca.pem -CAkey ca.key -sha1 -extfile names -out sha1.pem

@@ -18,7 +18,7 @@ async fn row(
         "BatchMode no\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nIdentityFile key\n",
     )?;
     servers.ok(&format!(
-        "PATH=/usr/bin; echo $'put content {name}.control\\nput ask {name}-taken.dat' | SSH_ASKPASS=$PWD/ask SSH_ASKPASS_REQUIRE=force \
+        "PATH=$PROGRAMS; echo $'put content {name}.control\\nput ask {name}-taken.dat' | SSH_ASKPASS=$PWD/ask SSH_ASKPASS_REQUIRE=force \
                      sftp -F ssh_config {sftp} sftp://{account}; cmp content files/{name}.control"
     ));
     delivered_row(servers, server, &at(account, login), terms).await
@@ -105,7 +105,7 @@ async fn servers_of_other_makers() -> anyhow::Result<()> {
         let server = PartnerServer::start(product).await?;
         let (reach, files) = (server.reach(), server.files().display());
         servers.ok(&format!(
-            "PATH=/usr/bin; rm -r files; ln -s {files} files; cp {files}/../password .; echo '{}' >host.pub",
+            "PATH=$PROGRAMS; rm -r files; ln -s {files} files; cp {files}/../password .; echo '{}' >host.pub",
             reach.host_key
         ));
         row(
@@ -191,7 +191,7 @@ async fn a_folder_that_nothing_creates_is_named_and_the_file_is_not_delivered() 
         servers.ok(&format!(
             "WAYBILL_PARTNERS=new waybill partner add {name} --format file --file-name '{{key}}.dat' \
                  --temporary-name '{{attempt}}.part' --tenant 5f0c1a9e-0a1d-4f7e-8a51-a1de00000001 {options}
-             PATH=/usr/bin; sed -i 's,{{key}}.dat,in/{{key}}/a.dat,; s,K-1.dat,in/K-1/a.dat,' new/*/partner.toml new/*/tests/*.toml
+             PATH=$PROGRAMS; sed -i 's,{{key}}.dat,in/{{key}}/a.dat,; s,K-1.dat,in/K-1/a.dat,' new/*/partner.toml new/*/tests/*.toml
              mv new/{name} partners"
         ));
         servers.serves(name).await?;

@@ -4,10 +4,10 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use waybill_tests::bundle_directory::{part, wrong};
-use waybill_tests::{BundleDirectory, repository};
+use waybill_tests::{BundleDirectory, extra_tool, repository};
 
 fn read_by_pyarrow(bundle: &BundleDirectory) -> anyhow::Result<Value> {
-    let read = Command::new(repository().join("target/examples/python/bin/python"))
+    let read = Command::new(extra_tool("target/examples/python/bin/python"))
         .arg(repository().join("tests/tools/read_parquet.py"))
         .arg(bundle.path().join("tests/golden/orders.parquet"))
         .output()?;

@@ -3,7 +3,7 @@
 use waybill_tests::bundle_directory::wrong;
 use waybill_tests::files::copy;
 use waybill_tests::object_store::{ACCESS_KEY, BUCKET, SECRET_KEY};
-use waybill_tests::{Moto, SftpPartner, repository};
+use waybill_tests::{Moto, SftpPartner, extra_tool, repository};
 
 const ADDRESS: &str = "https://api.acme.example";
 const FILE: &str = "number,customer\r\n1,Ann\r\n";
@@ -64,7 +64,8 @@ async fn message_signatures_and_both_logins_with_a_jwt_are_verified() -> anyhow:
         let new_key = format!("/usr/bin/openssl genpkey -algorithm {kind} -out acme.pem");
         acme.ok(&format!("{new_key} && /usr/bin/openssl pkey -in acme.pem -pubout -out public.pem"));
         let api = acme.start(&format!(
-            "exec '{0}/target/examples/python/bin/python' -B '{0}/tests/examples/signed_api.py' {in_jwt}",
+            "exec '{}' -B '{}/tests/examples/signed_api.py' {in_jwt}",
+            extra_tool("target/examples/python/bin/python"),
             repository().display()
         ))?;
         api.logs("listening").await?;

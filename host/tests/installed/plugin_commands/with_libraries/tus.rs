@@ -2,7 +2,7 @@
 
 use waybill_tests::bundle_directory::wrong;
 use waybill_tests::files::copy;
-use waybill_tests::{RealServers, repository};
+use waybill_tests::{RealServers, extra_tool};
 
 /// The file has about 19 MB, which makes three chunks.
 const ROWS: u32 = 20_000;
@@ -15,8 +15,8 @@ async fn a_tus_server_gets_each_file_once_even_if_the_last_reply_is_lost() -> an
     assert_eq!((code, wrong(&report)), (Some(0), Vec::new()));
 
     let mut servers = RealServers::start(&[]).await?;
-    let node = repository().join("target/examples/node");
-    let port = servers.listen(&format!("exec {0}/node {0}/tus_server.js PORT", node.display())).await?;
+    let node = extra_tool("target/examples/node");
+    let port = servers.listen(&format!("exec {node}/node {node}/tus_server.js PORT")).await?;
     let rows = format!(
         "(SELECT number, repeat('x', 950) AS name FROM generate_series(1, {ROWS}) number) t WHERE gen_random_uuid() <>"
     );

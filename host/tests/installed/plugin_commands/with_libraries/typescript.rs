@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use waybill_tests::bundle_directory::wrong;
-use waybill_tests::repository;
+use waybill_tests::{extra_tool, repository};
 
 #[test]
 #[ignore = "takes a minute to build and compile: make examples"]
@@ -21,7 +21,7 @@ fn the_example_reads_what_pydifact_answers() -> anyhow::Result<()> {
         anyhow::Ok(())
     };
     bless("orders")?;
-    let answered = Command::new(repository().join("target/examples/python/bin/python"))
+    let answered = Command::new(extra_tool("target/examples/python/bin/python"))
         .arg(repository().join("tests/tools/contrl.py"))
         .args(["tests/golden/orders.edi", "tests/answers/large.edi"])
         .current_dir(bundle.path())

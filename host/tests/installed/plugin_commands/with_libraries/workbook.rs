@@ -4,10 +4,10 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use waybill_tests::bundle_directory::{list, part, wrong};
-use waybill_tests::{BundleDirectory, repository};
+use waybill_tests::{BundleDirectory, extra_tool, repository};
 
 fn read_by_openpyxl(bundle: &BundleDirectory) -> anyhow::Result<Value> {
-    let read = Command::new(repository().join("target/tools/python/bin/python"))
+    let read = Command::new(extra_tool("target/tools/python/bin/python"))
         .arg(repository().join("tests/tools/workbook.py"))
         .arg(bundle.path().join("tests/golden/orders.xlsx"))
         .output()?;

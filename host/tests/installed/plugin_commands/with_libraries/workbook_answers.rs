@@ -1,7 +1,7 @@
 //! The reader that opens a workbook with a Rust crate, on answers that openpyxl writes.
 
 use waybill_tests::bundle_directory::wrong;
-use waybill_tests::repository;
+use waybill_tests::extra_tool;
 
 use crate::answers::answer;
 use crate::answers::converted::with_reader_of;
@@ -21,14 +21,14 @@ for name, result in [('good', 'Declined'), ('odd', 'Perhaps')]:
 #[ignore = "downloads and builds crates: make examples"]
 async fn a_host_reads_and_shows_what_openpyxl_writes() -> anyhow::Result<()> {
     let bundle = super::built("workbook-answers")?;
-    let python = repository().join("target/tools/python/bin/python");
+    let python = extra_tool("target/tools/python/bin/python");
     assert!(std::process::Command::new(&python).arg(bundle.path().join("write_sample.py")).status()?.success());
     let (code, report) = bundle.report(&[])?;
     assert_eq!((code, wrong(&report)), (Some(0), Vec::new()));
 
     let acme = with_reader_of(&bundle).await?;
     std::fs::write(acme.path("write.py"), WRITE)?;
-    acme.ok(&format!("'{}' write.py", python.display()));
+    acme.ok(&format!("'{python}' write.py"));
     let _host = acme.host().await?;
     acme.delivered("pay").await?;
     let odd = answer(&acme, "odd.xlsx", std::fs::read(acme.path("odd"))?).await?;
