@@ -1,3 +1,4 @@
+# Runs the gate for each change. The workflow full.yml calls this one to run all other checks on the same kind of machine.
 name: CI
 
 on:
@@ -5,12 +6,18 @@ on:
     branches: [main]
   pull_request:
   workflow_dispatch:
+  workflow_call:
+    inputs:
+      full:
+        description: Run `.ci/run full release` in place of the gate.
+        type: boolean
+        default: false
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 defaults:
@@ -18,9 +25,9 @@ defaults:
     shell: bash
 
 jobs:
-  ci:
+  checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: ${{ inputs.full && 300 || 90 }}
     container:
       image: rust:1.95-bookworm
       # The tests mount file systems, wait for orphaned processes to be reaped, and keep PostgreSQL in /dev/shm.
@@ -34,6 +41,8 @@ jobs:
         run: find /unused -mindepth 2 -delete
       - uses: actions/checkout@v7
         with:
+          # The upgrade check builds released commits.
+          fetch-depth: 0
           persist-credentials: false
       - name: Let git read a checkout that belongs to the runner
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
@@ -47,4 +56,11 @@ jobs:
           programs=$(tests/setup.sh nextest)
           ln -s "$programs/cargo-nextest" /usr/local/bin
       # Each run has a new machine, so the cache would only take up space.
-      - run: WAYBILL_CI_CACHE='' bash .ci/run
+      - run: WAYBILL_CI_CACHE='' bash .ci/run ${{ inputs.full && 'full release' || '' }}
+      - name: Keep the steps and databases of the simulation's seeds
+        if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: simulation
+          path: target/simulation
+          if-no-files-found: ignore

@@ -17,6 +17,9 @@ jobs:
   advisories:
     uses: ./.github/workflows/advisories.yml
 
+  full:
+    uses: ./.github/workflows/full.yml
+
   dist:
     strategy:
       matrix:
@@ -53,7 +56,7 @@ jobs:
 
   draft:
     if: github.ref_type == 'tag'
-    needs: [advisories, dist]
+    needs: [advisories, full, dist]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     # Only this job can sign, and it runs no code of Waybill or its dependencies.

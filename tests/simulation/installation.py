@@ -17,6 +17,8 @@ from rig import WAYBILL
 from servers import run, started, until
 
 TENANTS = [str(uuid.UUID(int=1)), str(uuid.UUID(int=2))]
+# The clock only moves forward. Schedules run in the morning, so none becomes due during a step that begins at noon.
+FIRST_NOON = datetime.fromisoformat("2040-01-01 12:00")
 CONFIGURATION = """
 http = { listen = "127.0.0.1:0", corrections = true }
 plugins = { every_seconds = 1 }
@@ -46,14 +48,14 @@ class Refused(Exception):
 
 
 class Installation:
-    def __init__(self, stack: ExitStack, url: str) -> None:
+    def __init__(self, stack: ExitStack, url: str, seed: int) -> None:
         self.url = url
         self.database = stack.enter_context(psycopg.connect(url, autocommit=True))
         self.host = stack.enter_context(ExitStack())
         Path("waybill.toml").write_text(CONFIGURATION)
         os.environ.update(WAYBILL_DATABASE_URL=url, WAYBILL_ADMIN_URL=url, WAYBILL_CONFIG="waybill.toml")
-        # Schedules run in the morning, so none becomes due during a step.
-        self.let_pass(timedelta(hours=36 - self.now().hour))
+        # The seed chooses the date, so that it meets the same weekends and month ends whenever it runs.
+        self.let_pass(FIRST_NOON + timedelta(days=seed % 1461) - self.now())
         self.tokens = {"admin": new_token("admin", "--role", "admin", "--all-tenants")}
 
     def invite_people(self) -> None:

@@ -50,7 +50,7 @@ def live(server: str, last_start: float, seed: int, fault: str | None) -> bool |
     psql(server, "-c", f"CREATE DATABASE {name} TEMPLATE migrated")
     Path(name).mkdir()
     with chdir(name), (LOGS / f"{name}.log").open("w", buffering=1) as log, redirect_stdout(log), ExitStack() as stack:
-        life = Life(Installation(stack, f"{server}/{name}"), seed)
+        life = Life(Installation(stack, f"{server}/{name}", seed), seed)
         try:
             if mutant:
                 mutant.apply(life.waybill)
