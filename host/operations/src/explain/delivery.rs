@@ -45,7 +45,8 @@ pub enum DeliveryState {
     Found,
     /// A standing order will replace the failed job, or may still do so.
     AwaitsStandingOrder,
-    /// All its jobs have ended without delivering it, and only a person can add one.
+    /// All jobs of the key have ended without completing, and only a person can add one. Some files of a set, or some pieces
+    /// of a run, may still have arrived.
     NotDelivered,
 }
 
