@@ -828,6 +828,7 @@ ALTER TABLE ONLY events ALTER COLUMN detail SET STATISTICS 0;
 ALTER TABLE events ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE events ADD CONSTRAINT events_pkey PRIMARY KEY (id);
 CREATE INDEX ix_events_contradicted ON events USING btree (job_id) WHERE (type = 'job.contradicted'::text);
+CREATE INDEX ix_events_incident_files ON events USING gin (((detail #> '{incident,files}'::text[])) jsonb_path_ops) WHERE (type = ANY (ARRAY['incident.opened'::text, 'incident.closed'::text]));
 CREATE INDEX ix_events_position ON events USING btree ("position", id);
 GRANT SELECT ON events TO waybill_api, waybill_dispatcher, waybill_reader;
 

@@ -33,7 +33,21 @@ SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
        event.detail || jsonb_build_object(
            'tenant', event.tenant_id, 'destination', event.destination_id, 'job', event.job_id,
            'destination_name', (SELECT name FROM destinations WHERE id = event.destination_id),
-           'file', (SELECT expected_file_name FROM export_jobs WHERE id = event.job_id)) AS data
+           'file', (
+               -- A job gets its file's name only when it may be sent, but only that name says which order a piece is.
+               SELECT coalesce(
+                   job.expected_file_name,
+                   (
+                       SELECT kept.name
+                       FROM kept_files AS kept, deliveries AS delivery
+                       WHERE kept.job_id = job.id
+                         AND (delivery.tenant_id, delivery.delivery_key) = (job.tenant_id, job.delivery_key)
+                         AND delivery.piece_value IS NOT NULL
+                   )
+               )
+               FROM export_jobs AS job
+               WHERE job.id = event.job_id
+           )) AS data
 FROM events AS event;
 COMMENT ON VIEW event_data IS
     'The events as their readers get them, with the names that destination and file have now.';

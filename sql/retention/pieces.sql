@@ -1,9 +1,24 @@
 -- A piece's value is purged with its history. A digest keeps the name of its file taken.
 
+CREATE FUNCTION files_without_value(files jsonb, job uuid, piece_value text) RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
+    SELECT jsonb_agg(
+        CASE
+            WHEN entry ->> 'job' = job::text
+                THEN entry || jsonb_build_object('file', public.without_value(entry ->> 'file', piece_value))
+            ELSE entry
+        END
+        ORDER BY place
+    )
+    FROM jsonb_array_elements(files) WITH ORDINALITY AS listed (entry, place)
+$$;
+COMMENT ON FUNCTION files_without_value IS 'The files that an incident lists, with the value of one piece masked.';
+REVOKE ALL ON FUNCTION files_without_value FROM PUBLIC;
+
 CREATE FUNCTION purge_piece_value(piece deliveries) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     value text := piece.piece_value;
     job export_jobs;
+    as_listed jsonb;
 BEGIN
     FOR job IN SELECT * FROM export_jobs WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key LOOP
         UPDATE file_references SET reference = without_value(reference, value)
@@ -16,6 +31,16 @@ BEGIN
         WHERE job_id = job.id;
         UPDATE events SET detail = detail || jsonb_build_object('why', without_value(detail ->> 'why', value))
         WHERE job_id = job.id AND type = 'job.contradicted';
+        -- An incident keeps the names that its files had. Once the value is gone, nothing could mask them any more.
+        as_listed := jsonb_build_array(jsonb_build_object('job', job.id));
+        UPDATE events
+        SET detail = jsonb_set(
+            detail, '{incident,files}', files_without_value(detail #> '{incident,files}', job.id, value)
+        )
+        WHERE type IN ('incident.opened', 'incident.closed') AND detail #> '{incident,files}' @> as_listed;
+        UPDATE incidents
+        SET announced = jsonb_set(announced, '{files}', files_without_value(announced -> 'files', job.id, value))
+        WHERE announced -> 'files' @> as_listed;
         DELETE FROM quotes WHERE job_id = job.id AND kind IN ('name', 'stem', 'reference') AND strpos(quote, value) > 0;
     END LOOP;
     UPDATE final_names SET directory = '', folded_name = name_digest(directory, folded_name)

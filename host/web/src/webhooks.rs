@@ -49,7 +49,7 @@ pub fn drain(
     };
     Ok(Drain {
         pool: pool.clone(),
-        emitter: Arc::new(Sender { client, pool, url, keys, console, pieces }),
+        emitter: Arc::new(Sender { pool, url, keys, console, client, pieces }),
         policy: DrainPolicy { max_failures: policy.max_failures.and(Some(webhook.max_failures.into())), ..policy },
         channel,
         settings,

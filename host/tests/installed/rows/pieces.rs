@@ -304,6 +304,11 @@ async fn values_and_amounts_of_pieces_reach_only_a_downloader_and_a_purge_keeps_
     acme.ok(&format!("for job in {sent} tue-p1 tue-p2; do waybill job remove-file $job --reason erasure; done"));
     // The file of the piece that was given up never left, so the host may already have removed it.
     acme.until(&format!("waybill job remove-file {failed} --reason erasure"), "NotKept").await?;
+    // Events may be kept for longer than the history.
+    let values = "psql $DB -Atc \"SELECT 'left', count(piece_value) FROM deliveries\"";
+    acme.until(&format!("WAYBILL_RETENTION_EVENTS=1h waybill purge --admin-url $DB; {values}"), "left|0").await?;
+    let events = acme.run("pg_dump --data-only --table events --table incidents $DB").says(0, &["incident.opened"]);
+    has_no_content(&events.stdout);
     let left = "SELECT 'left', (SELECT count(piece_value) FROM deliveries) + (SELECT count(*) FROM row_amounts) \
                 + (SELECT count(*) FROM events WHERE detail::text LIKE '%order-%')";
     acme.until(&format!("waybill purge --admin-url $DB; psql $DB -Atc \"{left}\""), "left|0").await?;
@@ -326,13 +331,16 @@ async fn a_webhook_learns_which_order_was_delivered_unless_it_is_set_to_mask_pie
     let webhooks = format!("{}{}mask_pieces = true", webhook("shop", shop_url), webhook("tickets", tickets_url));
     let acme = ApiHost::of(acme, &webhooks).await?;
     acme.ok(&format!("{RUN} mon"));
+    // A late line of order 2 becomes a piece that is never sent, because its name is taken.
+    sql(&acme, "INSERT INTO source.payments VALUES (2, 30)");
+    acme.run(&format!("{RUN} tue")).says(4, &["0 of 1 delivered, 1 failed"]);
     for (receiver, expected) in
-        [(&shop, ["order-1.csv", "order-2.csv", "order-3.csv"]), (&tickets, ["order-***.csv"; 3])]
+        [(&shop, ["order-1.csv", "order-2.csv", "order-2.csv", "order-3.csv"]), (&tickets, ["order-***.csv"; 4])]
     {
         let mut files = wait::until("an event for each piece", async || {
             let of_pieces = documents(receiver).into_iter().filter(|event| event["data"]["piece_of"].is_string());
             let files: Vec<_> = of_pieces.map(|event| event["data"]["file"].as_str().unwrap().to_owned()).collect();
-            Ok((files.len() == 3).then_some(files))
+            Ok((files.len() == 4).then_some(files))
         })
         .await?;
         files.sort();

@@ -1,2 +1,0 @@
--- Version 0.6.0 is installed with the hosts stopped. This migration has no row in migration_compatibility, so a host of
--- 0.5.0 that was overlooked stops as soon as it sees it.

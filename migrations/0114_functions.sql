@@ -1,0 +1,80 @@
+-- `make prepare` generated this migration from sql/. Edit the files there.
+
+SET LOCAL check_function_bodies = off;
+
+CREATE OR REPLACE VIEW event_data AS
+SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
+       event.detail || jsonb_build_object(
+           'tenant', event.tenant_id, 'destination', event.destination_id, 'job', event.job_id,
+           'destination_name', (SELECT name FROM destinations WHERE id = event.destination_id),
+           'file', (
+               -- A job gets its file's name only when it may be sent, but only that name says which order a piece is.
+               SELECT coalesce(
+                   job.expected_file_name,
+                   (
+                       SELECT kept.name
+                       FROM kept_files AS kept, deliveries AS delivery
+                       WHERE kept.job_id = job.id
+                         AND (delivery.tenant_id, delivery.delivery_key) = (job.tenant_id, job.delivery_key)
+                         AND delivery.piece_value IS NOT NULL
+                   )
+               )
+               FROM export_jobs AS job
+               WHERE job.id = event.job_id
+           )) AS data
+FROM events AS event;
+COMMENT ON VIEW event_data IS
+    'The events as their readers get them, with the names that destination and file have now.';
+GRANT SELECT ON event_data TO waybill_api, waybill_dispatcher, waybill_reader;
+
+CREATE OR REPLACE FUNCTION files_without_value(files jsonb, job uuid, piece_value text) RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
+    SELECT jsonb_agg(
+        CASE
+            WHEN entry ->> 'job' = job::text
+                THEN entry || jsonb_build_object('file', public.without_value(entry ->> 'file', piece_value))
+            ELSE entry
+        END
+        ORDER BY place
+    )
+    FROM jsonb_array_elements(files) WITH ORDINALITY AS listed (entry, place)
+$$;
+COMMENT ON FUNCTION files_without_value IS 'The files that an incident lists, with the value of one piece masked.';
+REVOKE ALL ON FUNCTION files_without_value FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION purge_piece_value(piece deliveries) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    value text := piece.piece_value;
+    job export_jobs;
+    as_listed jsonb;
+BEGIN
+    FOR job IN SELECT * FROM export_jobs WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key LOOP
+        UPDATE file_references SET reference = without_value(reference, value)
+        WHERE destination_id = job.destination_id
+          AND sha256 = (SELECT sha256 FROM kept_files JOIN uploads ON id = upload_id WHERE job_id = job.id);
+        UPDATE export_jobs SET expected_file_name = without_value(expected_file_name, value)
+        WHERE id = job.id AND expected_file_name <> without_value(expected_file_name, value);
+        UPDATE kept_files SET name = without_value(name, value) WHERE job_id = job.id;
+        UPDATE final_name_uses SET directory = '', folded_name = name_digest(directory, folded_name)
+        WHERE job_id = job.id;
+        UPDATE events SET detail = detail || jsonb_build_object('why', without_value(detail ->> 'why', value))
+        WHERE job_id = job.id AND type = 'job.contradicted';
+        -- An incident keeps the names that its files had. Once the value is gone, nothing could mask them any more.
+        as_listed := jsonb_build_array(jsonb_build_object('job', job.id));
+        UPDATE events
+        SET detail = jsonb_set(
+            detail, '{incident,files}', files_without_value(detail #> '{incident,files}', job.id, value)
+        )
+        WHERE type IN ('incident.opened', 'incident.closed') AND detail #> '{incident,files}' @> as_listed;
+        UPDATE incidents
+        SET announced = jsonb_set(announced, '{files}', files_without_value(announced -> 'files', job.id, value))
+        WHERE announced -> 'files' @> as_listed;
+        DELETE FROM quotes WHERE job_id = job.id AND kind IN ('name', 'stem', 'reference') AND strpos(quote, value) > 0;
+    END LOOP;
+    UPDATE final_names SET directory = '', folded_name = name_digest(directory, folded_name)
+    WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
+    UPDATE problems SET why = without_value(why, value)
+    WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
+    UPDATE deliveries SET piece_value = NULL WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
+END $$;
+COMMENT ON FUNCTION purge_piece_value IS 'Removes a piece''s value from the rows that outlast its history.';
+REVOKE ALL ON FUNCTION purge_piece_value FROM PUBLIC;
