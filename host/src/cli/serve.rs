@@ -32,6 +32,12 @@ pub(super) async fn run(config: Config, options: Options, output: Output) -> any
     let (shutdown, reloads, embedded) = (CancellationToken::new(), Arc::new(Notify::new()), options.embedded);
     // The handlers are installed first, because a signal may come before the start is done.
     let signals = tokio::spawn(signals(Signals::install()?, shutdown.clone(), Arc::clone(&reloads)));
+    if embedded && config.database_url().is_ok() {
+        tracing::warn!(
+            "--embedded ignores the configured database, so rows that are recorded only there will be sent again; to \
+             use that database, stop this host and start it without --embedded"
+        );
+    }
     let private = if embedded { Some(app::start_embedded(&config).await?) } else { None };
     if embedded {
         let partners = &config.directories.partners;

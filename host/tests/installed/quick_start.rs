@@ -33,6 +33,14 @@ async fn the_quick_start_delivers_the_file_that_it_shows() -> anyhow::Result<()>
     // The link that the host printed is still good, once.
     installation.ok(&format!("waybill login {link}"));
     installation.run(&format!("waybill login {link}")).says(1, &["waybill console"]);
+    assert!(!host.log().contains("--embedded ignores"), "{}", host.log());
+    host.stop();
+
+    // With a lasting database in the configuration, the same command is probably a mistake.
+    let serve = format!("cd {place}; WAYBILL_DATABASE_URL=postgres:///lasting exec waybill serve --embedded");
+    let host = installation.start(&serve)?;
+    host.logs("--embedded ignores the configured database").await?;
+    host.logs("the bundle is served").await?;
     host.stop();
     Ok(())
 }

@@ -111,9 +111,12 @@ fn require_a_file(conditions: &mut Conditions, build_anew: bool) -> Result<(), O
     }
     conditions.replacement_has_file &= !build_anew;
     let why = conditions.bars_replacement();
-    why.map_or(Ok(()), |why| {
-        Err(OperationError::conflict("NotReplaceable", Message::new(why).text(" Create a new job instead.")))
-    })
+    let next = if conditions.set.is_some() {
+        " A new job may send its files a second time, so first ask the partner which of them they have kept."
+    } else {
+        " Create a new job instead."
+    };
+    why.map_or(Ok(()), |why| Err(OperationError::conflict("NotReplaceable", Message::new(why).text(next))))
 }
 
 async fn create(

@@ -113,7 +113,7 @@ async fn set_02_a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Resu
     let said =
         acme.run("waybill job explain half; waybill status").says(4, &["1 of 4 files", "only part of the set"]).said;
     assert!(!said.contains("half was canceled"), "{said}");
-    acme.run("waybill job replace half --reason again").says(4, &["set of files has ended"]);
+    acme.run("waybill job replace half --reason again").says(4, &["set of files has ended", "a second time"]);
     acme.run("waybill job release half --reason dropped").says(0, &["is not used again"]);
     acme.becomes(&next, "Completed").await?;
     acme.ok("waybill job dismiss half --reason 'they removed it'");
