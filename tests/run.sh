@@ -80,11 +80,11 @@ done
 # For the same reason the tests run close to the lowest priority, so that a host's compiler is not far below them.
 if [ "$(nice)" -lt 18 ]; then renice --priority 18 --pid $$ >/dev/null; fi
 
-if [ -n "${CI:-}" ] || cargo nextest --version >/dev/null 2>&1; then with_nextest; else without_nextest; fi
+if [ -z "${TEST_WITHOUT_NEXTEST:-}" ] && cargo nextest --version >/dev/null 2>&1; then with_nextest; else without_nextest; fi
 
 if [ "$part" = core ]; then
     # The plugins' unit tests, compiled for this machine.
-    cargo test --quiet -p waybill-guest -p '*-builder' -p '*-destination' -p csv-answers -p pain002-answers -p x12-answers \
+    cargo test "${confined[@]}" --quiet -p waybill-guest -p '*-builder' -p '*-destination' -p csv-answers -p pain002-answers -p x12-answers \
         -p json-answers -p xml-answers -p camt054-answers -p nacha-answers -p fixed-width-answers
 else
     cargo test --profile "$profile" --doc --quiet

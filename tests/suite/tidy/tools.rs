@@ -11,7 +11,7 @@ const CORE_FOLDERS: [&str; 7] = ["bundles", "cache", "chaos", "plugins", "server
 /// The paths in this source that lead to tools outside the core set-up, unless they are given to `extra_tool`.
 fn unguarded_paths(source: &str) -> Vec<String> {
     let ignored = Regex::new(r#"(?m)^\s*//.*|extra_tool\(\s*(&format!\()?"[^"]*""#).unwrap();
-    let path = Regex::new(r"/usr/(?:local/)?s?bin\b/?(?<program>[\w.-]*)|\btarget/(?<folder>[\w./-]+)").unwrap();
+    let path = Regex::new(r"\B/(?:usr/)?(?:local/)?s?bin\b/?(?<program>[\w.-]*)|\btarget/(?<folder>[\w./-]+)").unwrap();
     let programs = || CORE_PROGRAMS.lines().filter(|line| !line.starts_with('#')).flat_map(str::split_whitespace);
     let is_core = |found: &regex::Captures| match found.name("program") {
         Some(program) => programs().any(|core| core == program.as_str()),
@@ -42,7 +42,7 @@ fn a_path_to_a_further_tool_is_found() {
     for (source, expected) in [
         (r#"start("exec {root}/target/tools/python/bin/python x.py")"#, &["target/tools/python/bin/python"][..]),
         (r#"repository().join("target/servers/node")"#, &["target/servers/node"]),
-        (r#"ok("/usr/bin/head x | /usr/bin/jq")"#, &["/usr/bin/jq"]),
+        (r#"ok("/usr/bin/head x | /usr/bin/jq | /bin/yq")"#, &["/usr/bin/jq", "/bin/yq"]),
         (r#"ok("PATH=/usr/bin; 7z x")"#, &["/usr/bin"]),
         (r#"extra_tool("target/tools/node"); ok("/usr/sbin/sshd; target/servers/python/bin/python")"#, &[]),
     ] {
