@@ -408,6 +408,7 @@ impl Story {
         let mut story = file_set::story(record);
         story.status = rows::notes(record, true).iter().fold(story.status, |text, note| text + " " + note);
         story.notes.extend(rows::notes(record, false));
+        story.recommended = Recommendation::or_unblock(story.recommended, record);
         pieces::tell_run(record, story)
     }
 

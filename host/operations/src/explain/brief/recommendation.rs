@@ -15,6 +15,7 @@ use crate::explain::{Record, adoption, cause, error_text, file_set, kept_file, p
 use crate::words::without_commands;
 
 const NOT_TWICE: &str = "Until you know, do not send it another way: they could get it twice.";
+const UNBLOCK: &str = "Unblock the later jobs. You cannot retry this one afterward.";
 
 /// What to do next. `next` has every possible step, with its conditions and consequences.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -40,6 +41,18 @@ impl Recommendation {
     /// `None` if nothing needs to be done.
     pub(in crate::explain) fn of(record: &Record, steps: &[Step]) -> Option<Self> {
         choose(record, &Steps(steps)).map(|(advice, action)| Self::new(record, &advice, action))
+    }
+
+    /// If later jobs wait for this one, it is no help to do nothing or to wait for the next file. Then they must be unblocked.
+    pub(in crate::explain) fn or_unblock(advised: Option<Self>, record: &Record) -> Option<Self> {
+        let only_waits = advised.as_ref().is_none_or(|one| matches!(one.action, Some(Action::RunNow { .. })));
+        if !only_waits || !record.holds_up() || record.held || record.key_in_doubt() {
+            return advised;
+        }
+        let job = (&record.job).into();
+        let owes_rows = record.rows.as_ref().is_some_and(|rows| !rows.owed.counts.is_empty());
+        let action = if owes_rows { Action::GiveUp { job, has_rows: true } } else { Action::ReleaseTurn(job) };
+        Some(Self::new(record, UNBLOCK, Some(action)))
     }
 
     pub(crate) fn new(record: &Record, advice: &str, action: Option<Action>) -> Self {
@@ -96,8 +109,7 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     }
     let is_dismissed = record.problem.as_ref().is_some_and(|problem| problem.dismissed_by.is_some());
     if is_dismissed && job.status != Status::Queued && !record.held && !record.key_in_doubt() {
-        let advice = "Unblock the later jobs. You cannot retry this one afterward.";
-        return steps.advise(advice, |action| matches!(action, Action::ReleaseTurn(_)));
+        return steps.advise(UNBLOCK, |action| matches!(action, Action::ReleaseTurn(_)));
     }
     if record.held || record.key_in_doubt() {
         let advice = format!("Check the partner's server for the file, or ask them whether they have it. {NOT_TWICE}");
