@@ -1,4 +1,4 @@
-//! The state of a whole delivery: a key with all its jobs, and the standing order that may add one.
+//! The state of a whole delivery: a key with all its jobs, its other files, and the standing order that may add a job.
 //!
 //! One job's state can mislead. A failed job may have a replacement that delivered the file, or be about to get one, and
 //! whoever then creates a new job sends the data twice. So everything that reports on a job also reports this.
@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{FailureReason, Status};
+pub use waybill_rules::status::state::DeliveryState;
+use waybill_rules::status::state::JobFacts;
 use waybill_store::{NewerDelivery, OrderOutlook, OrderVerdict};
 
 use super::family::Family;
@@ -31,35 +33,6 @@ pub struct Delivery {
     pub sentence: Option<String>,
 }
 
-/// If several of these apply, the first one counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum DeliveryState {
-    /// A job of the key is Completed.
-    Delivered,
-    /// A job of the key is Queued, Running or Delivering.
-    UnderWay,
-    /// The outcome of a job of the key is unknown.
-    Unknown,
-    /// A replacement found the file at the partner, although no job is recorded as Completed.
-    Found,
-    /// A standing order will replace the failed job, or may still do so.
-    AwaitsStandingOrder,
-    /// All jobs of the key have ended without completing, and only a person can add one. Some files of a set, or some pieces
-    /// of a run, may still have arrived.
-    NotDelivered,
-}
-
-impl DeliveryState {
-    /// True if nothing more happens unless a person acts.
-    pub const fn is_settled(self) -> bool {
-        match self {
-            Self::Delivered | Self::Found | Self::NotDelivered => true,
-            Self::UnderWay | Self::Unknown | Self::AwaitsStandingOrder => false,
-        }
-    }
-}
-
 impl Delivery {
     pub(crate) fn of(job: &Job, family: &Family) -> Self {
         let order = family.pending_order();
@@ -69,7 +42,7 @@ impl Delivery {
         let state = state_of(deciding, family);
         let other = (deciding.id != job.id).then(|| of_another_job(deciding, state)).flatten();
         let remarks = match state {
-            DeliveryState::AwaitsStandingOrder | DeliveryState::NotDelivered => {
+            DeliveryState::AwaitsStandingOrder | DeliveryState::Partial | DeliveryState::NotDelivered => {
                 [family.order().map(of_the_order), family.newer().map(of_a_newer_delivery)]
             }
             DeliveryState::Delivered | DeliveryState::UnderWay | DeliveryState::Unknown | DeliveryState::Found => {
@@ -90,6 +63,7 @@ impl Delivery {
         // After a refusal, or with a file that nobody recorded, a new job is the way to send corrected data.
         let may_need_new_job = matches!(self.state, DeliveryState::NotDelivered | DeliveryState::Found)
             || (!goes_on
+                && self.state != DeliveryState::Partial
                 && (job.failure_reason == Some(FailureReason::OriginalDelivered) || family.answer(job).is_some()));
         if !may_need_new_job {
             steps.retain(|step| !matches!(step.action, Some(Action::Create { .. })));
@@ -120,16 +94,12 @@ pub(crate) fn older_over_newer(newer: &NewerDelivery) -> String {
 
 /// The state of the delivery, judged by one of its jobs.
 fn state_of(job: &Job, family: &Family) -> DeliveryState {
-    match job.status {
-        Status::Completed => DeliveryState::Delivered,
-        Status::Queued | Status::Running | Status::Delivering => DeliveryState::UnderWay,
-        Status::OutcomeUnknown => DeliveryState::Unknown,
-        Status::Failed if family.found_the_file(job) => DeliveryState::Found,
-        Status::Failed if family.pending_order().is_some() && family.latest() == Some(job.id) => {
-            DeliveryState::AwaitsStandingOrder
-        }
-        Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped => DeliveryState::NotDelivered,
-    }
+    let facts = JobFacts {
+        status: job.status,
+        has_found_the_file: family.found_the_file(job),
+        awaits_automatic_retry: family.pending_order().is_some() && family.latest() == Some(job.id),
+    };
+    DeliveryState::of(facts, family.other_files())
 }
 
 fn of_another_job(other: &Job, state: DeliveryState) -> Option<String> {
@@ -139,7 +109,7 @@ fn of_another_job(other: &Job, state: DeliveryState) -> Option<String> {
         DeliveryState::UnderWay => format!("is {}, so the delivery is still in progress", other.status),
         DeliveryState::Unknown => "may have delivered the file".to_owned(),
         DeliveryState::Found => "found that the partner has the file".to_owned(),
-        DeliveryState::AwaitsStandingOrder | DeliveryState::NotDelivered => return None,
+        DeliveryState::AwaitsStandingOrder | DeliveryState::Partial | DeliveryState::NotDelivered => return None,
     };
     let role = if other.replaces.is_some() { "The retry" } else { "The original" };
     Some(format!("{role} job {} {says}.", other.id))

@@ -7,6 +7,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
+use waybill_rules::status::state::OtherFiles;
 use waybill_store::adopted_files::BlockingFile;
 use waybill_store::answers::summaries::Standing;
 use waybill_store::{
@@ -29,6 +30,8 @@ pub struct Family {
     /// The files under a reused name on which these jobs failed, newest first.
     blocking_files: Vec<BlockingFile>,
     standings: Standings,
+    /// Read only if all jobs have ended without completing.
+    other_files: OtherFiles,
 }
 
 /// What the other jobs of a delivery key add to the explanation of one job.
@@ -83,7 +86,14 @@ impl Family {
         let blocking_files = store::adopted_files::blocking_files(pool, job.id).await?;
         let sent: Vec<_> = jobs.iter().filter(|job| job.delivery_authorized_at.is_some()).map(|job| job.id).collect();
         let standings = Standings::read(pool, &sent).await?;
-        Ok(Self { jobs, events, arrivals, outlook, blocking_files, standings })
+        // These are read after the jobs, so that a file which was sent just before the last job ended is not missed.
+        let other_files = if jobs.iter().all(|job| job.status.is_terminal() && job.status != Status::Completed) {
+            let conditions = store::job_conditions(pool, job.id).await?;
+            OtherFiles { set: conditions.set, pieces: conditions.pieces }
+        } else {
+            OtherFiles::default()
+        };
+        Ok(Self { jobs, events, arrivals, outlook, blocking_files, standings, other_files })
     }
 
     #[cfg(test)]
@@ -94,6 +104,10 @@ impl Family {
     /// All jobs of the key, newest first.
     pub fn jobs(&self) -> &[Job] {
         &self.jobs
+    }
+
+    pub(super) const fn other_files(&self) -> &OtherFiles {
+        &self.other_files
     }
 
     /// The id of the latest job. `None` unless a job of the key has failed.

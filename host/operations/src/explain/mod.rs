@@ -226,9 +226,7 @@ impl Record {
 
     /// True if all jobs of its key have ended without a delivery, but a restore may have hidden a replacement.
     pub fn key_in_doubt(&self) -> bool {
-        self.may_have_been_replaced
-            && self.purged_at.is_none()
-            && matches!(self.delivery().state, DeliveryState::NotDelivered | DeliveryState::AwaitsStandingOrder)
+        self.may_have_been_replaced && self.purged_at.is_none() && self.delivery().state.is_undelivered_so_far()
     }
 
     /// The first thing that a queued job waits for.

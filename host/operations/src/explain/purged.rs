@@ -21,6 +21,7 @@ pub(super) fn to_the_partner(job: &Job, delivery: &Delivery) -> String {
     let says = match delivery.state {
         DeliveryState::Delivered => format!("The delivery {key} was delivered."),
         DeliveryState::Found => format!("We sent the delivery {key}, and found its file on your server later."),
+        DeliveryState::Partial => format!("The delivery {key} was not completed, but you may have some of its files."),
         DeliveryState::UnderWay
         | DeliveryState::Unknown
         | DeliveryState::AwaitsStandingOrder

@@ -97,7 +97,7 @@ fn recorded(job: &Job, because: Option<&str>, queue: &QueueReason<'_>) -> String
         Status::Rejected => {
             let said = job.rejection.as_ref().and_then(|rejection| rejection.get("sentence"));
             let said = said.and_then(|text| text.as_str()).unwrap_or("no reason is recorded");
-            format!("Rejected before anything was sent: {}", stopped(&bounded(said, WORDS)))
+            format!("Rejected before its file was sent: {}", stopped(&bounded(said, WORDS)))
         }
         Status::Stopped => "Stopped before the upload started. Nothing was sent.".to_owned(),
         Status::Completed => format!("Recorded as delivered. {}", because.unwrap_or("No reason is recorded.")),

@@ -57,7 +57,7 @@ impl Record {
             has_refused_siblings: siblings.iter().any(|file| !file.rows.refused.is_empty()),
             is_abandoned_with_refusals: set.is_some_and(|set| !set.is_member())
                 && self.withholds_rows()
-                && self.delivery().state == DeliveryState::NotDelivered
+                && self.delivery().state.has_ended_undelivered()
                 && self.state_with_rows() == Some(FileState::RowsRefused),
             is_retired: !is_enabled && crate::destinations::is_retired(pool, job.destination).await?,
             has_next_run: is_enabled
@@ -109,9 +109,7 @@ impl Record {
             arrival: match story.delivery.state {
                 DeliveryState::Delivered => Arrival::Delivered,
                 DeliveryState::UnderWay => Arrival::UnderWay,
-                DeliveryState::AwaitsStandingOrder | DeliveryState::NotDelivered if !is_in_doubt => {
-                    Arrival::NotDelivered
-                }
+                state if state.is_undelivered_so_far() && !is_in_doubt => Arrival::NotDelivered,
                 _ => Arrival::Unknown,
             },
             recorded_outcome: matches!(job.status, Status::Completed | Status::Failed)

@@ -160,14 +160,14 @@ async fn cancel_delivery(
     if answer.out_of_standing_orders {
         remarks.push("The cancellation is recorded, so this delivery will not be retried automatically.".to_owned());
     }
-    let named = if delivery.job == job.id || delivery.state == DeliveryState::NotDelivered {
+    let named = if delivery.job == job.id || delivery.state.has_ended_undelivered() {
         by_order.map(|replacement| replacement.id)
     } else {
         Some(delivery.job)
     };
     if let Some(other) = family.jobs().iter().find(|other| Some(other.id) == named) {
         remarks.push(of_another_job(other));
-        answer.may_be_sent = delivery.state != DeliveryState::NotDelivered && other.stop_request.is_none();
+        answer.may_be_sent = !delivery.state.has_ended_undelivered() && other.stop_request.is_none();
         if other.replaces.is_some() {
             answer.replacement = Some(other.id);
             answer.replacement_state = Some(words::state(other.status, other.failure_reason));

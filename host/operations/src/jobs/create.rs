@@ -244,7 +244,12 @@ pub(super) async fn key_taken(pool: &Pool, tenant: Uuid, key: &str) -> Result<Op
     };
     let by = format!(" by job {}, which is {}", job.id, words::state(job.status, job.failure_reason));
     let delivery = Delivery::of(job, &Family::read(pool, job).await?);
-    let advice = match delivery.sentence.filter(|_| delivery.state != DeliveryState::NotDelivered) {
+    let warning = match delivery.state {
+        DeliveryState::NotDelivered => None,
+        DeliveryState::Partial => Some("The partner may get or already have some of its files.".to_owned()),
+        _ => delivery.sentence,
+    };
+    let advice = match warning {
         Some(sentence) => format!("{sentence} Use another key only for other data. See that job"),
         None => ANOTHER_KEY.to_owned(),
     };

@@ -320,7 +320,7 @@ async fn end(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result<(), Op
         let set = store::job_conditions(pool, job.id).await?.set;
         let is_set_open = set.as_ref().is_some_and(|set| set.files.iter().any(|file| !file.status.is_terminal()));
         match now.delivery().state {
-            DeliveryState::NotDelivered if !is_set_open => break,
+            DeliveryState::Partial | DeliveryState::NotDelivered if !is_set_open => break,
             DeliveryState::Delivered | DeliveryState::Unknown | DeliveryState::Found => {
                 let text = "It is too late to give up: the file was sent, or may have been. Its rows are unchanged.";
                 return Err(OperationError::conflict("TooLate", Message::new(text).see(Action::Explain(job))));

@@ -30,6 +30,11 @@ fn publishes(acme: &SftpPartner, key: &str) -> [usize; 4] {
     FILES.map(|file| acme.publishes(&format!("{key}-{file}")))
 }
 
+/// The code by which a script decides whether it may send the data again.
+pub(crate) fn delivery_state(acme: &SftpPartner, job: &str) -> serde_json::Value {
+    acme.ok(&format!("waybill job explain {job} --json")).json()["delivery"]["state"].clone()
+}
+
 /// Lets the upload of this file meet a fault, once. The host looks at a final name just before it uploads that file.
 fn at_upload_of(acme: &SftpPartner, name: &'static str, fault: Fault) {
     let (mut is_next, mut fault) = (false, Some(fault));
@@ -95,6 +100,7 @@ async fn set_02_a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Resu
     acme.run("waybill job cancel early/2").says(0, &["None of the 4 files"]);
     look.open();
     acme.becomes(&early, "Canceled").await?;
+    assert_eq!(delivery_state(&acme, "early"), "not_delivered");
 
     let upload = Gate::default();
     at_upload_of(&acme, "late-customers.csv", Fault::Wait(upload.clone()));
@@ -110,6 +116,8 @@ async fn set_02_a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Resu
     acme.until("waybill job explain half", "half-orders.csv was not delivered").await?;
     acme.run("waybill job cancel half").says(4, &["TooLate", "1 of 4 files", "only a part"]);
     acme.becomes(&half, "Rejected").await?;
+    assert_eq!(["half", "half/1", "half/2"].map(|key| delivery_state(&acme, key)), ["partial", "delivered", "partial"]);
+    acme.run("waybill job create --destination acme --key half").says(4, &["KeyTaken", "only for other data"]);
     let said =
         acme.run("waybill job explain half; waybill status").says(4, &["1 of 4 files", "only part of the set"]).said;
     assert!(!said.contains("half was canceled"), "{said}");
@@ -120,6 +128,23 @@ async fn set_02_a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Resu
 
     assert_eq!(["early", "late", "half"].map(|key| publishes(&acme, key)), [[0; 4], [1; 4], [1, 0, 0, 0]]);
     acme.until("psql $DB -Atc \"SELECT 'stored: ' || count(*) FROM upload_chunks\"", "stored: 0").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_set_whose_last_file_has_failed_does_not_tell_a_script_to_send_it_again() -> anyhow::Result<()> {
+    let acme = with_members("").await?;
+    let _host = acme.host().await?;
+    acme.server.put("/a-manifest.csv", "theirs")?;
+    acme.run("waybill job create --destination acme --key a --wait --timeout 2min").says(4, &["3 of 4 files"]);
+    assert_eq!(publishes(&acme, "a")[..3], [1; 3]);
+    assert_eq!(delivery_state(&acme, "a"), "partial");
+
+    acme.server.collect("/a-manifest.csv");
+    let retry = acme.replace("a", "--file-removed");
+    acme.becomes(&retry, "Completed").await?;
+    assert_eq!(delivery_state(&acme, &retry), "delivered");
+    assert_eq!(publishes(&acme, "a")[..3], [1; 3]);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -8,6 +8,7 @@ use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{ApiHost, SftpPartner, wait};
 
 use super::{DESTINATIONS, MANIFEST, add, dump_while_stopped, lines, payments, sql, state};
+use crate::kept_files::set_faults::delivery_state;
 use crate::kept_files::statements::zone_at_noon;
 use crate::owed::messages::mail_server;
 
@@ -144,6 +145,7 @@ async fn a_restore_and_a_cancellation_in_the_middle_of_a_run_lose_no_order_and_r
     acme.run("waybill job cancel mon").says(4, &["TooLate", "1 of 3 delivered, 2 given up"]);
     acme.becomes("mon", "Rejected").await?;
     assert_eq!(state(&acme, "mon"), "rows_to_follow");
+    assert_eq!(delivery_state(&acme, "mon"), "partial");
     let _host = super::edited(&acme, host, "jobs = 2", "jobs = 99").await?;
     acme.run(&format!("{RUN} tue")).says(0, &["2 of 2 delivered"]);
     assert_eq!((arrivals(&acme, [1, 2, 3]), state(&acme, "mon").as_str()), ([1; 3], "dismissed"));

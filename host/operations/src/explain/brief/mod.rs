@@ -159,6 +159,7 @@ fn recorded_beside_an_answer(record: &Record) -> &'static str {
         DeliveryState::Delivered
         | DeliveryState::UnderWay
         | DeliveryState::AwaitsStandingOrder
+        | DeliveryState::Partial
         | DeliveryState::NotDelivered => {
             if record.family.answer(record.deciding_job()).is_some_and(|answer| answer.contradicts_the_record) {
                 "This contradicts the recorded outcome, which says that it was not delivered."
@@ -253,7 +254,7 @@ fn other_jobs(record: &Record) -> Vec<String> {
         });
         notes.extend(cause_of(job));
     } else if let Some(latest) = record.family.jobs().first().filter(|latest| latest.id != job.id)
-        && delivery.state == DeliveryState::NotDelivered
+        && delivery.state.has_ended_undelivered()
     {
         let says = match cause_of(latest) {
             Some(cause) if Some(&cause) == cause_of(job).as_ref() => "ended in the same way.".to_owned(),
@@ -281,7 +282,7 @@ fn other_jobs(record: &Record) -> Vec<String> {
         notes
             .push("The partner's answer contradicts the recorded outcome of another job for this delivery.".to_owned());
     }
-    if matches!(delivery.state, DeliveryState::AwaitsStandingOrder | DeliveryState::NotDelivered) {
+    if delivery.state.is_undelivered_so_far() {
         notes.extend(delivery.sentence.as_deref().map(without_commands));
     }
     notes

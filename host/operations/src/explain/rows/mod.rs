@@ -15,7 +15,7 @@ use waybill_store::{Pool, StoreError};
 pub use self::owed::owed_by_delivery;
 pub use self::twice::arrived_twice;
 use super::Record;
-use super::delivery::{self, DeliveryState};
+use super::delivery;
 use super::step::Step;
 use crate::action::Action;
 use crate::words::{bounded, counted, grouped};
@@ -80,8 +80,7 @@ fn with_own_rows(rows: &RowsOfJob) -> impl Iterator<Item = &RowsOfQuery> {
 
 /// True if nothing of the delivery has arrived or is under way, and no restore may have hidden that.
 fn is_undelivered(record: &Record) -> bool {
-    matches!(record.delivery().state, DeliveryState::NotDelivered | DeliveryState::AwaitsStandingOrder)
-        && !record.may_have_been_replaced
+    record.delivery().state.is_undelivered_so_far() && !record.may_have_been_replaced
 }
 
 fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
