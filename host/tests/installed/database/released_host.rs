@@ -43,13 +43,13 @@ async fn migrate_during(request: Action, replies_in_time: bool, state: &str) -> 
     create_with_row(&acme, "queued", 5);
 
     acme.run("waybill migrate --admin-url $DB").says(0, &["applied"]);
-    old_host.logs("this host stops").await?;
+    old_host.logs("this host is shutting down").await?;
     if replies_in_time {
         reply.open();
     }
     wait::until("the old host to exit", async || Ok(old_host.still_runs().err())).await?;
     reply.open();
-    acme.run(&format!("{} serve", released())).says(1, &["does not admit it"]);
+    acme.run(&format!("{} serve", released())).says(1, &["too new for this program"]);
 
     let _new_host = acme.serve(&["acme"]).await?;
     acme.becomes("interrupted", state).await?;
