@@ -508,7 +508,9 @@ CREATE TABLE cancellation_requests (
     -- When cutoff 2 had been crossed, if it had.
     found_delivery_authorized_at timestamp with time zone,
     -- When the request was recorded.
-    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- An approver has refused the job's file. Unlike other cancellations, this leaves the delivery owed.
+    is_refusal boolean
 );
 ALTER TABLE cancellation_requests ADD CONSTRAINT ck_cancellation_requests_outcome CHECK (
 CASE outcome
@@ -524,7 +526,7 @@ ALTER TABLE cancellation_requests ADD CONSTRAINT pk_cancellation_requests PRIMAR
 CREATE INDEX ix_cancellation_requests_job ON cancellation_requests USING btree (tenant_id, job_id, recorded_at);
 ALTER TABLE cancellation_requests ADD CONSTRAINT fk_cancellation_requests_job FOREIGN KEY (tenant_id, job_id) REFERENCES export_jobs(tenant_id, id);
 GRANT INSERT (tenant_id, id, job_id, requested_by, reason, outcome, found_status, found_attempt_id, found_attempt_count,
-    found_delivery_authorized_at) ON cancellation_requests TO waybill_api;
+    found_delivery_authorized_at, is_refusal) ON cancellation_requests TO waybill_api;
 GRANT SELECT ON cancellation_requests TO waybill_api, waybill_corrector, waybill_reader;
 
 -- What the builder of each job was given, where same_content is set.

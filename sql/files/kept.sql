@@ -112,6 +112,8 @@ BEGIN
           WHERE upload_id = kept.upload_id
             AND public.obstacle_of_rows(batch_id, positions, (one).resends IS NOT NULL) IS NOT NULL
       )
+      AND NOT public.set_is_overtaken(one)
+      AND NOT public.must_be_rebuilt(tenant, key)
       -- A run that is called canceled has sent nothing, and never will.
       AND (
           (one).piece_of IS NULL

@@ -120,6 +120,17 @@ BEGIN
     FROM (SELECT positions, public.fate_of_rows(job) AS fate FROM public.carriers_of(batch) OFFSET 0) AS carrier;
     held := arrived + unsettled;
     is_open := NOT isempty(unsettled - arrived);
+    -- A partner may import a set when its last file arrives. Until then, newer versions of all its rows must wait.
+    IF batch.send = 'changes' AND NOT is_open AND NOT isempty(arrived) THEN
+        is_open := coalesce(
+            (
+                SELECT public.set_can_be_completed(of_set)
+                FROM public.export_jobs AS job, public.set_of(job) AS of_set
+                WHERE job.id = batch.job_id AND of_set IS NOT NULL
+            ),
+            false
+        );
+    END IF;
 END $$;
 COMMENT ON FUNCTION standing_of_batch IS
     'The values of held and is_open that follow from the present state of the jobs.';
@@ -142,6 +153,9 @@ COMMENT ON FUNCTION holders_of_row IS 'The entries of one row that are neither r
 CREATE FUNCTION obstacle_of_rows_in(job export_jobs) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
+    IF set_is_overtaken(job) THEN
+        RETURN 'overtaken';
+    END IF;
     RETURN (
         SELECT max(
             CASE

@@ -10,8 +10,7 @@ BEGIN
         WHERE id = original
         UNION ALL
         SELECT tenant_id, delivery_key
-        FROM public.export_jobs
-        WHERE member_of = original AND replaces_job_id IS NULL
+        FROM public.members_of(original)
     ) AS file,
          LATERAL (
              SELECT max(

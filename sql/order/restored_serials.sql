@@ -77,6 +77,23 @@ COMMENT ON FUNCTION numbered_deliveries IS
     'cannot get another number, because a file with this one is being built or was cleared for delivery. in_doubt: it '
     'got the number before a restore, so another file may have had it since.';
 
+CREATE FUNCTION number_was_refused(original uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT bool_or(is_refused)
+            AND bool_and(
+                status NOT IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
+                AND (is_refused OR (arrival_of(one)).arrival = 'never')
+            )
+        FROM jobs_of_set(original) AS file,
+             jobs_with_keys((file.job).tenant_id, ARRAY[(file.job).delivery_key]) AS one,
+             partner_has_refused(one) AS is_refused
+    );
+END $$;
+COMMENT ON FUNCTION number_was_refused IS
+    'True if a delivery has ended, and the partner has refused each of its files that they may have received.';
+REVOKE ALL ON FUNCTION number_was_refused FROM PUBLIC;
+
 CREATE FUNCTION state_last_serial(
     destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean
 ) RETURNS TABLE (obstacle text, job uuid, delivery_key text, serial bigint, is_fixed boolean)
@@ -87,6 +104,7 @@ DECLARE
     stated_round integer;
     was_restored boolean;
     above uuid[];
+    refused uuid[];
 BEGIN
     -- The lock of claims, so that no job takes a number meanwhile.
     PERFORM pg_advisory_xact_lock(hashtextextended(destination::text, 2));
@@ -106,9 +124,20 @@ BEGIN
           AND turn.serial > stated
           AND (days IS NULL OR day = ANY (days))
     );
+    -- Some partners do not count a file that they have refused, and expect its number again.
+    -- The limit keeps a mistyped number from examining the destination's whole history.
+    refused := ARRAY(
+        SELECT original_job_id
+        FROM (
+            SELECT original_job_id FROM turns AS turn WHERE original_job_id = ANY (above) ORDER BY turn.serial DESC
+            LIMIT 1000
+        ) AS highest
+        WHERE number_was_refused(original_job_id)
+    );
     RETURN QUERY
     SELECT 'too_low', one.job, one.delivery_key, one.serial, one.is_fixed FROM numbered_deliveries(destination) AS one
-    WHERE one.job IN (SELECT unnest(above)) AND (one.is_fixed OR NOT one.is_open) ORDER BY one.serial DESC LIMIT 1;
+    WHERE one.job IN (SELECT unnest(above)) AND one.job <> ALL (refused) AND (one.is_fixed OR NOT one.is_open)
+    ORDER BY one.serial DESC LIMIT 1;
     IF FOUND THEN
         RETURN;
     END IF;
@@ -122,6 +151,13 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
+    -- These deliveries can no longer be retried under their keys, because other files get their numbers and names.
+    UPDATE turns
+    SET serial = NULL, released_by = coalesce(released_by, 'the person who freed its serial number')
+    WHERE original_job_id = ANY (refused);
+    DELETE FROM final_names AS held
+    USING unnest(refused) AS original, jobs_of_set(original) AS file
+    WHERE NOT held.reused AND (held.tenant_id, held.delivery_key) = ((file.job).tenant_id, (file.job).delivery_key);
     -- These deliveries take a new number with their next claim.
     RETURN QUERY
     UPDATE turns SET serial = NULL FROM numbered_deliveries(destination) AS one

@@ -106,17 +106,25 @@ REVOKE ALL ON FUNCTION take_turn FROM PUBLIC;
 CREATE FUNCTION keep_order(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     turn turns;
+    original uuid := coalesce(changed.replaces_job_id, changed.id);
     has_left_the_line boolean := changed.status IN ('Canceled', 'Stopped')
         OR changed.destination_id <> former.destination_id;
 BEGIN
-    -- It sent nothing there, and cannot be replaced.
+    -- It has sent nothing there. If it is built again after a refusal, it takes a new turn.
     -- A set of which a part has left keeps its turn until a person releases it.
     IF changed.status = 'Rejected' AND NOT has_left_the_line THEN
-        has_left_the_line := NOT set_has_begun(changed.id)
-            AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = changed.id AND status = 'Running');
+        has_left_the_line := NOT set_has_begun(original)
+            AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = original AND status = 'Running');
+    END IF;
+    -- A delivery that has failed keeps its turn, whatever becomes of its retry.
+    IF has_left_the_line AND changed.replaces_job_id IS NOT NULL THEN
+        has_left_the_line := NOT EXISTS (
+            SELECT FROM jobs_with_keys(changed.tenant_id, ARRAY[changed.delivery_key])
+            WHERE status NOT IN ('Canceled', 'Rejected', 'Stopped')
+        );
     END IF;
     IF has_left_the_line THEN
-        DELETE FROM turns WHERE original_job_id = changed.id RETURNING * INTO turn;
+        DELETE FROM turns WHERE original_job_id = original RETURNING * INTO turn;
         IF FOUND THEN
             PERFORM give_back_serial(turn);
         END IF;
@@ -148,14 +156,14 @@ BEGIN
           )
       );
     -- The job of a set sends its file last.
-    PERFORM wake_set(oldest.id)
+    PERFORM wake_set(oldest.original)
     FROM (
-        SELECT id
+        SELECT coalesce(replaces_job_id, id) AS original
         FROM export_jobs
         WHERE destination_id = destination AND status = 'Queued'
         ORDER BY created_at, id LIMIT 1
     ) AS oldest
-    WHERE EXISTS (SELECT FROM export_jobs WHERE member_of = oldest.id);
+    WHERE EXISTS (SELECT FROM export_jobs WHERE member_of = oldest.original);
 END $$;
 COMMENT ON FUNCTION wake_next IS 'Wakes the job that may be next.';
 REVOKE ALL ON FUNCTION wake_next FROM PUBLIC;
@@ -166,7 +174,8 @@ DECLARE
     turn turns;
 BEGIN
     SELECT * INTO turn FROM turns
-    WHERE original_job_id = (SELECT coalesce(replaces_job_id, id) FROM export_jobs WHERE id = job) FOR UPDATE;
+    WHERE original_job_id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = job)
+    FOR UPDATE;
     released := EXISTS (
         SELECT FROM export_jobs AS holder
         WHERE id = turn_holder(turn.destination_id)

@@ -55,6 +55,29 @@ END $$;
 COMMENT ON FUNCTION may_have_arrived IS
     'True if this very job may have published. Files and answers are weighed against these jobs, and no others.';
 
+CREATE FUNCTION partner_has_refused(job export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    answers job_answers := (SELECT one FROM job_answers AS one WHERE job_id = job.id);
+BEGIN
+    IF answers.result IN ('accepted', 'partly_accepted', 'refused') THEN
+        RETURN answers.result = 'refused' AND NOT answers.is_disputed;
+    END IF;
+    RETURN coalesce(
+        (
+            SELECT bool_and(acknowledgment ->> 'says' = 'refused')
+            FROM export_attempt_events, jsonb_path_query(detail, '$.acknowledgments[*]') AS acknowledgment
+            WHERE job_id = job.id AND acknowledgment ->> 'says' <> 'received'
+        ),
+        false
+    );
+END $$;
+COMMENT ON FUNCTION partner_has_refused IS
+    'True if the partner has refused the whole file of a job, and has said nothing else that speaks against that.';
+REVOKE ALL ON FUNCTION partner_has_refused FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION partner_has_refused TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
 CREATE FUNCTION open_attempts(tenant uuid, key text)
     RETURNS TABLE (job_id uuid, attempt_id uuid, status text, publish_intended_at timestamptz) LANGUAGE sql STABLE
 BEGIN ATOMIC
@@ -78,6 +101,18 @@ BEGIN ATOMIC
                     AND job.status = 'Failed'
                     AND event.kind = 'Finished'
                     AND event.detail @> '{"proof": {"code": "refused_and_unchanged"}}'
+              )
+              -- It is also over if it has sent that publish, and the partner has refused the file afterwards, or their
+              -- API has finished the request with a reply that a person has since settled as a refusal.
+              AND NOT EXISTS (
+                  SELECT FROM export_attempt_events AS event
+                  WHERE event.job_id = job.id
+                    AND event.attempt_id = job.attempt_id
+                    AND event.detail @> '{"evidence": "publish"}'
+                    AND (
+                        partner_has_refused(job)
+                        OR (job.status = 'Failed' AND event.detail ->> 'why' ~ ' got 20[014] ')
+                    )
               )
               AND NOT EXISTS (
                   SELECT FROM export_attempt_events AS event

@@ -178,13 +178,7 @@ BEGIN
                    jsonb_build_object(
                        'arrival', arrival,
                        'may_be_twice', bool_or(may_be_twice),
-                       'files_in_set', max(
-                           (
-                               SELECT nullif(count(*), 0) + 1
-                               FROM export_jobs
-                               WHERE member_of = (SELECT set_of(job)) AND replaces_job_id IS NULL
-                           )
-                       ),
+                       'files_in_set', max((SELECT nullif(count(*), 0) + 1 FROM members_of((SELECT set_of(job))))),
                        'is_disputed', bool_or(
                            CASE
                                WHEN (SELECT is_disputed OR disputed_rows > 0 FROM job_answers WHERE job_id = (job).id)

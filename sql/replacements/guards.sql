@@ -81,6 +81,11 @@ BEGIN
     NEW.member_of := original.member_of;
     NEW.piece_of := original.piece_of;
     NEW.resends := original.resends;
+    IF must_be_rebuilt(NEW.tenant_id, NEW.delivery_key) THEN
+        -- This also discards the members of a set that was not approved.
+        NEW.builds_anew := true;
+        of_set := NULL;
+    END IF;
     SELECT * INTO kept FROM file_for_replacement(NEW.tenant_id, NEW.delivery_key) WHERE NOT NEW.builds_anew;
     IF (
         SELECT released_by FROM turns WHERE original_job_id = coalesce(of_set, NEW.replaces_job_id) FOR SHARE

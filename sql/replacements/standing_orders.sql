@@ -6,7 +6,7 @@ BEGIN
     RETURN EXISTS (
         SELECT FROM export_jobs AS other
         JOIN cancellation_requests AS request ON request.tenant_id = other.tenant_id AND request.job_id = other.id
-        WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key
+        WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND is_refusal IS NOT TRUE
     )
         OR (job.member_of IS NOT NULL AND set_given_up_by(job.member_of) IS NOT NULL);
 END $$;

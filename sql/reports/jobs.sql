@@ -35,7 +35,10 @@ BEGIN
                         'holds_up', EXISTS (
                             SELECT FROM public.export_jobs
                             WHERE id = public.turn_holder(destination.id)
-                              AND delivery_key = job.delivery_key
+                              AND delivery_key = CASE job.status
+                                  WHEN 'Failed' THEN public.owed_key(job)
+                                  ELSE job.delivery_key
+                              END
                               AND status NOT IN ('Queued', 'Running', 'Delivering')
                         ),
                         'ahead', (
@@ -106,6 +109,10 @@ BEGIN
     of_set := public.set_of(own);
     RETURN jsonb_build_object(
         'kept', kept,
+        'unapproved_file', CASE
+            WHEN own.replaces_job_id IS NOT NULL OR own.status NOT IN ('Queued', 'Running', 'Completed')
+                THEN public.describe_unapproved_file(own)
+        END,
         'reference', public.reference_of(own),
         'checksum_to_approve', encode(public.checksum_to_approve(own), 'hex'),
         'replacement_has_file', own.status NOT IN ('Queued', 'Running')
@@ -141,7 +148,7 @@ BEGIN
             WHEN of_set IS NOT NULL THEN (
                 SELECT jsonb_build_object(
                     'job', of_set,
-                    'place', max(place) FILTER (WHERE (job).delivery_key = own.delivery_key),
+                    'place', coalesce(max(place) FILTER (WHERE (job).delivery_key = own.delivery_key), 0),
                     'has_begun', public.set_has_begun(of_set),
                     'given_up_by', public.set_given_up_by(of_set),
                     'is_retired', public.is_retired(own.destination_id),

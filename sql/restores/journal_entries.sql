@@ -223,7 +223,14 @@ BEGIN
             SELECT delivery_key FROM export_jobs WHERE id IN (named, own.member_of, own.piece_of)
             UNION
             -- The first file of a set says which others must follow.
-            SELECT delivery_key FROM export_jobs WHERE member_of = own.member_of AND own.delivery_key LIKE '%/1'
+            SELECT delivery_key
+            FROM export_jobs
+            WHERE member_of = own.member_of
+              AND (
+                  SELECT position_in_set = 1
+                  FROM deliveries
+                  WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+              )
         );
         relatives := ARRAY(
             SELECT journal_job(job)

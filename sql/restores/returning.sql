@@ -15,9 +15,20 @@ BEGIN
       AND (round, serial) = (turn.round, turn.serial)
       AND id <> turn.original_job_id
       AND (day IS NULL AND turn.day IS NULL OR day = ANY (days || turn.day));
-    IF other.publish_intended_at IS NOT NULL
-       OR other.status = 'Completed'
-       OR (other.status = 'Queued' AND set_of(other) IS NOT NULL)
+    IF (
+        other.publish_intended_at IS NOT NULL
+        OR other.status = 'Completed'
+        OR (other.status = 'Queued' AND set_of(other) IS NOT NULL)
+    )
+       -- After the partner has refused a file, a person can lower the counter, so that its number is used again.
+       AND NOT EXISTS (
+           SELECT FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
+           WHERE part = 'request'
+             AND entry.action = 'destination.state_serial'
+             AND content ->> 'destination' = turn.destination_id::text
+             AND entry.recorded_at > greatest(other.publish_intended_at, last_acceptance())
+             AND other.publish_intended_at IS NOT NULL
+       )
     THEN
         RAISE EXCEPTION 'the delivery % has the same serial number', other.delivery_key USING ERRCODE = 'WB030';
     ELSIF other.status IN ('Queued', 'Running') THEN
@@ -326,9 +337,9 @@ BEGIN
     END IF;
     own := jsonb_populate_record(NULL::export_jobs, (entry #> '{own,job}') || coalesce(outcome, '{}'));
     own.publish_intended_at := line.fenced_at;
-    IF own.member_of IS NOT NULL
-       AND own.delivery_key NOT LIKE '%/1'
-       AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = own.member_of)
+    -- All members are created together, and are returned with the first one.
+    IF (entry #>> '{own,delivery,position_in_set}')::integer > 1
+       AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = own.member_of AND delivery_key = own.delivery_key)
     THEN
         RAISE EXCEPTION 'no journal has the first file of its set' USING ERRCODE = 'WB030';
     END IF;

@@ -16,7 +16,7 @@ BEGIN
         ORDER BY approved_at LIMIT 1
     ) AS whole
     WHERE kept.approved_by IS NULL
-      AND kept.job_id = ANY (ARRAY(SELECT id FROM export_jobs WHERE member_of = of_set AND replaces_job_id IS NULL));
+      AND kept.job_id = ANY (ARRAY(SELECT id FROM members_of(of_set)));
     -- A file leaves only after all files before it are delivered.
     FOR closed IN
         WITH file AS (SELECT * FROM jobs_of_set(of_set))

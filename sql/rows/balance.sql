@@ -42,6 +42,7 @@ BEGIN
                    WHEN fate = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
                    WHEN fate IS DISTINCT FROM 'arrived' THEN 'owed'
                    WHEN answers.result = 'refused' THEN 'refused'
+                   WHEN is_unconfirmed_member(carrier.job) THEN 'in_doubt'
                    WHEN EXISTS (
                        SELECT FROM events
                        WHERE job_id = (carrier.job).id

@@ -52,7 +52,7 @@ BEGIN
         senders := senders || ARRAY(SELECT job FROM jobs_of_set(of_set) WHERE (job).member_of IS NOT NULL);
     END IF;
     RETURN jsonb_build_object(
-        'fate', fate,
+        'fate', CASE WHEN is_unconfirmed_member(own) THEN 'in_doubt' ELSE fate END,
         'owed', owed_rows_of(own),
         'is_before_loss', was_lost_since(own.created_at),
         'has_purged_rows', EXISTS (

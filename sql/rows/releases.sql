@@ -141,3 +141,24 @@ END $$;
 COMMENT ON FUNCTION withdraw_releases IS
     'Takes back the releases of these rows from before each of these times, unless a build has taken the row.';
 REVOKE ALL ON FUNCTION withdraw_releases FROM PUBLIC;
+
+CREATE FUNCTION release_unconfirmed_rows(named uuid, person text, why text) RETURNS integer
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
+    RETURN (
+        SELECT coalesce(sum(release_rows(record_id, keys, person, why)), 0)
+        FROM (
+            SELECT (SELECT record_id FROM row_batches WHERE id = batch_id), array_agg(key) AS keys
+            FROM (SELECT * FROM unconfirmed_entries(own) LIMIT 16384) AS entry
+            GROUP BY batch_id
+        ) AS chosen
+        WHERE NOT set_can_be_completed(set_of(own))
+    );
+END $$;
+COMMENT ON FUNCTION release_unconfirmed_rows IS
+    'Marks some unconfirmed rows of a set that was given up for resending. It is called until it returns 0.';
+REVOKE ALL ON FUNCTION release_unconfirmed_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION release_unconfirmed_rows TO waybill_api;

@@ -83,7 +83,9 @@ BEGIN
       AND position <@ (part - batch.held)
       AND released_by IS NULL;
     -- Only a file that has passed cutoff 2 can turn out to have arrived.
+    -- The rows of a file that an approver has refused are compared with those of the next one.
     IF NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at IS NOT NULL)
+       AND NOT EXISTS (SELECT FROM export_jobs AS job WHERE id = batch.job_id AND is_refused(job))
        AND NOT is_of_piece(batch)
     THEN
         DELETE FROM row_entries

@@ -136,6 +136,14 @@ BEGIN
         ) AS debt ON true
         WHERE joined.kind IS NOT NULL
         UNION ALL
+        SELECT 'unconfirmed', (SELECT record_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
+               sent.currency
+        FROM unconfirmed_entries(own) AS entry
+        LEFT JOIN LATERAL (
+            SELECT * FROM row_amounts WHERE batch_id = entry.batch_id AND position = entry.position LIMIT 1
+        ) AS sent ON true
+        WHERE with_unsent
+        UNION ALL
         SELECT 'refused', (SELECT record_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
                sent.currency
         FROM refused_entries(of_job, is_refused_whole) AS entry
@@ -164,7 +172,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION rows_at_stake IS
     'Counts and sums the rows of a file that are refused and not written off, and those of its delivery that are due, '
-    'held, stuck, or carried by a later file.';
+    'held, stuck, carried by a later file, or unconfirmed in an incomplete set.';
 REVOKE ALL ON FUNCTION rows_at_stake FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION rows_at_stake TO waybill_api, waybill_corrector, waybill_reader;
 

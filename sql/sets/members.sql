@@ -1,11 +1,33 @@
 -- The files of a set leave in their order, and a set is stopped wholly or not at all.
 
+CREATE FUNCTION is_discarded(member export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM public.export_jobs AS rebuild
+        WHERE rebuild.tenant_id = member.tenant_id
+          AND rebuild.delivery_key = public.owed_key(member)
+          AND rebuild.builds_anew
+          AND rebuild.created_at > member.created_at
+    );
+END $$;
+COMMENT ON FUNCTION is_discarded IS
+    'True of a canceled member whose set was not approved, and has since been built again with new members.';
+
+CREATE FUNCTION members_of(of_set uuid) RETURNS SETOF export_jobs LANGUAGE sql STABLE AS $$
+    SELECT *
+    FROM public.export_jobs AS member
+    WHERE member_of = of_set
+      AND replaces_job_id IS NULL
+      AND CASE WHEN status = 'Canceled' THEN NOT public.is_discarded(member) ELSE true END
+$$;
+COMMENT ON FUNCTION members_of IS 'The original job of each file of a set, apart from the last file.';
+
 CREATE FUNCTION set_of(job export_jobs) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN coalesce(
-        job.member_of,
-        (SELECT member_of FROM public.export_jobs WHERE member_of = coalesce(job.replaces_job_id, job.id) LIMIT 1)
-    );
+    IF job.member_of IS NOT NULL AND job.status <> 'Canceled' THEN
+        RETURN job.member_of;
+    END IF;
+    RETURN (SELECT member_of FROM public.members_of(coalesce(job.member_of, job.replaces_job_id, job.id)) LIMIT 1);
 END $$;
 COMMENT ON FUNCTION set_of IS
     'The original job of the set to which this job belongs, as a member or as the set''s own job. Null outside a set.';
@@ -50,8 +72,7 @@ BEGIN
         )
     FROM (
         SELECT tenant_id, delivery_key
-        FROM public.export_jobs
-        WHERE member_of = of_set AND replaces_job_id IS NULL
+        FROM public.members_of(of_set)
         UNION ALL
         SELECT tenant_id, delivery_key
         FROM public.export_jobs
@@ -64,8 +85,9 @@ COMMENT ON FUNCTION jobs_of_set IS 'For each file of a set, in order, the job th
 CREATE FUNCTION add_member(own export_jobs, of_set uuid, place integer, resent uuid) RETURNS uuid LANGUAGE plpgsql AS $$
 DECLARE
     member uuid := gen_random_uuid();
-    -- No key that a person gives has a slash.
-    key text := own.delivery_key || '/' || place;
+    -- No key that a person gives has a slash. A set that is built again continues the numbers of its discarded members.
+    key text := own.delivery_key || '/'
+        || (SELECT count(*) + 1 FROM export_jobs WHERE member_of = of_set AND replaces_job_id IS NULL);
 BEGIN
     INSERT INTO deliveries (
         tenant_id, delivery_key, original_job_id, not_after, partner_key, position_in_set, resend_reason
@@ -140,13 +162,50 @@ REVOKE ALL ON FUNCTION set_given_up_by FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION set_given_up_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION cancel_part(job export_jobs, person text, why text) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION set_can_be_completed(of_set uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT bool_or((job).status <> 'Completed' AND (job).member_of IS NULL)
+            AND NOT public.set_has_ended(of_set)
+            AND (NOT bool_or((job).status = 'Failed') OR public.set_given_up_by(of_set) IS NULL)
+        FROM public.jobs_of_set(of_set)
+    );
+END $$;
+COMMENT ON FUNCTION set_can_be_completed IS 'True while the last file of a set has not arrived, and still may.';
+
+CREATE FUNCTION is_unconfirmed_member(sender export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF sender.member_of IS NULL OR sender.status <> 'Completed' THEN
+        RETURN false;
+    END IF;
+    RETURN NOT EXISTS (
+            SELECT FROM jobs_with_keys(sender.tenant_id, ARRAY[owed_key(sender)]) WHERE status = 'Completed'
+        )
+        AND NOT EXISTS (
+            SELECT FROM job_answers WHERE job_id = sender.id AND result IN ('accepted', 'partly_accepted', 'refused')
+        )
+        AND NOT EXISTS (
+            SELECT FROM export_attempt_events
+            WHERE job_id = sender.id
+              AND detail @? '$.acknowledgments[*] ? (@.says == "accepted" || @.says == "refused")'
+        );
+END $$;
+COMMENT ON FUNCTION is_unconfirmed_member IS
+    'True if a file has arrived, the last file of its set has not, and the partner has neither accepted nor refused '
+    'it. A partner who waits for the last file has then processed none of its rows.';
+REVOKE ALL ON FUNCTION is_unconfirmed_member FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION is_unconfirmed_member TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE FUNCTION cancel_part(job export_jobs, person text, why text, as_refusal boolean DEFAULT NULL) RETURNS void
+LANGUAGE plpgsql AS $$
 DECLARE
     request uuid := gen_random_uuid();
 BEGIN
     INSERT INTO public.cancellation_requests (
         tenant_id, id, job_id, requested_by, reason, outcome, found_status, found_attempt_id, found_attempt_count,
-        found_delivery_authorized_at
+        found_delivery_authorized_at, is_refusal
     )
     VALUES (
         job.tenant_id, request, job.id, person, why,
@@ -155,7 +214,7 @@ BEGIN
             WHEN 'Running' THEN 'StopRequested'
             ELSE 'AlreadyEnded'
         END,
-        job.status, job.attempt_id, job.attempt_count, job.delivery_authorized_at
+        job.status, job.attempt_id, job.attempt_count, job.delivery_authorized_at, as_refusal
     );
     IF job.status = 'Queued' THEN
         UPDATE public.export_jobs SET status = 'Canceled', cancellation_request_id = request WHERE id = job.id;
@@ -164,7 +223,7 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION cancel_part IS
-    'Cancels a member with its set, or a piece with its run. The caller holds the job''s lock.';
+    'Cancels a member with its set, a piece with its run, or a refused file. The caller holds the job''s lock.';
 
 CREATE FUNCTION cancel_members(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE

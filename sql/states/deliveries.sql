@@ -16,9 +16,7 @@ BEGIN
     SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key AND NOT is_about_rows
     ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
     is_late := false;
-    keys := key || ARRAY(
-        SELECT delivery_key FROM export_jobs WHERE member_of = delivery.original_job_id AND replaces_job_id IS NULL
-    );
+    keys := key || ARRAY(SELECT delivery_key FROM members_of(delivery.original_job_id));
     SELECT one.id
     INTO job
     FROM jobs_with_keys(tenant, keys) AS one
@@ -132,6 +130,7 @@ BEGIN
         -- Each missing piece was given up, or is a problem of its own.
         state := 'dismissed';
     ELSIF (own.status IN ('Canceled', 'Stopped') OR NOT is_owed(delivery))
+       AND NOT is_refused(own)
        AND NOT set_has_begun(delivery.original_job_id)
     THEN
         state := 'canceled';
@@ -148,7 +147,7 @@ BEGIN
     THEN
         -- A later resend has delivered the file, so this one is no longer owed.
         state := 'canceled';
-    ELSIF own.status = 'Rejected' THEN
+    ELSIF own.status = 'Rejected' OR is_refused(own) THEN
         state := 'rejected';
     ELSIF awaits_standing_order(own) IS NOT NULL THEN
         state := CASE WHEN delivery.deadline_missed THEN 'overdue' ELSE 'waiting' END;
@@ -202,7 +201,8 @@ BEGIN
             )
         END
         FROM export_jobs AS job
-        LEFT JOIN cancellation_requests AS request ON request.tenant_id = job.tenant_id AND request.job_id = job.id
+        LEFT JOIN cancellation_requests AS request
+            ON request.tenant_id = job.tenant_id AND request.job_id = job.id AND request.is_refusal IS NOT TRUE
         WHERE job.tenant_id = key.tenant_id AND job.delivery_key = key.delivery_key
     );
 END $$;

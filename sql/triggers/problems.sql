@@ -5,6 +5,9 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = NEW.job_id);
 BEGIN
+    IF NEW.type = 'job.ended' AND NEW.detail ->> 'status' = 'Canceled' AND NOT is_refused(own) THEN
+        RETURN NULL;
+    END IF;
     -- Neither a deadline that passes nor the end of the rest of a set brings back what a person has dismissed.
     IF (NEW.type = 'job.deadline_missed' OR own.rejection ->> 'code' = 'set_incomplete')
        AND (SELECT state FROM file_state(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
@@ -21,5 +24,5 @@ COMMENT ON FUNCTION open_problem IS 'Opens a problem for the delivery that an ev
 
 CREATE TRIGGER open_problem AFTER INSERT ON events FOR EACH ROW
 WHEN (NEW.type IN ('job.outcome_unknown', 'job.contradicted', 'job.deadline_missed')
-      OR (NEW.type = 'job.ended' AND NEW.detail ->> 'status' IN ('Failed', 'Rejected')))
+      OR (NEW.type = 'job.ended' AND NEW.detail ->> 'status' IN ('Failed', 'Rejected', 'Canceled')))
 EXECUTE FUNCTION open_problem();

@@ -3,7 +3,8 @@
 from decimal import Decimal
 
 from bundle import ANSWER_DAYS, MAX_ROWS
-from partner import Broken, Partner, Payment, keys
+from destination import Broken
+from partner import Partner, Payment, keys
 
 # How long rows that a balance has found may wait for another program's job.
 DAYS_WITHOUT_JOB = 7

@@ -9,8 +9,9 @@ import events
 import judge
 import people
 from bundle import SHAPES, Bundle
+from destination import Broken
 from installation import TENANTS, Installation
-from partner import SOURCE, Broken, Partner, keys
+from partner import SOURCE, Partner, keys
 from rig import WAYBILL
 from servers import run, until
 
@@ -32,6 +33,9 @@ class Life:
 
     def active(self) -> list[Partner]:
         return [partner for partner in self.partners if not partner.is_retired]
+
+    def files(self) -> int:
+        return sum(len(partner.files) for partner in self.partners)
 
     def live(self) -> None:
         self.install()

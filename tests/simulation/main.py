@@ -11,14 +11,17 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, chdir, redirect_stdout
 from pathlib import Path
 
+from destination import Broken
 from installation import Installation
+from interruptions.life import InterruptedLife
 from life import Life
 from mutants import MUTANTS
-from partner import Broken
 from rig import WAYBILL
 from servers import ROOT, free_port, postgres, run
 
 LOGS = ROOT / "target/simulation"
+# The seeds that end in one of these digits live through interrupted deliveries.
+INTERRUPTED = (2, 5, 7, 9)
 # With tables this small, planning takes most of the time.
 QUICK = ("plan_cache_mode = force_generic_plan", "jit = off", "fsync = off")
 
@@ -50,7 +53,8 @@ def live(server: str, last_start: float, seed: int, fault: str | None) -> bool |
     psql(server, "-c", f"CREATE DATABASE {name} TEMPLATE migrated")
     Path(name).mkdir()
     with chdir(name), (LOGS / f"{name}.log").open("w", buffering=1) as log, redirect_stdout(log), ExitStack() as stack:
-        life = Life(Installation(stack, f"{server}/{name}", seed), seed)
+        waybill = Installation(stack, f"{server}/{name}", seed)
+        life = InterruptedLife(waybill, stack, seed) if seed % 10 in INTERRUPTED else Life(waybill, seed)
         try:
             if mutant:
                 mutant.apply(life.waybill)
@@ -60,9 +64,8 @@ def live(server: str, last_start: float, seed: int, fault: str | None) -> bool |
             traceback.print_exc(file=log)
             shutil.copy("host.log", LOGS / f"{name}.host.log")
             run("pg_dump", "--file", LOGS / f"{name}.sql", life.waybill.url)
-    files = sum(len(partner.files) for partner in life.partners)
     where = f", where {fault}" if fault else ""
-    print(f"Seed {seed}{where}, after {life.today} days and {files} files: {failure or 'clean'}", flush=True)
+    print(f"Seed {seed}{where}, after {life.today} days and {life.files()} files: {failure or 'clean'}", flush=True)
     return failure.startswith(mutant.promise) if mutant else not failure
 
 

@@ -3,10 +3,9 @@
 import csv
 from dataclasses import dataclass, field
 from decimal import Decimal
-from random import Random
-from typing import Any
 
 from bundle import Bundle
+from destination import Broken, Destination
 from installation import Installation
 
 SOURCE = """CREATE SCHEMA source; CREATE TABLE source.payments (
@@ -14,10 +13,6 @@ tenant uuid, bundle text, id integer, amount numeric, payee text, is_expense boo
 RETURN = """<BkToCstmrDbtCdtNtfctn><Ntfctn><Id>{number}</Id><Ntry><Amt Ccy="EUR">{amount}</Amt>
 <CdtDbtInd>{direction}</CdtDbtInd><NtryDtls><TxDtls><Refs><EndToEndId>{key}</EndToEndId></Refs><RtrInf/></TxDtls>
 </NtryDtls></Ntry></Ntfctn></BkToCstmrDbtCdtNtfctn>"""
-
-
-class Broken(Exception):
-    """A promise does not hold. The text begins with its name."""
 
 
 @dataclass
@@ -43,38 +38,17 @@ class File:
     answer_on: int | None = None
 
 
-class Partner:
+class Partner(Destination):
     def __init__(self, waybill: Installation, bundle: Bundle, tenant: str, seed: int) -> None:
-        self.waybill, self.bundle, self.tenant = waybill, bundle, tenant
-        self.destination, self.folder = bundle.destination(tenant), bundle.folder(tenant)
-        self.random = Random(f"{seed} {self.folder.name}")
+        super().__init__(waybill, tenant, bundle.destination(tenant), bundle.folder(tenant), seed)
+        self.bundle = bundle
         self.payments: dict[int, Payment] = {}
         self.files: dict[str, File] = {}
         # The name of each return, with the file that it is about if that is one of ours.
         self.returns: dict[str, File | None] = {}
         self.removed_answers: set[str] = set()
-        self.is_retired = self.is_disabled = self.has_faults = False
+        self.is_retired = self.is_disabled = False
         (self.folder / "answers").mkdir(parents=True)
-
-    def log(self, text: str) -> None:
-        print(f"  {self.folder.name}: {text}")
-
-    def get(self, path: str) -> Any:
-        return self.waybill.request(self.tenant, "GET", self.route(path))
-
-    def post(self, path: str, person: str | None = None, **body: object) -> Any:
-        route = self.route(path)
-        route += f"?tenant={self.tenant}" * ("?" not in route)
-        return self.waybill.request(person or self.tenant, "POST", route, body)
-
-    def route(self, path: str) -> str:
-        return path if path.startswith("/") else f"/v1/destinations/{self.destination}/{path}"
-
-    def items(self) -> list[Any]:
-        """What `status` lists about this destination for its tenant. It is green if there is nothing."""
-        listed = self.get("/v1/attention")
-        own = [one for one in listed["problems"] + listed["concerns"] if one["destination"] == self.destination]
-        return [one for one in listed["findings"] if self.destination in one.get("destinations", [])] + own
 
     def lacking(self) -> list[Payment]:
         return [one for one in self.payments.values() if not one.paid_by and not one.is_withdrawn]

@@ -5,8 +5,9 @@ from contextlib import contextmanager
 from decimal import Decimal
 from typing import Any
 
+from destination import Broken, Destination
 from installation import Refused
-from partner import Broken, Partner, Payment, keys
+from partner import Partner, Payment, keys
 
 REASON = "as advised"
 # These refusals say what the person must state instead. Any other refusal of advice fails the seed.
@@ -160,7 +161,7 @@ def send(partner: Partner, request: Any, job: str, state: str | None) -> None:
     pay_by_hand(partner)
 
 
-def post_verb(partner: Partner, path: str, body: dict[str, Any]) -> Any:
+def post_verb(partner: Destination, path: str, body: dict[str, Any]) -> Any:
     try:
         return partner.post(path, **body)
     except Refused as refusal:

@@ -12,7 +12,7 @@ use crate::keeping::KeptFile;
 pub struct FileSet {
     /// The set's original job, whose key people know.
     pub job: Uuid,
-    /// The place of the asking job's file, from 1.
+    /// The place of the asking job's file, from 1. It is 0 if the set was built again without that file.
     pub place: usize,
     /// A file has reached the partner, or may have.
     pub has_begun: bool,
@@ -62,6 +62,12 @@ impl FileSet {
     pub fn progress(&self) -> String {
         let (delivered, all) = (self.delivered(), self.files.len());
         format!("{delivered} of {all} files {} delivered.", if delivered == 1 { "was" } else { "were" })
+    }
+
+    /// The names of the files that have arrived, unless all have.
+    pub fn delivered_part(&self) -> Vec<String> {
+        let delivered = self.files.iter().filter(|file| file.status == Status::Completed && self.missing().is_some());
+        delivered.map(|file| file.kept.name.clone()).collect()
     }
 
     /// The first file that is not delivered.

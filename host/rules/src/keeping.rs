@@ -104,7 +104,7 @@ pub struct KeptFile {
     /// The file must not leave before a person approves it. This stays true if its job ends without an approval.
     pub awaits_approval: bool,
     pub needs_second_person: bool,
-    /// In sentences: the file is small, or has the content of another delivery.
+    /// In sentences: the file is small, has the content of another delivery, or follows one that was refused.
     pub waits_because: Option<String>,
     pub approved_by: Option<String>,
     /// The author of the job who had issued the approver's token, if one had.

@@ -20,6 +20,7 @@ pub mod pieces;
 #[path = "../../../plugins/sdk/src/placeholders/mod.rs"]
 pub mod placeholders;
 pub mod policy;
+pub mod refusal;
 pub mod rows;
 mod run_times;
 pub mod schedule;

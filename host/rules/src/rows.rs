@@ -195,6 +195,7 @@ pub enum RowsObstacle {
     Outdated,
     Decided,
     Arrived,
+    Overtaken,
 }
 
 impl RowsObstacle {
@@ -209,6 +210,10 @@ impl RowsObstacle {
             Self::Decided => {
                 "After the file was built, someone skipped some of its rows or marked them to be sent again. Rows \
                  that are still due go into the next file."
+            }
+            Self::Overtaken => {
+                "Rows in the delivered files of this set have since gone into a later file, so completing the set \
+                 could repeat them or replace them with older versions."
             }
             Self::Arrived => {
                 "Some rows in this file are also in an earlier file that may have arrived. The other rows go into the \

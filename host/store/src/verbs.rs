@@ -47,9 +47,9 @@ pub async fn stakes(
             tally.total = None;
         }
     }
-    let [refused, due, held, stuck, carried] =
-        ["refused", "due", "held", "stuck", "carried"].map(|kind| of_kind(&all, kind));
-    Ok(waybill_rules::verbs::Stakes { refused, due, held, stuck, carried })
+    let [refused, due, held, stuck, carried, unconfirmed] =
+        ["refused", "due", "held", "stuck", "carried", "unconfirmed"].map(|kind| of_kind(&all, kind));
+    Ok(waybill_rules::verbs::Stakes { refused, due, held, stuck, carried, unconfirmed })
 }
 
 /// What a destination would forget if its question were answered with no: the sent rows, and those that are written off or on hold.

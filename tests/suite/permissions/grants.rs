@@ -153,7 +153,7 @@ const INSERT: &[(&str, &[Role], &str)] = &[
         "cancellation_requests",
         &[Api],
         "tenant_id id job_id requested_by reason outcome found_status found_attempt_id found_attempt_count
-         found_delivery_authorized_at",
+         found_delivery_authorized_at is_refusal",
     ),
     ("outbox", &[Api, Worker, Recovery], "message_id kind job_id created_at"),
     ("outbox_claims", &[Api, Worker, Recovery], "message_id priority ready_at"),

@@ -253,8 +253,12 @@ impl World {
             origin: String::new(),
             logged_as: String::new(),
         };
-        let request =
-            jobs::GiveUpRequest { rows: Some(RowsDecision::WrittenOff), dry_run: false, is_operator: true, cancel };
+        let request = jobs::GiveUpRequest {
+            rows: Some(RowsDecision::WrittenOff),
+            dry_run: false,
+            role: jobs::GivingUpAs::Operator,
+            cancel,
+        };
         Ok(Box::pin(jobs::give_up(&self.db.api, job, &request)).await.map(drop)?)
     }
 }

@@ -8,6 +8,8 @@ use waybill_store::rows::decisions::RowsDecision;
 use waybill_store::{self as store};
 
 use super::fields::{Done, Words};
+use super::rows::ReleaseRows;
+use crate::authorize::require_role;
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
@@ -81,15 +83,25 @@ impl Operation for GiveUpJob {
             origin: context.caller.origin.clone(),
             logged_as: context.caller.request_id.clone(),
         };
-        let request = jobs::GiveUpRequest {
-            rows: self.rows,
-            dry_run: self.dry_run,
-            is_operator: context.has_role(AccessRole::Operator),
-            cancel,
-        };
+        if self.rows == Some(RowsDecision::AllOwed) {
+            require_role(&ReleaseRows::ROUTE, &context.caller, Some(context.tenant))?;
+        }
+        let request =
+            jobs::GiveUpRequest { rows: self.rows, dry_run: self.dry_run, role: giving_up_as(context), cancel };
         let (given_up, sentence) =
             Box::pin(jobs::give_up(&context.pool, context.job(&self.job).await?, &request)).await?;
         Ok(Done::new(if self.dry_run { "DryRun" } else { "GivenUp" }, sentence, given_up))
+    }
+}
+
+/// An admin has every role, and gives up a delivery as an operator does.
+pub(crate) fn giving_up_as(context: &Context) -> jobs::GivingUpAs {
+    if !context.has_role(AccessRole::Operator) {
+        jobs::GivingUpAs::Approver
+    } else if context.has_role(AccessRole::Approver) && !context.has_role(AccessRole::Admin) {
+        jobs::GivingUpAs::Both
+    } else {
+        jobs::GivingUpAs::Operator
     }
 }
 

@@ -172,7 +172,7 @@ pub struct JobProgress {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait: Option<jobs::Wait>,
     /// The job cannot continue until someone acts: it needs approval, recovery mode blocks it, its destination needs
-    /// attention, or its outcome is unknown and no check is planned.
+    /// attention, or no check can settle its unknown outcome, or that of a file that it waits for.
     #[serde(default)]
     pub needs_a_person: bool,
     /// It is blocked by recovery mode after a restore or failover.
@@ -200,12 +200,11 @@ impl Operation for JobEvents {
         // The reply may have been read between those two reads.
         let record = if commit_reply.is_some() { jobs::record(&context.pool, job).await? } else { record };
         let (status, wait) = (record.job.status, record.wait().cloned());
-        let looks_have_ended = record.later_looks().is_some_and(|looks| looks.next == store::ComingLook::Never);
         let needs_a_person = record.waits_for_a_person()
             || record.held
             || record.key_in_doubt()
             || wait.as_ref().is_some_and(|wait| wait.needs_a_person)
-            || (status == Status::OutcomeUnknown && looks_have_ended);
+            || Box::pin(record.waits_for_settling(&context.pool)).await?;
         let state = words::state(status, record.job.failure_reason);
         // Clients poll this route, so the rest of the delivery is read only once the job has come to rest.
         let summary = if status.is_terminal() || needs_a_person {

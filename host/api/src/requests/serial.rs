@@ -96,7 +96,8 @@ impl Operation for ShowSerial {
 
 /// Confirm the last serial number that may have reached the partner.
 ///
-/// After a restore, numbers wait for this. It can lower the counter, but not below a number that a file has had.
+/// After a restore, numbers wait for this. It can lower the counter, but not below the number of a file that the partner may
+/// have. The number of a file that they have refused as a whole can be used again.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StateSerial {
@@ -240,7 +241,7 @@ fn too_low(tenant: Uuid, highest: &NumberedDelivery, counting: Counting) -> Oper
         ""
     };
     let text = format!(
-        "{} keeps its number, and no number is used twice. Nothing was recorded. Enter {} or a higher \
+        "{} keeps its number, because the partner may have that file and has not refused it. Nothing was recorded. Enter {} or a higher \
          number.{otherwise}",
         called(highest),
         highest.serial

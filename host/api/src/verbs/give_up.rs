@@ -15,14 +15,14 @@ use super::execution::{self, Execution, Fields, Performed, answer, take};
 use crate::authorize::require_role;
 use crate::operation::{Context, Operation, Result};
 use crate::requests::fields::{Done, Words};
-use crate::requests::holds::{GiveUpJob, ReleaseTurn};
+use crate::requests::holds::{GiveUpJob, ReleaseTurn, giving_up_as};
 use crate::requests::owed::DismissJobs;
 use crate::route::Route;
 
 /// Abandon the unfinished parts of a file, set or run, and unblock later deliveries.
 ///
-/// An approver can use this to refuse a file that needs approval, which puts its rows on hold. One request handles up
-/// to 500 pieces.
+/// Giving up one file of an incomplete set gives up the set. An approver can use this to refuse a file that needs
+/// approval, which puts its rows on hold and leaves the delivery owed. One request handles up to 500 pieces.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GiveUp {
@@ -56,12 +56,13 @@ impl Operation for GiveUp {
                 let plan = self.of_expected_file(context).await?.ok_or(error)?;
                 return Ok(self.carry_out(context, plan).await?.finish());
             }
-            found => found?,
+            found => jobs::job_to_give_up(&context.pool, found?).await?,
         };
         let choice = match self.rows {
             Some(RowsDecision::Owed) => Some(RowsChoice::Owed),
+            Some(RowsDecision::AllOwed) => Some(RowsChoice::AllOwed),
             Some(RowsDecision::WrittenOff) => Some(RowsChoice::WrittenOff),
-            None if context.has_role(AccessRole::Operator) => None,
+            None if context.has_role(AccessRole::Operator) && !giving_up_as(context).refuses(&record, None) => None,
             Some(RowsDecision::Held) | None => Some(RowsChoice::Held),
         };
         let facts = Box::pin(record.facts(&context.pool, Reach::OpenPieces)).await?;

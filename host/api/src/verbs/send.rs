@@ -4,7 +4,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use waybill_operations::explain::{DeliveryState, Reach, Record};
-use waybill_operations::verbs::{build_for_approval, key_for_approval};
 use waybill_operations::{JobRef, OperationError, jobs, words};
 use waybill_rules::access::AccessRole;
 use waybill_rules::verbs::{self, Effect, Obstacle, Plan, Step};
@@ -110,6 +109,7 @@ impl Retry {
                 execution.lines.push(words::sentence(&sentence));
             }
         }
+        execution.lines.extend(record.note_on_refused_serial());
         execution.advise_run(record);
         Ok(execution.finish())
     }
@@ -124,15 +124,18 @@ impl Retry {
     ) -> Result<Done<Fields>> {
         let reason = execution::reason(self.reason.as_ref(), self.dry_run)?;
         match (step.effect, dry_run) {
-            (Effect::BuildForApproval, true) => {
-                answer("DryRun", "", json!({ "delivery_key": key_for_approval(&context.pool, &record.job).await? }))
-            }
-            (Effect::BuildForApproval, false) => {
-                let made = Box::pin(build_for_approval(&context.pool, &record.job, &context.by(), &reason.0)).await?;
+            (Effect::BuildForApproval, _) => {
+                // In the released form of this answer, `job` is the new job, and not the original.
+                let tried = self.replacement(step.subject, only_if_settled)?.replace(context, true).await?.about;
+                if dry_run {
+                    return answer("DryRun", "", json!({ "delivery_key": tried.delivery_key }));
+                }
+                let made = take(context, self.replacement(step.subject, only_if_settled)?).await?.about;
+                let sentence = format!("The new job has the same delivery key, {}.", tried.delivery_key);
                 answer(
                     "Created",
-                    &format!("The new job is {}.", made.delivery_key),
-                    json!({ "job": made.job, "delivery_key": made.delivery_key }),
+                    &sentence,
+                    json!({ "job": made.get("replacement"), "delivery_key": tried.delivery_key }),
                 )
             }
             (Effect::SendRowsOfRefusedFile | Effect::SendRefusedRows, _) => {

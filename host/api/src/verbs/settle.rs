@@ -29,7 +29,8 @@ pub struct Settle {
     pub reason: Option<String>,
     /// Where the evidence is: a ticket, an email, a log.
     pub evidence: Option<String>,
-    /// Overturn an outcome that is already recorded. This is possible only once.
+    /// Overturn an outcome that is already recorded. This is possible only once. A file that the partner has refused
+    /// can be settled as not delivered without it.
     #[serde(default)]
     pub anyway: bool,
     /// For a delivered job that turns out to have failed: `NotDelivered` (the default), `FinalNameOccupied` or `OriginalDelivered`.
@@ -72,15 +73,17 @@ impl Operation for Settle {
         } else {
             take(context, ReconcileJob { job, outcome, attempt, reason, evidence, dry_run }).await
         };
-        if facts.named.recorded_outcome.is_some() && !anyway {
+        if verbs::settle(&facts, outcome == Outcome::Completed, anyway).is_err() {
             execution.lines.push(wording::obstacle(verbs::Obstacle::OppositeRecorded).to_owned());
         }
         let owed = &execution.about.plan.sent;
-        execution
-            .lines
-            .extend((!owed.is_empty()).then(|| {
-                format!("The partner is owed {} again, which a later file can include.", wording::rows(owed))
-            }));
+        let how = if record.keeps_rows_after_failure() {
+            "They are left out of other files until you retry this one or give it up"
+        } else {
+            "A retry or a later file can include them"
+        };
+        let owed = (!owed.is_empty()).then(|| format!("The partner is owed {} again. {how}.", wording::rows(owed)));
+        execution.lines.extend(owed);
         if let Some(step) = execution.steps().first() {
             let sentence = execution.note(step, done)?;
             execution.lines.insert(0, sentence);

@@ -168,6 +168,12 @@ impl Actions<'_> {
     }
 }
 
+/// True if this person's give-up of a file that awaits an approval is a refusal.
+fn is_approver(visit: &Visit<'_>) -> bool {
+    let has = |role| visit.caller.grants.allow(role, visit.tenant);
+    !has(AccessRole::Operator) || (has(AccessRole::Approver) && !has(AccessRole::Admin))
+}
+
 const fn gives_up(action: &Action) -> bool {
     matches!(action, Action::GiveUp { .. } | Action::Dismiss(_) | Action::ReleaseTurn(_))
 }
@@ -218,9 +224,9 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::Approve { job, checksum: None, .. } => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
         Action::Approve { job, checksum: Some(ref checksum), by_second_person } => kept_files::approval(page.visit, shown, job.id, checksum, by_second_person),
         Action::ReleaseTurn(job) => Form::new::<GiveUp>(GIVE_UP, json!({ "job": job.id, "anyway": true })).reason(),
-        // An approver can only refuse, and the rows are then held.
-        Action::GiveUp { job, .. } if shown.awaits_approval && !page.visit.caller.grants.allow(AccessRole::Operator, page.visit.tenant) => super::rows::give_up(job.id, false).titled("Refuse"),
-        Action::GiveUp { job, has_rows } => super::rows::give_up(job.id, has_rows),
+        Action::GiveUp { job, .. } if shown.awaits_approval && is_approver(page.visit) => Form::new::<GiveUp>("Refuse", json!({ "job": job.id }))
+            .means("The file is not sent. Your name and reason go to the operators, and to whoever approves the next version.").reason(),
+        Action::GiveUp { job, has_rows } => super::rows::give_up(job.id, has_rows, shown.set.as_ref().is_some_and(|set| (1..set.files).contains(&set.delivered))),
         Action::Retry(job) if shown.pieces.is_some() => Form::new::<Retry>(RETRY, json!({ "job": job.id })).reason().with(rarely_needed(&cannot_upload)),
         Action::Retry(job) => Form::new::<Retry>(RETRY, json!({ "job": job.id })).reason(),
         Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => Form::new::<Retry>("Retry the refused rows", json!({ "job": job.id })).reason(),

@@ -152,12 +152,16 @@ pub(super) fn owed(destination: Uuid) -> Form {
     Form::new::<ListOwedRows>("List the owed rows", json!({ "destination": destination })).sent_on_opening()
 }
 
-pub(super) fn give_up(job: Uuid, has_rows: bool) -> Form {
-    let decisions = [
+/// `is_partial_set` says that some files of the job's set have arrived, and others have not.
+pub(super) fn give_up(job: Uuid, has_rows: bool, is_partial_set: bool) -> Form {
+    let mut decisions = vec![
         ("owed", "are still owed, and go into the next file"),
         ("written_off", "are written off, and will not be sent"),
         ("held", "are put on hold until their values change"),
     ];
+    if is_partial_set {
+        decisions.push(("all_owed", "are all owed, because the partner discards the files that have arrived"));
+    }
     Form::new::<GiveUp>("Give up", json!({ "job": job }))
         .means("Nothing more is sent for this delivery, and it stops blocking later jobs.")
         .reason()

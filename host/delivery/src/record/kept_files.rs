@@ -7,6 +7,7 @@ use waybill_attempt::{AttemptEnd, FilePlan, ReleaseReason};
 use waybill_plugin::{BuiltDelivery, OutgoingFile};
 use waybill_rules::job::status::FailureReason;
 use waybill_rules::keeping::KeptFile;
+use waybill_rules::refusal::ComparisonWithRefused;
 use waybill_rules::stored_text::SAME_CONTENT;
 use waybill_spool::{Spool, SpoolFile};
 use waybill_store::kept_files::{self, Keeping, KeptOutcome, StoredFile};
@@ -25,7 +26,9 @@ impl JobRecord {
             return Err(AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause });
         }
         let Some(kept) = self.conditions.fixed_file() else {
-            let compares_content = self.keeping.same_content_waits;
+            // If an approver refuses the file, the next one is told whether the content has changed.
+            let compares_content =
+                self.keeping.same_content_waits || self.keeping.approval || self.conditions.refusal().is_some();
             return Ok(FilePlan::Build {
                 compares_content,
                 may_keep: compares_content || self.keeping.stores_every_file(),
@@ -87,8 +90,14 @@ impl JobRecord {
         let mut reasons = Vec::from_iter(self.too_small.get().cloned());
         if let Some(digest) = built.given
             && let Some(earlier) = kept_files::note_content(&self.pool, self.job, self.attempt, digest).await?
+            && self.keeping.same_content_waits
         {
             reasons.push(format!("The file has {SAME_CONTENT} {} (job {}).", earlier.delivery_key, earlier.job));
+        }
+        // A file that is built again after a refusal always needs an approval.
+        if self.keeping.approval || self.conditions.refusal().is_some() || !reasons.is_empty() {
+            let refused = kept_files::compare_with_refused(&self.pool, self.job).await?;
+            reasons.splice(0..0, refused.iter().filter_map(ComparisonWithRefused::warning));
         }
         Ok((!reasons.is_empty()).then(|| reasons.join(" ")))
     }

@@ -42,6 +42,17 @@ pub(super) fn of_document(document: Option<&serde_json::Value>, observer: &str) 
     }
 }
 
+/// True if the latest observation could ask nothing, because the API has no status route or has given no id for it.
+pub(super) fn has_nothing_to_check(events: &[AttemptEvent]) -> bool {
+    let latest = events.iter().rev().filter_map(evidence).find_map(|found| found.look()?.look.clone());
+    latest.is_some_and(|look| match look.found {
+        Found::NotVisible { why } => {
+            why == evidence_codes::NO_STATUS_ROUTE.text || why == evidence_codes::NO_ID_YET.text
+        }
+        _ => false,
+    })
+}
+
 fn of_evidence(evidence: &Evidence, observer: &str) -> String {
     match evidence {
         Evidence::Baseline { look, temporary, acknowledgments, reported: _, contract } => {

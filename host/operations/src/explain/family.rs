@@ -7,6 +7,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
+use waybill_rules::refusal::UnapprovedFile;
 use waybill_rules::status::state::OtherFiles;
 use waybill_store::adopted_files::BlockingFile;
 use waybill_store::answers::summaries::Standing;
@@ -30,8 +31,10 @@ pub struct Family {
     /// The files under a reused name on which these jobs failed, newest first.
     blocking_files: Vec<BlockingFile>,
     standings: Standings,
-    /// Read only if all jobs have ended without completing.
+    /// Read only if all jobs have ended without completing, or one of them is canceled.
     other_files: OtherFiles,
+    /// The original is canceled, and may be replaced because its file was not approved.
+    can_be_rebuilt: bool,
 }
 
 /// What the other jobs of a delivery key add to the explanation of one job.
@@ -87,13 +90,16 @@ impl Family {
         let sent: Vec<_> = jobs.iter().filter(|job| job.delivery_authorized_at.is_some()).map(|job| job.id).collect();
         let standings = Standings::read(pool, &sent).await?;
         // These are read after the jobs, so that a file which was sent just before the last job ended is not missed.
-        let other_files = if jobs.iter().all(|job| job.status.is_terminal() && job.status != Status::Completed) {
+        let has_ended = jobs.iter().all(|job| job.status.is_terminal() && job.status != Status::Completed);
+        let (mut other_files, mut unapproved) = (OtherFiles::default(), UnapprovedFile::default());
+        if has_ended || jobs.iter().any(|job| job.status == Status::Canceled) {
             let conditions = store::job_conditions(pool, job.id).await?;
-            OtherFiles { set: conditions.set, pieces: conditions.pieces }
-        } else {
-            OtherFiles::default()
-        };
-        Ok(Self { jobs, events, arrivals, outlook, blocking_files, standings, other_files })
+            unapproved = conditions.unapproved_file.unwrap_or_default();
+            let has_separate_retry = unapproved.separate_retry.is_some();
+            other_files = OtherFiles { set: conditions.set, pieces: conditions.pieces, has_separate_retry };
+        }
+        let can_be_rebuilt = unapproved.original_can_be_rebuilt;
+        Ok(Self { jobs, events, arrivals, outlook, blocking_files, standings, other_files, can_be_rebuilt })
     }
 
     #[cfg(test)]
@@ -161,9 +167,10 @@ impl Family {
         self.blocking_files.first().filter(|file| file.adopted_by.is_some())
     }
 
-    /// True if the original's state allows a replacement, or the file that it failed on was adopted.
+    /// True if the original's state allows a replacement, its file was not approved, or the file that it failed on was adopted.
     pub fn is_replaceable(&self, original: &Job) -> bool {
         original.status.is_replaceable(original.failure_reason)
+            || self.can_be_rebuilt
             || self.blocking_file(original).is_some_and(|file| file.adopted_by.is_some())
     }
 

@@ -17,15 +17,14 @@ const NAME: usize = 200;
 /// The most files that a sentence names.
 const MOST_NAMED: usize = 10;
 
-pub(super) const PARTLY_DELIVERED: &str = "The partner may have only part of the set. Agree with them on what to do \
-     with those files before you create a new job.";
+pub(super) const PARTLY_DELIVERED: &str = "The partner may have only part of the set. Ask whether they process or \
+     discard those files, and then give the set up. Do not create a new job before that.";
 
 pub(super) const CANNOT_BE_COMPLETED: &str = "Ask the partner to discard the files that have arrived, and give this set up. Only then create a new job. If the query has a `row_key`, first resend the rows of the discarded files.";
 
 /// The same for a set with a ledger, where a new job leaves out the rows that have arrived.
-pub(super) const REST_CAN_FOLLOW: &str = "This set cannot be completed. Give it up and keep its rows owed, so that \
-     the next delivery includes the rows that did not arrive. If the partner \
-     discards a file that did arrive, resend its rows too.";
+pub(super) const REST_CAN_FOLLOW: &str = "This set cannot be completed. Ask the partner whether they process or \
+     discard the files that have arrived. Then give the set up, with only the other rows owed, or with all rows owed.";
 
 /// The story of a job. If it is the job of a set, the story tells of all files.
 pub(super) fn story(record: &Record) -> Story {
@@ -102,7 +101,10 @@ pub(super) fn remark(conditions: &Conditions) -> Option<String> {
     let all = set.files.len();
     Some(if set.is_member() {
         let key = bounded(&set.files.last()?.delivery_key, NAME);
-        format!("It is file {} of the set “{key}”. {}", set.place, set.progress())
+        match set.place {
+            0 => format!("The set “{key}” was built again without this file."),
+            place => format!("It is file {place} of the set “{key}”. {}", set.progress()),
+        }
     } else if set.missing().is_none() {
         format!("That is the last file of a set. All {all} files were delivered: {}.", names(set, |_| true))
     } else if is_forgotten(set) {

@@ -32,6 +32,9 @@ pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
     remarks.extend(
         issuer.map(|author| format!("The approver's token was issued by the job's author, {}.", bounded(author, NAME))),
     );
+    // While a file awaits an approval, the reason for that wait says this already.
+    let earlier = conditions.refusal().filter(|_| approver.is_some());
+    remarks.extend(earlier.map(|refusal| refusal.sentence("an earlier version")));
     remarks.extend(conditions.reference.iter().map(|word| format!("Its reference is {}.", bounded(word, NAME))));
     remarks.extend(reply_fields(conditions).map(|fields| format!("The partner's API gave it the {fields}.")));
     remarks.extend(

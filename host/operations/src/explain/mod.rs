@@ -313,6 +313,50 @@ impl Record {
         self.job.status == Status::OutcomeUnknown && answer.is_some_and(|answer| answer.kind.is_against())
     }
 
+    /// True if its outcome is unknown, and neither a later check nor an answer that is still awaited can settle it.
+    fn needs_settling(&self) -> bool {
+        let has_ended = self.later_looks().is_some_and(|looks| looks.next == store::ComingLook::Never);
+        let is_blind = evidence::has_nothing_to_check(self.family.events(self.job.id))
+            && self.partner.awaited.is_none_or(|awaited| awaited.over);
+        self.job.status == Status::OutcomeUnknown && (has_ended || is_blind || self.waits_for_a_person())
+    }
+
+    /// True if only a person can settle the outcome of this job, or of a file that it waits for.
+    pub async fn waits_for_settling(&self, pool: &Pool) -> Result<bool, StoreError> {
+        if self.job.status != Status::Queued {
+            return Ok(self.needs_settling());
+        }
+        let Conditions { set, order, pieces, .. } = &self.conditions;
+        let member = set.as_ref().and_then(|set| set.missing()).map(|file| (file.job, file.status));
+        let ahead = order.as_ref().and_then(|order| order.ahead.as_ref()).map(|ahead| (ahead.job, ahead.status));
+        let unknown = member.into_iter().chain(ahead).filter(|(_, status)| *status == Status::OutcomeUnknown);
+        let pieces = pieces.iter().filter(|pieces| pieces.under_way == 0 && pieces.unknown > 0);
+        let pieces = pieces.flat_map(|pieces| &pieces.problems).map(|piece| piece.job);
+        let awaited: Vec<_> = unknown.map(|(job, _)| job).chain(pieces).collect();
+        for id in awaited {
+            if let Some(job) = store::find_job(pool, id).await?
+                && Box::pin(Self::read_alone(pool, job)).await?.needs_settling()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// How to give the number of a file that the partner has refused to the next one.
+    pub fn note_on_refused_serial(&self) -> Option<String> {
+        let is_single = self.conditions.set.is_none() && self.conditions.resends.is_none();
+        let is_open = self.job.status == Status::Completed && self.is_refused() && self.needs_person();
+        let serial = self.conditions.serial.filter(|serial| *serial > 0 && is_single && is_open)?;
+        let tenant = self.tenant_option.as_ref().map(|name| format!(" --tenant {name}")).unwrap_or_default();
+        Some(format!(
+            "The next file gets a new serial number. If the partner expects the number {serial} again, first run \
+             `waybill partner serial {}{tenant} --last {} --reason WHY`.",
+            self.destination_name(),
+            serial - 1
+        ))
+    }
+
     /// When the next look is due. `None` if nothing of the job can be at the partner.
     pub fn later_looks(&self) -> Option<LaterLooks> {
         self.partner.later_looks
@@ -406,7 +450,6 @@ impl Story {
         let mut story = file_set::story(record);
         story.status = rows::notes(record, true).iter().fold(story.status, |text, note| text + " " + note);
         story.notes.extend(rows::notes(record, false));
-        story.recommended = Recommendation::or_unblock(story.recommended, record);
         pieces::tell_run(record, story)
     }
 

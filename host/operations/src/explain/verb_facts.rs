@@ -3,14 +3,14 @@
 use serde_json::Value;
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
-use waybill_rules::job::status::Status;
+use waybill_rules::file_set::FileSet;
+use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::verbs::{Arrival, Delivery, File, Refusal, Rows, Stakes, Sum};
 use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::FateOfRows;
 use waybill_store::{self as store, Pool, RegisteredTerms, StoreError};
 
-use super::{DeliveryState, Record, Story, file_set};
-use crate::action::Action;
+use super::{AnswerKind, DeliveryState, Record, file_set, kept_file, partly_accepted};
 
 /// How much of a delivery is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Record {
             let Some(other) = store::find_job(pool, id).await? else { continue };
             beneath.push(Box::pin(Self::read_alone(pool, other)).await?.file(pool, terms.as_ref(), reach).await?);
         }
-        let is_member = set.is_some_and(waybill_rules::file_set::FileSet::is_member);
+        let is_member = set.is_some_and(FileSet::is_member);
         let siblings = if is_member { std::mem::take(&mut beneath) } else { Vec::new() };
         let is_enabled = self.destination.as_ref().is_some_and(|state| state.enabled);
         Ok(Delivery {
@@ -59,6 +59,7 @@ impl Record {
                 && self.withholds_rows()
                 && self.delivery().state.has_ended_undelivered()
                 && self.state_with_rows() == Some(FileState::RowsRefused),
+            delivered_files: set.filter(|_| self.stops_its_set()).map(FileSet::delivered_part).unwrap_or_default(),
             is_retired: !is_enabled && crate::destinations::is_retired(pool, job.destination).await?,
             has_next_run: is_enabled
                 && terms.is_some_and(|terms| terms.rules.pointer("/schedules/0").is_some())
@@ -87,14 +88,7 @@ impl Record {
     }
 
     async fn file(&self, pool: &Pool, terms: Option<&RegisteredTerms>, reach: Reach) -> Result<File, StoreError> {
-        let (job, story, refusal) = (&self.job, Story::of_own_file(self), self.refusal());
-        let recommended = story.recommended.iter().filter_map(|one| one.action.as_ref());
-        let offers: Vec<_> = recommended
-            .chain(story.next.iter().filter_map(|step| step.action.as_ref()))
-            .chain(&story.way_out)
-            .collect();
-        let offered =
-            offers.iter().find_map(|action| if let Action::Replace { job, .. } = action { Some(job.id) } else { None });
+        let (job, state, refusal) = (&self.job, self.delivery().state, self.refusal());
         let with_unsent = (reach != Reach::Advice || self.was_not_approved()) && self.conditions.resends.is_none();
         let mut rows = Stakes::default();
         if let Some(known) = &self.rows {
@@ -106,7 +100,7 @@ impl Record {
         Ok(File {
             job: job.id,
             name: job.delivery_key.clone(),
-            arrival: match story.delivery.state {
+            arrival: match state {
                 DeliveryState::Delivered => Arrival::Delivered,
                 DeliveryState::UnderWay => Arrival::UnderWay,
                 state if state.is_undelivered_so_far() && !is_in_doubt => Arrival::NotDelivered,
@@ -114,18 +108,17 @@ impl Record {
             },
             recorded_outcome: matches!(job.status, Status::Completed | Status::Failed)
                 .then_some(job.status == Status::Completed),
-            // The request knows best why a single failed job cannot be replaced.
-            replaceable: offered
-                .or((job.status == Status::Failed && self.conditions.piece_of.is_none()).then_some(job.id)),
+            replaceable: self.job_to_replace(),
             is_kept: self.conditions.replacement_has_file || self.conditions.upload.is_some(),
             was_not_approved: self.was_not_approved(),
             refusal,
+            is_refused_by_partner: self.is_refused()
+                && !self.family.standing_of_file(job).is_some_and(|one| one.is_disputed || one.was_accepted),
             was_accepted: refusal == Some(Refusal::WholeFile) && self.was_accepted(),
             is_before_loss: refusal == Some(Refusal::WholeFile)
                 && self.rows.as_ref().is_some_and(|rows| rows.is_before_loss),
             has_fixed_name: terms.is_some_and(|terms| self.has_fixed_name(terms)),
-            is_only_a_problem: story.delivery.state != DeliveryState::AwaitsStandingOrder
-                && offers.iter().any(|action| matches!(action, Action::Dismiss(_))),
+            is_only_a_problem: state != DeliveryState::AwaitsStandingOrder && self.is_only_a_problem(),
             has_ledger: self.withholds_rows(),
             has_only_stuck_rows: self.state_with_rows() == Some(FileState::RowsOwed),
             contents: self.contents(),
@@ -147,16 +140,50 @@ impl Record {
         }
     }
 
+    /// The job that a replacement would name.
+    fn job_to_replace(&self) -> Option<Uuid> {
+        let (job, family, conditions) = (&self.job, &self.family, &self.conditions);
+        let original = family.original(job);
+        // A set can be completed only under its names, so its files are retried once a stranger's file is removed.
+        let waits_for_name = conditions.set.is_some() && job.failure_reason == Some(FailureReason::FinalNameOccupied);
+        let is_replaceable = (family.is_replaceable(original) || waits_for_name)
+            && family.holder(original.id).is_none()
+            && conditions.bars_replacement().is_none()
+            && self.purged_at.is_none()
+            && !kept_file::is_superseded(job, conditions)
+            && partly_accepted::job_in(family).is_none();
+        // The request knows best why a single failed job cannot be replaced.
+        let is_single_failure = job.status == Status::Failed && conditions.piece_of.is_none();
+        is_replaceable.then_some(original.id).or(is_single_failure.then_some(job.id))
+    }
+
+    /// True if it needs a person, although nothing of it can still be sent, blocks later jobs or is owed.
+    pub(super) fn is_only_a_problem(&self) -> bool {
+        self.needs_person()
+            && self.job.status.is_terminal()
+            && !(self.held || self.holds_up() || self.has_undecided_rows() || self.stops_its_set())
+    }
+
+    /// True if the job belongs to an incomplete set, and its own file is neither in doubt nor disputed. Giving it up then
+    /// means giving up the set.
+    pub(crate) fn stops_its_set(&self) -> bool {
+        let Some(set) = &self.conditions.set else { return false };
+        let is_disputed = self.partner.alert.is_some()
+            || self.partner.answer.as_ref().is_some_and(|answer| {
+                answer.contradicts_the_record || !matches!(answer.kind, AnswerKind::Received | AnswerKind::Accepted)
+            });
+        let is_in_doubt = self.rows.as_ref().is_some_and(|rows| rows.fate == FateOfRows::InDoubt);
+        set.place > 0
+            && set.missing().is_some_and(|missing| match self.delivery().state {
+                DeliveryState::Delivered => set.is_member() && (missing.status == Status::Failed || set.has_ended()),
+                DeliveryState::Unknown | DeliveryState::Found => false,
+                _ => !is_in_doubt,
+            })
+            && !is_disputed
+    }
+
     pub(super) fn was_not_approved(&self) -> bool {
-        let conditions = &self.conditions;
-        let is_own = conditions.set.as_ref().is_none_or(|set| !set.is_member() && !set.has_begun);
-        self.job.status == Status::Canceled
-            && !self.key_in_doubt()
-            && is_own
-            && (conditions.upload.is_none() && conditions.resends.is_none())
-            && self.family.arrivals().next().is_none()
-            && conditions.keeping.approval
-            && conditions.kept.as_ref().is_some_and(|kept| kept.approved_by.is_none())
+        self.conditions.must_be_rebuilt() && !self.key_in_doubt()
     }
 
     /// True of a piece whose name, by the pattern in force, follows from its value alone.
@@ -198,6 +225,11 @@ impl Record {
     /// True if a query uses `:period_start`, so that a later run would not find this job's rows.
     pub fn depends_on_period(&self) -> bool {
         self.rows.as_ref().is_some_and(|rows| rows.depends_on_period)
+    }
+
+    /// True of a piece and of a file of a set, whose rows go into no other file until it is given up.
+    pub const fn keeps_rows_after_failure(&self) -> bool {
+        self.conditions.piece_of.is_some() || self.conditions.set.is_some()
     }
 
     pub fn sends_changes(&self) -> bool {

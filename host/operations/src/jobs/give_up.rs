@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::verbs::{Delivery, Obstacle, Refusal};
-use waybill_store::answers::summaries::Standing;
-use waybill_store::order::{self, TurnRelease};
+use waybill_store::order;
 use waybill_store::owed::problems::{self, DismissalOutcome, FileState};
 use waybill_store::rows::decisions::{self, RowsDecision};
 use waybill_store::rows::of_job::FateOfRows;
@@ -16,14 +15,14 @@ use waybill_store::rows::owed::WhyOwed;
 use waybill_store::{self as store, Pool};
 
 use super::cancel::{CancelRequest, cancel};
+use super::give_up_text::{delivered_part, effect, question, serial_after, unexplained};
 use super::held::require_released;
 use super::read::{find, record};
 use crate::action::{Action, Input, JobRef};
 use crate::error::{OperationError, RefusalKind};
-use crate::explain::{DeliveryState, Reach, Record};
+use crate::explain::{self, DeliveryState, Reach, Record};
 use crate::message::Message;
 use crate::verbs::wording;
-use crate::words::counted;
 
 /// How long it waits for a running job to stop, or for the rest of a set to end.
 const END_WITHIN: Duration = Duration::from_secs(15);
@@ -31,9 +30,28 @@ const END_WITHIN: Duration = Duration::from_secs(15);
 pub struct GiveUpRequest {
     pub rows: Option<RowsDecision>,
     pub dry_run: bool,
-    /// Otherwise the person is an approver, who may only refuse a file that awaits an approval.
-    pub is_operator: bool,
+    pub role: GivingUpAs,
     pub cancel: CancelRequest,
+}
+
+/// The roles of a person who gives a delivery up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GivingUpAs {
+    /// An operator closes the delivery.
+    Operator,
+    /// An approver can only refuse a file that awaits an approval, which leaves the delivery owed.
+    Approver,
+    Both,
+}
+
+impl GivingUpAs {
+    /// True if giving up this job is an approver's refusal. A person with both roles acts as an operator by deciding about the rows.
+    pub fn refuses(self, found: &Record, rows: Option<RowsDecision>) -> bool {
+        self != Self::Operator
+            && found.job.status == Status::Queued
+            && found.conditions.file_to_approve().is_some()
+            && rows.is_none_or(|rows| rows == RowsDecision::Held)
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -59,48 +77,69 @@ pub async fn undecided_rows(pool: &Pool, job: &Job) -> Result<Option<Message>, O
     }))
 }
 
-fn is_about_refusals(found: &Record, facts: &Delivery) -> bool {
+pub(super) fn is_about_refusals(found: &Record, facts: &Delivery) -> bool {
     (found.job.status == Status::Completed || facts.has_only_refusals_left()) && !facts.refused().is_empty()
+}
+
+/// The record of the job that giving up `found` is about. For a file of an incomplete set, that is the job of the set.
+pub async fn job_to_give_up(pool: &Pool, found: Record) -> Result<Record, OperationError> {
+    let is_own_decision = explain::awaits_approval(&found.job, &found.conditions) || !found.stops_its_set();
+    let set = found.conditions.set.as_ref().filter(|set| set.is_member() && !is_own_decision);
+    match set.and_then(|set| set.files.last()) {
+        Some(last) => record(pool, JobRef { tenant: found.job.tenant, id: last.job }).await,
+        None => Ok(found),
+    }
 }
 
 /// Returns what was decided, and the sentences that say so.
 pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Result<(GivenUp, String), OperationError> {
     let mut found = record(pool, named).await?;
-    if found.delivery().job != named.id {
-        found = record(pool, JobRef { id: found.delivery().job, ..named }).await?;
+    // Among jobs that have all ended without a delivery, the latest one has the delivery's problem.
+    let has_ended = found.delivery().state.has_ended_undelivered() && found.conditions.refusal().is_some();
+    let deciding = found.family.jobs().first().filter(|_| has_ended).map_or(found.delivery().job, |latest| latest.id);
+    if deciding != named.id {
+        found = record(pool, JobRef { id: deciding, ..named }).await?;
     }
-    let job = JobRef::from(&found.job);
+    let found = job_to_give_up(pool, found).await?;
     require_released(pool, &found.job).await?;
-    let conditions = store::job_conditions(pool, job.id).await?;
-    let is_refusal = found.job.status == Status::Queued && conditions.file_to_approve().is_some();
-    if !(request.is_operator || (is_refusal && request.rows.is_none_or(|rows| rows == RowsDecision::Held))) {
+    if request.role.refuses(&found, request.rows) {
+        return Box::pin(super::refuse::refuse(pool, &found, request)).await;
+    } else if request.role == GivingUpAs::Approver {
         let text = "An approver can only refuse a file that needs approval, with its rows set to `held`. Anything else \
              needs the role operator.";
         return Err(OperationError::refused(RefusalKind::Forbidden, "Forbidden", Message::new(text)));
     }
+    Box::pin(close(pool, &found, request)).await
+}
+
+/// An operator ends the delivery, decides about its rows, and unblocks later jobs.
+async fn close(pool: &Pool, found: &Record, request: &GiveUpRequest) -> Result<(GivenUp, String), OperationError> {
+    let (job, conditions) = (JobRef::from(&found.job), &found.conditions);
     // A decision about a run covers only the rows that are in none of its pieces.
     let pieces = conditions.pieces.as_ref().filter(|_| found.state_with_rows() != Some(FileState::RowsOwed));
     if pieces.is_some_and(|pieces| {
-        !pieces.problems.is_empty() || request.rows.is_some_and(|rows| rows != RowsDecision::Owed)
+        !pieces.problems.is_empty()
+            || request.rows.is_some_and(|rows| matches!(rows, RowsDecision::WrittenOff | RowsDecision::Held))
     }) {
         found.refuse_run()?;
     }
     // The rows of a resend that has not left are those of the first copy, and stay as they are.
     let has_own_rows = conditions.resends.is_none() || found.job.status == Status::Completed;
     let facts = Box::pin(found.facts(pool, Reach::OwnFiles)).await?;
-    let asked = request.rows.or((!request.is_operator).then_some(RowsDecision::Held));
-    let decision = checked_decision(&found, &facts, if has_own_rows { asked } else { Some(RowsDecision::Owed) })?
-        .filter(|_| has_own_rows);
-    let given_up = GivenUp { job, dry_run: request.dry_run, decision, rows: facts.at_stake().count };
-    let mut effect = decision.map(|decision| effect(&found, &facts, decision)).unwrap_or_default();
-    if decision.is_some()
-        && conditions.set.as_ref().is_some_and(|set| set.has_begun)
-        && found.job.status != Status::Completed
-        && !is_about_refusals(&found, &facts)
-    {
-        effect += " Rows in the delivered files of this set count as sent. If the partner discards an incomplete set, \
-             send them again with `waybill row resend --job`.";
+    let asked = if has_own_rows { request.rows } else { Some(RowsDecision::Owed) };
+    let decision = checked_decision(found, &facts, asked)?.filter(|_| has_own_rows);
+    let resends_rows = decision == Some(RowsDecision::AllOwed);
+    let is_about_refusals = is_about_refusals(found, &facts) && !resends_rows;
+    let mut rows = if resends_rows && facts.has_only_refusals_left() { 0 } else { facts.at_stake().count };
+    let mut effect =
+        decision.filter(|_| rows > 0 || !resends_rows).map(|one| effect(found, &facts, one)).unwrap_or_default();
+    if !is_about_refusals {
+        effect += &delivered_part(&facts, resends_rows);
     }
+    if resends_rows {
+        rows += facts.named.rows.unconfirmed.count;
+    }
+    let given_up = GivenUp { job, dry_run: request.dry_run, decision, rows };
     if let Some(pieces) = pieces {
         effect = format!(" So far: {}. The rows of the other pieces are still owed.", pieces.in_short());
     }
@@ -109,12 +148,12 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
         return Ok((given_up, format!("Nothing was changed. This would give the delivery up.{effect}")));
     }
     let (by, reason) = (&request.cancel.by, request.cancel.reason.as_deref().unwrap_or_default());
-    if is_about_refusals(&found, &facts) {
+    if is_about_refusals {
         let problem = JobRef {
             id: conditions.set.as_ref().and_then(|set| set.files.last()).map_or(job.id, |own| own.job),
             ..job
         };
-        write_off_refusals(pool, problem, &found, &facts, (by, reason)).await?;
+        write_off_refusals(pool, problem, found, &facts, (by, reason)).await?;
         let first = if facts.has_only_refusals_left() {
             "The set was already given up."
         } else {
@@ -128,7 +167,9 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
         decisions::hold_rows_of(pool, job.id, false).await?;
     }
     ended?;
-    if let Some(decision) = decision {
+    // These rows stay on hold until all are released, so that no build takes only some of them.
+    while resends_rows && decisions::release_unconfirmed(pool, job.id, by, reason).await? {}
+    if let Some(decision) = if resends_rows { Some(RowsDecision::Owed) } else { decision } {
         let only_stuck = found.state_with_rows() == Some(FileState::RowsOwed);
         while decisions::decide_rows_of(pool, job.id, decision, only_stuck, by, reason).await? {}
     }
@@ -183,10 +224,10 @@ fn checked_decision(
     let refuse = |code, text: &str| {
         Err(OperationError::conflict(code, Message::new(text).see(Action::Explain((&found.job).into()))))
     };
-    let is_in_doubt = found
-        .rows
-        .as_ref()
-        .is_some_and(|rows| rows.fate == FateOfRows::InDoubt || rows.owed.state == Some(FileState::Unknown));
+    let is_in_doubt = found.rows.as_ref().is_some_and(|rows| {
+        (rows.fate == FateOfRows::InDoubt && found.job.status != Status::Completed)
+            || rows.owed.state == Some(FileState::Unknown)
+    });
     if is_in_doubt
         || found.job.status == Status::Delivering
         || matches!(found.delivery().state, DeliveryState::Unknown | DeliveryState::Found)
@@ -206,12 +247,21 @@ fn checked_decision(
             "The file is delivered, and none of the rows in it is owed. There is nothing to give up.",
         );
     }
+    let has_unconfirmed_rows = !facts.delivered_files.is_empty() && !facts.named.rows.unconfirmed.is_empty();
+    let decision = match decision {
+        Some(RowsDecision::AllOwed) if !has_unconfirmed_rows => Some(RowsDecision::Owed),
+        Some(RowsDecision::AllOwed) if found.rows.as_ref().is_some_and(|rows| rows.is_before_loss) => {
+            return refuse("BeforeLoss", crate::standing::AFTER_A_LOSS);
+        }
+        Some(RowsDecision::AllOwed) => return Ok(decision),
+        other => other,
+    };
     if !found.withholds_rows() {
         return Ok(decision.filter(|_| rows > 0));
     }
     let is_known = found.rows.as_ref().is_some_and(|rows| rows.owed.is_known);
     match (decision, is_about_refusals(found, facts).then(|| Action::Retry((&found.job).into()))) {
-        (None, None) if is_known && rows == 0 => Ok(None),
+        (None, None) if is_known && rows == 0 && !has_unconfirmed_rows => Ok(None),
         (None, _) => Err(OperationError::conflict(
             "RowsOwed",
             question(found, facts).text(" Choose with ").input(Input::Rows).text("."),
@@ -236,64 +286,6 @@ fn checked_decision(
         }
         (Some(_), _) => Ok(decision),
     }
-}
-
-fn subject(found: &Record, facts: &Delivery) -> String {
-    let rows = facts.at_stake();
-    if rows.is_empty() && !found.rows.as_ref().is_some_and(|rows| rows.owed.is_known) {
-        return "the rows that are due".to_owned();
-    }
-    counted(rows.count, if is_about_refusals(found, facts) { "refused row" } else { "row" }) + &wording::sums(&rows)
-}
-
-fn question(found: &Record, facts: &Delivery) -> Message {
-    Message::new(format!(
-        "Nothing was changed. Is the partner still owed {}? Use `owed` to send them in the next file, \
-         `written-off` to leave them unsent (for example, if they were paid by hand), or `held` to put them on \
-         hold until their values change.{}",
-        subject(found, facts),
-        unexplained(found.family.standing(&found.job).as_ref())
-    ))
-}
-
-/// What giving up means for refusals that the partner has not named. It is empty, or begins with a blank.
-pub fn unexplained(standing: Option<&Standing>) -> &'static str {
-    if standing.is_some_and(|standing| standing.counts_disagree || standing.refused_groups > 0) {
-        " The partner may be missing other rows that they did not name. Once the delivery is given up, those rows \
-         are not sent again, you get no reminder, and the balance counts them as unconfirmed. Ask the partner, and \
-         send the missing rows with `waybill row resend`."
-    } else {
-        ""
-    }
-}
-
-fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -> String {
-    let owed = found.rows.as_ref().map(|rows| rows.owed.clone()).unwrap_or_default();
-    let rows = subject(found, facts);
-    let mut text = match decision {
-        RowsDecision::Owed => return format!(" Still owed, for the next file whose query returns them: {rows}."),
-        RowsDecision::WrittenOff => format!(" Written off, and excluded from later files: {rows}."),
-        RowsDecision::Held if found.waits_for_a_person() => {
-            format!(" On hold until an operator retries the file, or their values change: {rows}.")
-        }
-        RowsDecision::Held => {
-            format!(" On hold until their values change, or you mark them as owed or written off: {rows}.")
-        }
-    };
-    if owed.counts.contains_key(&WhyOwed::OnItsWay) {
-        text += " Some are in a later file, which may already have been sent.";
-    }
-    let taken: u64 = found.rows.iter().flat_map(|rows| &rows.queries).map(|one| one.taken).sum();
-    if found.job.status != Status::Completed && taken > facts.at_stake().count {
-        text += " Its other rows are not affected, and may have arrived in later files.";
-    }
-    if owed.surplus > 0 {
-        text += &format!(" Still owed, because they were not in its file: {}.", counted(owed.surplus, "row"));
-    }
-    if !owed.is_known {
-        text += " The build was interrupted, so rows that it had not read still go into the next file.";
-    }
-    text
 }
 
 /// Stops the delivery, waits until it has ended, and closes its problem.
@@ -345,18 +337,4 @@ async fn end(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result<(), Op
         }
     }
     Ok(())
-}
-
-/// What a release means for the job's serial number. It is empty, or begins with a blank.
-pub fn serial_after(release: &TurnRelease) -> String {
-    match release.serial {
-        None => String::new(),
-        Some(serial) if release.given_back && release.has_periods => {
-            format!(" Its serial number, {serial}, goes to the next job, unless the counter restarts first.")
-        }
-        Some(serial) if release.given_back => format!(" The next job gets its number, {serial}."),
-        Some(serial) => format!(
-            " The number {serial} is not used again, because the partner may have a file with that number or a later one. Tell them that it may be missing."
-        ),
-    }
 }

@@ -370,6 +370,7 @@ impl JobSummary {
         Self {
             destination_name: around.destination_name.clone(),
             file_state: around.file_state.map(|stored| stored.0),
+            reason: around.refusal.as_ref().map(|refusal| refusal.sentence("it")).or(self.reason),
             pieces: around.pieces.as_deref().cloned().map(Box::new),
             awaits_approval: conditions.is_some_and(|conditions| explain::awaits_approval(job, conditions)),
             rows: around

@@ -4,6 +4,7 @@ use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
+use waybill_store::rows::decisions::{self, RowsDecision};
 use waybill_store::{self as store, NewReplacement, OpenAttempt, Pool, ReplacementRefused, StoreError};
 
 use super::read::{find, not_found};
@@ -94,6 +95,10 @@ pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Resul
         .replaces
         .map(|original| format!("{} is itself a retry, so the original job is retried: {original}.", job.id));
     notes.splice(0..0, note.clone());
+    if conditions.must_be_rebuilt() && !request.dry_run && !request.reason.trim().is_empty() {
+        // The new file must be able to take the rows that the refusal has put on hold.
+        while decisions::decide_rows_of(pool, job.id, RowsDecision::Owed, false, &request.by, &request.reason).await? {}
+    }
     create(pool, &job, &family, original, request, notes).await.map_err(|mut error| {
         if let (OperationError::Refused(refusal), Some(note)) = (&mut error, note) {
             refusal.message = refusal.message.clone().text(format!("\n{note}"));

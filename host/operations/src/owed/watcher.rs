@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use waybill_rules::job::model::Job;
+use waybill_rules::job::status::Status;
 use waybill_rules::zone::Zone;
 use waybill_store::owed::problems::{self, FileState, Unannounced};
 use waybill_store::owed::{conditions, expected_files, findings, incidents};
@@ -86,7 +87,7 @@ impl Watcher {
         Ok(())
     }
 
-    /// The sentence leaves the installation by mail and chat, so it never has a value of a row.
+    /// The sentence leaves the installation by mail and chat, so it quotes no value of a row, and no person but an approver.
     async fn cause(&self, problem: &Unannounced, job: Option<&Job>) -> Result<String, StoreError> {
         let own = match (job, problem.due_at) {
             (Some(_), _) if problem.state.0 == FileState::Overdue => None,
@@ -96,6 +97,9 @@ impl Watcher {
             }
             (Some(job), _) if problem.state.0 == FileState::RowsOwed => {
                 super::day::owed_rows(&self.pool, problem.state.0, Some(job.id)).await?
+            }
+            (Some(job), _) if job.status == Status::Canceled && problem.state.0 == FileState::Rejected => {
+                store::job_conditions(&self.pool, job.id).await?.refusal().map(|refusal| refusal.sentence("it"))
             }
             (Some(job), _) => {
                 let of_job = explain::cause_without_values(job, &store::events_of(&self.pool, job.id).await?);

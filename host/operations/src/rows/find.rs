@@ -240,6 +240,9 @@ fn carried(carrier: &Carrier) -> RowEvent {
         None => format!("the file of the delivery “{}”", carrier.delivery_key),
     };
     let (state, sentence) = match (carrier.status.as_str(), carrier.fate) {
+        _ if carrier.is_unconfirmed => {
+            (RowState::Unknown, format!("It is unconfirmed: {file} has arrived, but the rest of its set has not."))
+        }
         ("Completed", _) if carrier.is_resend => (RowState::Delivered, format!("It was resent in {file}.")),
         ("Completed", _) => (RowState::Delivered, format!("It was delivered in {file}.")),
         (_, Fate::Arrived | Fate::InDoubt) => {

@@ -10,6 +10,7 @@ use crate::file_set::FileSet;
 use crate::job::facts::Sha256;
 use crate::keeping::{FirstDelivery, KeepingRules, KeptFile, Resend, Upload};
 use crate::pieces::{Pieces, RunStep};
+use crate::refusal::{ApproverRefusal, UnapprovedFile};
 use crate::rows::RowConditions;
 use crate::zone::Zone;
 
@@ -37,6 +38,8 @@ pub struct Conditions {
     #[serde(default)]
     pub keeping: KeepingRules,
     pub kept: Option<KeptFile>,
+    /// Present if a job of the delivery was canceled.
+    pub unapproved_file: Option<UnapprovedFile>,
     /// The word by which the partner quotes the file, such as a message id.
     pub reference: Option<String>,
     /// What an API has replied about the job. Policy does not get it.
@@ -88,14 +91,19 @@ impl Conditions {
             .released_by
             .as_ref()
             .map(|who| format!("The job cannot be retried, because {who} let later jobs go ahead without it."));
-        let why = if self.set.as_ref().is_some_and(FileSet::has_ended) {
+        let why = if self.must_be_rebuilt() {
+            None
+        } else if self.set.as_ref().is_some_and(FileSet::has_ended) {
             Some("The job cannot be retried, because its set of files has ended.")
         } else if self.replacement_has_file {
             None
         } else if self.piece_of.is_some() {
             Some("This piece can no longer be sent as it was built, so it cannot be retried.")
         } else if self.cannot_be_built() {
-            Some("The job cannot be retried, because its file is no longer stored.")
+            Some(
+                "The job cannot be retried, because its file is no longer stored, or because rows of this delivery \
+                 have since been passed on to another file.",
+            )
         } else {
             let removed = self.upload.as_ref().filter(|upload| upload.removed);
             removed.map(|_| "The job cannot be retried, because its uploaded file is no longer stored.")
@@ -109,8 +117,18 @@ impl Conditions {
     }
 
     /// True of a resend, a piece and the files of a set, which must be the bytes that were built before.
-    pub const fn cannot_be_built(&self) -> bool {
-        self.resends.is_some() || self.set.is_some() || self.piece_of.is_some()
+    pub fn cannot_be_built(&self) -> bool {
+        self.resends.is_some() || (self.set.is_some() && !self.must_be_rebuilt()) || self.piece_of.is_some()
+    }
+
+    /// True if the delivery's last file or set was not approved, so that a retry builds a new one.
+    pub fn must_be_rebuilt(&self) -> bool {
+        self.unapproved_file.as_ref().is_some_and(|file| file.must_be_rebuilt)
+    }
+
+    /// The latest refusal by an approver among the jobs of the delivery.
+    pub fn refusal(&self) -> Option<&ApproverRefusal> {
+        self.unapproved_file.as_ref()?.refusal.as_ref()
     }
 
     /// The pieces of a run that has nothing to build, and so is not claimed.

@@ -44,6 +44,8 @@ pub struct JobFacts {
 pub struct OtherFiles {
     pub set: Option<FileSet>,
     pub pieces: Option<Box<Pieces>>,
+    /// Version 0.5.0 has built its unapproved file again under another key.
+    pub has_separate_retry: bool,
 }
 
 impl DeliveryState {
@@ -91,7 +93,7 @@ impl OtherFiles {
             set.has_begun || set.files.last().is_some_and(|last| is_sent(last.status)) || is_open
         };
         let of_run = |pieces: &Pieces| pieces.has_begun || pieces.unknown > 0 || pieces.under_way > 0;
-        self.set.as_ref().is_some_and(of_set) || self.pieces.as_deref().is_some_and(of_run)
+        self.has_separate_retry || self.set.as_ref().is_some_and(of_set) || self.pieces.as_deref().is_some_and(of_run)
     }
 }
 
@@ -142,7 +144,7 @@ mod tests {
                     || (!status.is_terminal() && !matches!(set(statuses, place).turn(), Turn::Never(_)))
             });
             for (place, status) in (1..=3).zip(statuses) {
-                let shown = state(status, &OtherFiles { set: Some(set(statuses, place)), pieces: None });
+                let shown = state(status, &OtherFiles { set: Some(set(statuses, place)), ..OtherFiles::default() });
                 let is_safe_to_repeat = status.is_terminal() && !can_reach_the_partner;
                 assert_eq!(shown == DeliveryState::NotDelivered, is_safe_to_repeat, "file {place} of {statuses:?}");
             }
@@ -165,7 +167,7 @@ mod tests {
                 problems: Vec::new(),
                 next: None,
             };
-            OtherFiles { set: None, pieces: Some(Box::new(pieces)) }
+            OtherFiles { pieces: Some(Box::new(pieces)), ..OtherFiles::default() }
         };
         for ended in [Status::Failed, Status::Canceled, Status::Rejected, Status::Stopped] {
             assert_eq!(state(ended, &run(0, 0, 0)), DeliveryState::NotDelivered);

@@ -23,9 +23,8 @@ fn retry_file(file: &File, builds_anew: bool) -> Result<Step, Obstacle> {
         (Arrival::Delivered, Some(_)) if file.has_fixed_name => Err(Obstacle::NameUsed),
         (Arrival::Delivered, Some(Refusal::WholeFile)) => Ok(file.step(Effect::SendRowsOfRefusedFile, refused)),
         (Arrival::Delivered, Some(Refusal::SomeRows)) => Ok(file.step(Effect::SendRefusedRows, refused)),
-        (Arrival::NotDelivered, _) => {
-            new_approval(file).or_else(|| replacement(file, builds_anew)).ok_or(Obstacle::NotReplaceable)
-        }
+        (Arrival::NotDelivered, _) if file.was_not_approved => new_approval(file).ok_or(Obstacle::NotReplaceable),
+        (Arrival::NotDelivered, _) => replacement(file, builds_anew).ok_or(Obstacle::NotReplaceable),
     }
 }
 
@@ -35,10 +34,7 @@ fn new_approval(file: &File) -> Option<Step> {
     } else {
         file.contents.clone()
     };
-    // A replacement keeps the delivery key, so it is preferred unless it would leave out the rows on hold.
-    let is_needed = file.replaceable.is_none() || !file.rows.held.is_empty();
-    (file.was_not_approved && is_needed && !(file.has_ledger && rows.is_empty()))
-        .then(|| file.step(Effect::BuildForApproval, rows))
+    (!(file.has_ledger && rows.is_empty())).then(|| file.step(Effect::BuildForApproval, rows))
 }
 
 fn replacement(file: &File, builds_anew: bool) -> Option<Step> {
@@ -51,6 +47,8 @@ fn replacement(file: &File, builds_anew: bool) -> Option<Step> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RowsChoice {
     Owed,
+    /// The unconfirmed rows in the delivered files of a set are owed too.
+    AllOwed,
     WrittenOff,
     Held,
 }
@@ -60,7 +58,7 @@ pub enum RowsChoice {
 /// Rows that were retried are given up only once nothing else needs a decision, so that a later refusal cannot undo that retry.
 pub fn give_up(delivery: &Delivery, choice: Option<RowsChoice>, anyway: bool) -> Result<Plan, Obstacle> {
     let effect = match choice {
-        None | Some(RowsChoice::Owed) => Effect::GiveUp,
+        None | Some(RowsChoice::Owed | RowsChoice::AllOwed) => Effect::GiveUp,
         Some(RowsChoice::WrittenOff) => Effect::WriteOff,
         Some(RowsChoice::Held) => Effect::Hold,
     };
@@ -82,7 +80,17 @@ pub fn give_up(delivery: &Delivery, choice: Option<RowsChoice>, anyway: bool) ->
     if delivery.is_run {
         rows = delivery.files().map(File::at_stake).sum();
     }
+    let mut unconfirmed =
+        if file.arrival == Arrival::Delivered { Rows::default() } else { file.rows.unconfirmed.clone() };
+    if choice == Some(RowsChoice::AllOwed) {
+        let unsent = if delivery.has_only_refusals_left() { Rows::default() } else { rows };
+        rows = [unsent, std::mem::take(&mut unconfirmed)].into_iter().sum();
+    }
     let step = match file.arrival {
+        // The rest of the set follows if that file turns out to have arrived.
+        Arrival::UnderWay if !delivery.is_run && delivery.beneath.iter().any(|one| one.arrival == Arrival::Unknown) => {
+            return Err(Obstacle::OutcomeUnknown);
+        }
         // The files of a set share one problem, so closing it would write off the others' rows too.
         Arrival::Delivered if delivery.has_refused_siblings => return Err(Obstacle::RefusedSiblings),
         Arrival::Unknown if delivery.blocked_jobs.is_some() && choice.is_none() => {
@@ -95,7 +103,13 @@ pub fn give_up(delivery: &Delivery, choice: Option<RowsChoice>, anyway: bool) ->
         _ => file.step(if file.has_ledger || !rows.is_empty() { effect } else { Effect::GiveUp }, rows),
     };
     let still_owed = if delivery.files().any(File::needs_decision) { file.retried() } else { Rows::default() };
-    Ok(Plan { still_owed, unblocked_jobs: delivery.blocked_jobs.unwrap_or_default(), ..finished(delivery, vec![step]) })
+    Ok(Plan {
+        still_owed,
+        unconfirmed,
+        delivered_files: delivery.delivered_files.clone(),
+        unblocked_jobs: delivery.blocked_jobs.unwrap_or_default(),
+        ..finished(delivery, vec![step])
+    })
 }
 
 /// Sends a second copy. A file that may not have arrived is replaced, if the person accepts that risk.
@@ -105,11 +119,12 @@ pub fn resend(delivery: &Delivery, may_replace: bool, builds_anew: bool) -> Plan
     Plan::of(vec![replacement.unwrap_or_else(|| file.step(Effect::SendCopy, file.contents.clone()))])
 }
 
-/// Records whether the file has arrived. A recorded outcome is overturned only on purpose.
+/// Records whether the file has arrived. A recorded outcome is overturned only on purpose, or if the partner has refused the file.
 pub fn settle(delivery: &Delivery, is_delivered: bool, may_overturn: bool) -> Result<Plan, Obstacle> {
     let file = &delivery.named;
     match file.recorded_outcome {
         Some(recorded) if recorded == is_delivered => return Err(Obstacle::AlreadyRecorded),
+        Some(true) if file.is_refused_by_partner => {}
         Some(_) if !may_overturn => return Err(Obstacle::OppositeRecorded),
         Some(_) | None => {}
     }

@@ -19,6 +19,8 @@ pub struct Delivery {
     pub has_refused_siblings: bool,
     /// It is an incomplete set that was given up, and rows that were refused in its delivered files still need a person.
     pub is_abandoned_with_refusals: bool,
+    /// If it is an incomplete set: the files that the partner has.
+    pub delivered_files: Vec<String>,
     pub is_retired: bool,
     /// A schedule is going to create a job whose query reaches back for owed rows.
     pub has_next_run: bool,
@@ -39,9 +41,11 @@ pub struct File {
     pub replaceable: Option<Uuid>,
     /// A replacement would send the same bytes.
     pub is_kept: bool,
-    /// It was given up while it awaited an approval, and can be built again.
+    /// It was refused or canceled while it awaited an approval, so a retry must build it again.
     pub was_not_approved: bool,
     pub refusal: Option<Refusal>,
+    /// The partner has refused the whole file. Unlike `refusal`, this needs no ledger.
+    pub is_refused_by_partner: bool,
     /// The partner accepted the file before it refused it whole, and so may have processed some of it.
     pub was_accepted: bool,
     /// Its refused rows may have been sent again in the time that a restore has lost.
@@ -75,7 +79,7 @@ pub enum Refusal {
     SomeRows,
 }
 
-/// The rows that the partner lacks. Accepted and written-off rows are in none of these groups.
+/// The rows that the partner lacks, or may lack. Accepted and written-off rows are in none of these groups.
 #[derive(Debug, Clone, Default)]
 pub struct Stakes {
     pub refused: Rows,
@@ -86,6 +90,8 @@ pub struct Stakes {
     pub stuck: Rows,
     /// A later file has taken them.
     pub carried: Rows,
+    /// They are in the delivered files of an incomplete set, so the partner may or may not have processed them.
+    pub unconfirmed: Rows,
 }
 
 impl Delivery {
@@ -114,7 +120,7 @@ impl Delivery {
 
 impl File {
     pub(super) fn at_stake(&self) -> Rows {
-        let Stakes { refused, due, held, stuck, carried } = self.rows.clone();
+        let Stakes { refused, due, held, stuck, carried, unconfirmed: _ } = self.rows.clone();
         if !refused.is_empty() {
             refused
         } else if self.has_only_stuck_rows {

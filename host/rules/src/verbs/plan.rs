@@ -17,6 +17,12 @@ pub struct Plan {
     pub once_accepted: Rows,
     /// The rows that an earlier retry has made due, and that this plan leaves so.
     pub still_owed: Rows,
+    /// The files that the partner has of a set that is given up.
+    #[serde(default)]
+    pub delivered_files: Vec<String>,
+    /// The rows in those files that the partner has not answered, and that this plan does not send again.
+    #[serde(default)]
+    pub unconfirmed: Rows,
     /// How many further copies of the file were sent or requested before.
     pub earlier_copies: u64,
     /// How many waiting jobs could go on.
@@ -45,7 +51,7 @@ pub struct Step {
 pub enum Effect {
     SendKeptFile,
     BuildAgain,
-    /// A new job builds a file that was not approved, for a new approval.
+    /// A file that was not approved is built again under its delivery key, for a new approval.
     BuildForApproval,
     SendRowsOfRefusedFile,
     SendRefusedRows,

@@ -12,6 +12,7 @@ const STUCK: u64 = 8;
 const CARRIED: u64 = 16;
 /// This includes accepted and written-off rows.
 const CONTENTS: u64 = 32;
+const UNCONFIRMED: u64 = 64;
 
 fn files(job: u128) -> impl Iterator<Item = File> {
     let job = Uuid::from_u128(job);
@@ -38,6 +39,7 @@ fn files(job: u128) -> impl Iterator<Item = File> {
                 held: rows(HELD),
                 stuck: rows(STUCK),
                 carried: rows(CARRIED),
+                unconfirmed: Rows::counted(UNCONFIRMED),
             },
             ..File::default()
         }
@@ -99,6 +101,21 @@ fn giving_up_creates_no_job_and_writes_off_only_on_request_what_has_not_arrived(
 }
 
 #[test]
+fn only_an_explicit_choice_sends_the_rows_in_the_delivered_files_of_a_set_again() {
+    use RowsChoice::{AllOwed, Held, Owed, WrittenOff};
+    for file in files(1) {
+        for choice in [None, Some(Owed), Some(AllOwed), Some(WrittenOff), Some(Held)] {
+            let Ok(plan) = give_up(&alone(&file), choice, false) else { continue };
+            let is_open = file.arrival != Arrival::Delivered;
+            let is_chosen = choice == Some(AllOwed);
+            assert_eq!(plan.sent.count & UNCONFIRMED > 0, is_open && is_chosen, "{file:?}");
+            assert_eq!(plan.unconfirmed.count == UNCONFIRMED, is_open && !is_chosen, "{file:?}");
+            assert_eq!((plan.written_off.count | plan.held.count) & UNCONFIRMED, 0, "{file:?}");
+        }
+    }
+}
+
+#[test]
 fn only_an_explicit_word_replaces_an_unknown_file_or_overturns_an_outcome() {
     for file in files(1) {
         assert!(resend(&alone(&file), false, false).has(Effect::SendCopy));
@@ -109,6 +126,8 @@ fn only_an_explicit_word_replaces_an_unknown_file_or_overturns_an_outcome() {
     assert_eq!(settle(&delivered, true, true), Err(Obstacle::AlreadyRecorded));
     assert_eq!(settle(&delivered, false, false), Err(Obstacle::OppositeRecorded));
     assert_eq!(settle(&delivered, false, true).unwrap().sent.count, CONTENTS);
+    let refused = alone(&File { is_refused_by_partner: true, ..delivered.named });
+    assert!(settle(&refused, false, false).unwrap().has(Effect::RecordNotDelivered));
 }
 
 #[test]

@@ -60,6 +60,8 @@ struct OfDestination {
 enum Rows {
     /// Send the rows in the next file.
     Owed,
+    /// Also send the rows in the delivered files of an incomplete set. Use it only if the partner discards those files.
+    AllOwed,
     /// Write the rows off, so that they are not sent.
     WrittenOff,
     /// Put each row on hold until its values change.
@@ -116,6 +118,7 @@ impl GiveUp {
     async fn one(&self, session: &Session, job: &str, output: Output) -> anyhow::Result<Ended> {
         let rows = self.rows.map(|rows| match rows {
             Rows::Owed => RowsDecision::Owed,
+            Rows::AllOwed => RowsDecision::AllOwed,
             Rows::WrittenOff => RowsDecision::WrittenOff,
             Rows::Held => RowsDecision::Held,
         });

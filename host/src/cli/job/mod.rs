@@ -113,7 +113,8 @@ before you try again."
     /// Abandon a delivery, and unblock later ones.
     ///
     /// Cancels the delivery's open jobs and closes its problem. Use --rows to choose what happens to its rows.
-    /// Approvers use this command to refuse a file.
+    /// For a file of an incomplete set, it gives up the set. Approvers use this command to refuse a file, which leaves
+    /// the delivery owed.
     #[command(
         after_help = "Example:\n  waybill job give-up PAY-0612 --rows written-off --reason 'paid by hand' --as ada@example.com\n  \
 waybill job give-up PAY-0612 --rows held --reason 'wrong amounts' --dry-run\n\n\

@@ -4,6 +4,7 @@ use sqlx::types::Json;
 use uuid::Uuid;
 use waybill_rules::pieces::Pieces;
 use waybill_rules::policy::{ClaimObstacles, Conditions};
+use waybill_rules::refusal::ApproverRefusal;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -21,6 +22,8 @@ pub struct Circumstances {
     pub obstacles: Option<Json<ClaimObstacles>>,
     /// How its delivery stands, if this job is the one that shows that and its own state does not tell.
     pub file_state: Option<FileState>,
+    /// Present if an approver has refused this job's file.
+    pub refusal: Option<Json<ApproverRefusal>>,
     pub rows: Option<i64>,
     pub pieces: Option<Json<Pieces>>,
     /// When the job that it replaces was created.
@@ -43,6 +46,7 @@ pub async fn circumstances_of(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Circumst
                        THEN (SELECT now.state FROM state_with_pieces(job.tenant_id, job.delivery_key) AS now
                              WHERE now.job = job.id OR now.job IN (SELECT id FROM export_jobs WHERE member_of = job.id))
                   END AS "file_state?: FileState",
+                  CASE WHEN job.status = 'Canceled' THEN describe_refusal(job) END AS "refusal: Json<ApproverRefusal>",
                   job.row_count AS "rows?",
                   CASE WHEN own.is_run THEN describe_pieces(job) END AS "pieces: Json<Pieces>",
                   (SELECT created_at FROM export_jobs WHERE id = job.replaces_job_id) AS "original_created_at?: Timestamp"

@@ -1,9 +1,10 @@
-//! Files that jobs have built and that are stored: keeping them, approving them, sending them again and removing them.
+//! Files that jobs have built and that are stored: keeping them, approving or refusing them, sending them again and removing them.
 //! Their content is in [`crate::uploads`]. What is known about one is part of its job's conditions.
 
 mod approve;
 mod keep;
 mod outcome;
+mod refuse;
 mod remove;
 mod resend;
 
@@ -11,5 +12,6 @@ pub use approve::{Approval, approve};
 pub use keep::{
     EarlierContent, FileOfLastSet, Keeping, KeptOutcome, StoredFile, files_of_last_set, keep, note_content,
 };
+pub use refuse::{compare_with_refused, refuse};
 pub use remove::{Removal, remove};
 pub use resend::{NewResend, ResendOutcome, create_resend};

@@ -9,7 +9,7 @@ SELECT jsonb_build_object(
             'created_at', (SELECT created_at FROM export_jobs WHERE id = coalesce(job.replaces_job_id, job.id)),
             'tenant', page.tenant, 'file', job.expected_file_name, 'rows', job.row_count,
             'is_resend', coalesce(job.resends IS NOT NULL, false),
-            'files_in_set', (SELECT nullif(count(*), 0) + 1 FROM export_jobs WHERE member_of = (SELECT set_of(job.*)) AND replaces_job_id IS NULL),
+            'files_in_set', (SELECT nullif(count(*), 0) + 1 FROM members_of((SELECT set_of(job.*)))),
             'pieces', CASE WHEN job.expected_file_name IS NULL THEN describe_pieces(job.*) END,
             'deadline', (SELECT deadline FROM deliveries WHERE tenant_id = page.tenant AND delivery_key = page.key),
             'delivered_at', CASE WHEN job.status = 'Completed' THEN

@@ -162,7 +162,7 @@ async fn refusal(pool: &Pool, tenant: Uuid, job: Uuid, has_words: bool) -> Resul
            SELECT job.status,
                   job.failure_reason,
                   job.replaces_job_id,
-                  EXISTS (SELECT FROM blocking_file(job) WHERE adopted_by IS NOT NULL) AS "adopted!",
+                  can_be_rebuilt(job) OR EXISTS (SELECT FROM blocking_file(job) WHERE adopted_by IS NOT NULL) AS "is_exception!",
                   EXISTS (SELECT FROM export_jobs AS replacement
                           WHERE replacement.replaces_job_id = job.id
                             AND (replacement.status NOT IN ('Canceled', 'Rejected', 'Stopped', 'Failed')
@@ -182,7 +182,7 @@ async fn refusal(pool: &Pool, tenant: Uuid, job: Uuid, has_words: bool) -> Resul
     }
     let status: Status = stored(ACT, &row.status)?;
     let failure_reason = row.failure_reason.as_deref().map(|code| stored(ACT, code)).transpose()?;
-    if !status.is_replaceable(failure_reason) && !row.adopted {
+    if !status.is_replaceable(failure_reason) && !row.is_exception {
         return Ok(ReplacementRefused::NotReplaceable { status, failure_reason });
     }
     if row.slot_taken {

@@ -13,6 +13,7 @@ original AS (
            OR (original.status = 'Failed' AND original.failure_reason IN ('BuildFailed', 'AttemptsExhausted', 'NotDelivered'))
            -- A set can be completed in no other way.
            OR (original.failure_reason = 'FinalNameOccupied' AND set_of(original) IS NOT NULL)
+           OR can_be_rebuilt(original)
            OR EXISTS (SELECT FROM blocking_file(original) WHERE adopted_by IS NOT NULL))
       AND ($7::text IS NOT NULL OR NOT EXISTS (SELECT FROM open_attempts(original.tenant_id, original.delivery_key)))
     FOR UPDATE OF original),

@@ -145,6 +145,10 @@ pub async fn unrecorded_deliveries(pool: &Pool, destination: Uuid) -> Result<Vec
 pub enum RowsDecision {
     /// They go into the next file.
     Owed,
+    /// Like `owed`, and the unconfirmed rows in the delivered files of an incomplete set are sent again too. Choose it only if
+    /// the partner discards those files. It needs the role `replacer`.
+    #[serde(alias = "all-owed")]
+    AllOwed,
     /// They go into no file, because the partner has them in another way or does not need them.
     #[serde(alias = "written-off")]
     WrittenOff,
@@ -182,6 +186,18 @@ pub async fn decide_rows_of(
         reason
     );
     run!(pool, "decide_rows_of", query.fetch_one)
+}
+
+/// Marks some unconfirmed rows of a set that was given up for resending. True if the call must be repeated.
+pub async fn release_unconfirmed(pool: &Pool, job: Uuid, by: &str, reason: &str) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::release_unconfirmed_rows
+           SELECT release_unconfirmed_rows($1, $2, $3) > 0 AS "answer!""#,
+        job,
+        by,
+        reason
+    );
+    run!(pool, "release_unconfirmed_rows", query.fetch_one)
 }
 
 /// Sends or writes off some of the rows that only a balance has found, and returns how many.

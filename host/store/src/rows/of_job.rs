@@ -82,7 +82,7 @@ impl AmountSum {
 #[serde(rename_all = "snake_case")]
 pub enum FateOfRows {
     Arrived,
-    /// They may have arrived, so they leave in no other delivery.
+    /// They may have arrived, or are in a delivered file of an incomplete set. They go into no other delivery.
     InDoubt,
     /// They can still leave with this job or its set.
     Pending,

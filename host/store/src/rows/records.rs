@@ -71,6 +71,8 @@ pub struct Carrier {
     pub fate: Fate,
     pub file: Option<String>,
     pub is_resend: bool,
+    /// It has arrived, but the last file of its set has not, and the partner has not answered it.
+    pub is_unconfirmed: bool,
     /// When the file began to leave, or else when the row was put into it.
     pub at: Timestamp,
 }
@@ -105,6 +107,7 @@ pub async fn entries(pool: &Pool, keys: &[Uuid]) -> Result<Vec<RowEntry>, StoreE
            carrier AS MATERIALIZED (
                SELECT batch.id AS batch_id, positions, batch.held, (job).created_at, fate_of_rows(job) AS fate, jsonb_build_object(
                    'job', (job).id, 'delivery_key', (job).delivery_key, 'status', (job).status, 'is_resend', (job).resends IS NOT NULL,
+                   'is_unconfirmed', is_unconfirmed_member(job),
                    'file', coalesce((job).expected_file_name, (SELECT name FROM kept_files WHERE job_id = (job).id)),
                    'at', coalesce((job).publish_intended_at, (job).delivery_authorized_at, greatest((job).created_at, batch.began_at))) AS facts
                FROM row_batches AS batch, carriers_of(batch) WHERE batch.id IN (SELECT batch_id FROM entry)),

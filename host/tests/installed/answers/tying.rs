@@ -79,7 +79,7 @@ async fn ans_02_an_answer_that_fits_no_job_or_several_waits_for_a_person() -> an
 
     // The replacement is not refused by a copy of the old answer.
     acme.server.collect("/b.csv");
-    acme.ok(&format!("waybill job settle b --outcome not-delivered --anyway {DECIDED}"));
+    acme.ok(&format!("waybill job settle b --outcome not-delivered {DECIDED}"));
     let replacement = acme.replace("b", "--file-removed");
     acme.becomes(&replacement, "Completed").await?;
     answer(&acme, "new.csv", "file,result\nb.csv,ok\n").await?;

@@ -188,6 +188,33 @@ async fn a_recovery_loses_no_removed_refusal_and_repeats_no_request_release_or_c
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_number_of_a_refused_file_can_be_used_again_also_across_a_restore() -> anyhow::Result<()> {
+    let acme = bank().await?;
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    add(&acme, 3);
+    acme.delivered("b").await?;
+    acme.run("waybill partner serial acme --last 1 --reason gap").says(4, &["TooLow"]);
+    acme.ok("waybill answer add --job b --result refused --reason malformed");
+    acme.until("waybill job explain b", "partner serial acme --last 1").await?;
+    let host = dump_while_stopped(&acme, host).await?;
+
+    assert!(acme.server.collect("/2.csv"));
+    acme.run("waybill partner serial acme --last 0 --reason gap").says(4, &["TooLow"]);
+    acme.ok("waybill partner serial acme --last 1 --reason gap; waybill job retry b --reason fixed");
+    acme.delivered("c").await?;
+    assert_eq!((ids(&acme, "2"), acme.publishes("2")), (vec![3], 2));
+    answer(&acme, "second", "file,row,result,reason\n2.csv,3,accepted,\n").await?;
+    acme.until("waybill status", "Nothing needs attention").await?;
+    acme.until("cat data/journal-*/*.jsonl", "destination.state_serial").await?;
+    host.stop();
+
+    let _host = restore(&acme).await?;
+    recover(&acme).says(0, &["Restored 1 "]);
+    acme.becomes("c", "Completed").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_journaled_file_of_a_set_brings_back_its_approval_and_the_file_before_it() -> anyhow::Result<()> {
     let acme = partner_of_sets().await?;
     acme.edit("partners/acme/destinations.toml", "scope = []", "same_content = 'wait'");

@@ -261,3 +261,26 @@ async fn a_server_that_asks_to_wait_costs_no_further_job_and_all_sessions_share_
     assert_eq!((api.log().len(), tokens()), (requests, 2));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_wait_ends_when_no_check_can_help_and_a_finished_request_needs_no_statement() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[]).await?;
+    let api = HttpsApi::start(&acme).await?;
+    for name in ["file", "run"] {
+        acme.add(name, &format!("{} --token-file api.secret", api.address()), &[]);
+    }
+    let pieces = "[[member]]\nquery = 'rows'\nname = '{key}.csv'\npieces = { rows = 9 }\n[contract]";
+    acme.edit("partners/run/partner.toml", "[contract]", pieces);
+    acme.edit("partners/run/destinations.toml", "all_rows = true", "all_rows = true\nrow_key = ['id']\nsend = 'once'");
+    let _host = acme.serve(&["file", "run"]).await?;
+
+    for (name, job) in [("file", "file"), ("run", "run-p1")] {
+        api.once(When::Before, IMPORT, Fault::Status(200));
+        acme.run(&format!("waybill job create --destination {name} --key {name} --wait --timeout 45s"))
+            .says(4, &["needs attention"]);
+        acme.ok(&format!("waybill job settle {job} --outcome not-delivered --reason refused --evidence reply"));
+        acme.ok(&format!("waybill partner resume {name} --anyway; waybill job retry {job} --reason again --wait"));
+        assert_eq!(api.imports(job).len(), 1);
+    }
+    Ok(())
+}

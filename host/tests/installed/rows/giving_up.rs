@@ -42,14 +42,14 @@ async fn an_approver_sees_sums_and_withdrawn_rows_and_refuses_a_file_whose_rows_
     acme.run(&format!("{approver} waybill job give-up a --rows written-off --reason wrong")).says(4, &["only refuse"]);
     acme.run(&format!("{approver} waybill job give-up a --reason 'wrong amounts'")).says(0, &["On hold", "3 rows"]);
     sql(&acme, "UPDATE source.payments SET amount = 12 WHERE id = 2");
-    acme.tells(&acme.create("c"), "job approve").await?.says(0, &["12 in 1 row"]);
-    acme.run("waybill status").says(4, &["Incomplete: acme"]);
+    acme.tells(&acme.create("c"), "job approve").await?.says(0, &["12 in 1 row", "1 with new values"]);
+    acme.run("waybill status").says(4, &["Failed: acme", "anna refused", "wrong amounts"]);
 
     // The retry has only the row that no other file has taken, and needs its own approval.
     acme.ok("waybill job explain a").says(0, &["job retry a"]);
     acme.ok("waybill job retry a --reason corrected");
-    acme.tells("a-retry", "job approve").await?.says(0, &["10 in 1 row"]);
-    assert_eq!(acme.publishes("a-retry"), 0);
+    acme.tells("a", "job approve").await?.says(0, &["10 in 1 row", "anna refused", "1 unchanged"]);
+    assert_eq!(acme.publishes("a"), 0);
     Ok(())
 }
 

@@ -9,6 +9,7 @@ mod pieces;
 mod plans;
 mod promise;
 mod questions;
+mod sets;
 mod sources;
 mod status;
 mod told;

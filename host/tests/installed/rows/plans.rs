@@ -141,30 +141,6 @@ async fn a_write_off_covers_the_files_of_a_set_that_end_after_its_last_one() -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_set_whose_file_was_given_up_says_how_to_unblock_later_jobs() -> anyhow::Result<()> {
-    let acme = payments_in_sets().await?;
-    acme.edit(DESTINATIONS, "[destination.rules]", "[destination.rules]\nin_order = true");
-    let _host = acme.host().await?;
-    acme.server.put("/a-2.csv", "a stranger's file")?;
-    acme.create("a");
-    acme.tells("a", "--file-removed").await?;
-    acme.ok("waybill job give-up a/2 --reason broken");
-    acme.becomes("a", "Rejected").await?;
-    let later = acme.create("b");
-    acme.until("waybill status --json", "order_blocked").await?;
-
-    let story = acme.ok("waybill job explain a --json").json();
-    let advised = story["recommended"]["command"].as_str().expect("there is advice");
-    acme.ok(&advised.replace("WHY", "advised").replace("YOU", "rosa").replace("'owed|held|written-off'", "owed"));
-    acme.becomes(&later, "Completed").await?;
-    assert_eq!(
-        [ids(&acme, "a-1"), ids(&acme, "b-1"), ids(&acme, "b-2")],
-        [[1, 2, 3, 4], [5, 6, 7, 8], [9, 10, 11, 12]]
-    );
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_row_can_be_sent_again_after_its_file_of_a_set_was_replaced() -> anyhow::Result<()> {
     let acme = payments_in_sets().await?;
     let _host = acme.host().await?;

@@ -56,6 +56,7 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
     notes.extend(other_jobs(record));
     notes.extend(file_set::remark(&record.conditions).filter(|_| file_set::incomplete(&record.conditions).is_none()));
     notes.extend(kept_file::remarks(&record.conditions));
+    notes.extend(record.note_on_refused_serial());
     if !record.conditions.resent_by.is_empty() && answered(record, &file).is_some() {
         notes.push("The answer may refer to the resent copy, which has the same delivery key.".to_owned());
     }
@@ -90,11 +91,12 @@ pub(super) fn way_out(record: &Record) -> Option<Action> {
     let (job, status) = ((&record.job).into(), record.job.status);
     let awaits_approval = status == Status::Queued && record.conditions.file_to_approve().is_some();
     let has_held_rows = record.was_not_approved() && record.has_undecided_rows();
-    let is_offered =
-        awaits_approval || has_held_rows || record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed);
-    let needs_more = !status.is_terminal() || record.holds_up() || record.has_undecided_rows();
-    (is_offered && !record.held).then(|| {
-        if needs_more { Action::GiveUp { job, has_rows: record.withholds_rows() } } else { Action::Dismiss(job) }
+    ((awaits_approval || has_held_rows || record.needs_person()) && !record.held).then(|| {
+        if record.is_only_a_problem() {
+            Action::Dismiss(job)
+        } else {
+            Action::GiveUp { job, has_rows: record.withholds_rows() }
+        }
     })
 }
 
@@ -173,6 +175,9 @@ fn recorded_beside_an_answer(record: &Record) -> &'static str {
 /// The headline of a delivery without a receipt. The job that decides the delivery's state gives it.
 fn undelivered(record: &Record, file: &FileName) -> String {
     let (job, partner, subject) = (record.deciding_job(), record.destination_name(), &file.subject);
+    if let Some(refusal) = record.conditions.refusal().filter(|refusal| refusal.job == job.id) {
+        return format!("{} It was not sent to {partner}.", refusal.sentence(&file.object));
+    }
     let says = match job.status {
         _ if record.family.found_the_file(job) => format!("was found at {partner}, but is not recorded as delivered"),
         Status::Queued => format!("is waiting to be sent to {partner}"),

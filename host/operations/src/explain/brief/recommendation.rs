@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use waybill_rules::job::status::{FailureReason, Status};
 
 use super::commands;
-use crate::action::{Action, Outcome};
+use crate::action::{Action, JobRef, Outcome};
 use crate::explain::alert::Alert;
 use crate::explain::delivery::DeliveryState;
 use crate::explain::evidence::text;
@@ -40,19 +40,8 @@ type Advice = (String, Option<Action>);
 impl Recommendation {
     /// `None` if nothing needs to be done.
     pub(in crate::explain) fn of(record: &Record, steps: &[Step]) -> Option<Self> {
-        choose(record, &Steps(steps)).map(|(advice, action)| Self::new(record, &advice, action))
-    }
-
-    /// If later jobs wait for this one, it is no help to do nothing or to wait for the next file. Then they must be unblocked.
-    pub(in crate::explain) fn or_unblock(advised: Option<Self>, record: &Record) -> Option<Self> {
-        let only_waits = advised.as_ref().is_none_or(|one| matches!(one.action, Some(Action::RunNow { .. })));
-        if !only_waits || !record.holds_up() || record.held || record.key_in_doubt() {
-            return advised;
-        }
-        let job = (&record.job).into();
-        let owes_rows = record.rows.as_ref().is_some_and(|rows| !rows.owed.counts.is_empty());
-        let action = if owes_rows { Action::GiveUp { job, has_rows: true } } else { Action::ReleaseTurn(job) };
-        Some(Self::new(record, UNBLOCK, Some(action)))
+        let advice = choose(record, &Steps(steps)).or_else(|| unblock(record));
+        advice.map(|(advice, action)| Self::new(record, &advice, action))
     }
 
     pub(crate) fn new(record: &Record, advice: &str, action: Option<Action>) -> Self {
@@ -91,6 +80,14 @@ fn in_own_words(step: &Step) -> Advice {
     (step.instruction.clone(), step.action.clone())
 }
 
+/// The advice for a delivery that needs nothing else, while later jobs still wait for it.
+fn unblock(record: &Record) -> Option<Advice> {
+    let job = (&record.job).into();
+    let action =
+        if record.withholds_rows() { Action::GiveUp { job, has_rows: true } } else { Action::ReleaseTurn(job) };
+    (record.holds_up() && !record.held && !record.key_in_doubt()).then(|| (UNBLOCK.to_owned(), Some(action)))
+}
+
 fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let (job, deciding) = (&record.job, record.deciding_job());
     if !record.held && !record.key_in_doubt() {
@@ -109,7 +106,7 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     }
     let is_dismissed = record.problem.as_ref().is_some_and(|problem| problem.dismissed_by.is_some());
     if is_dismissed && job.status != Status::Queued && !record.held && !record.key_in_doubt() {
-        return steps.advise(UNBLOCK, |action| matches!(action, Action::ReleaseTurn(_)));
+        return None;
     }
     if record.held || record.key_in_doubt() {
         let advice = format!("Check the partner's server for the file, or ask them whether they have it. {NOT_TWICE}");
@@ -123,7 +120,8 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     if record.conditions.set.as_ref().is_some_and(|set| set.has_begun && set.has_ended())
         && job.status != Status::OutcomeUnknown
     {
-        return Some((file_set::PARTLY_DELIVERED.to_owned(), None));
+        let give_up = super::way_out(record).filter(|_| record.stops_its_set());
+        return Some((file_set::PARTLY_DELIVERED.to_owned(), give_up));
     }
     let see_deciding = |advice: &str| Some((advice.to_owned(), Some(Action::Explain(deciding.into()))));
     match (record.delivery().state, deciding.id == job.id) {
@@ -152,7 +150,8 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         Status::Completed => completed(record, steps),
         Status::OutcomeUnknown => unknown(record, steps),
         Status::Failed => failed(record, steps),
-        Status::Rejected | Status::Canceled | Status::Stopped => unsent(record, steps),
+        Status::Canceled => canceled(record).or_else(|| unsent(record, steps)),
+        Status::Rejected | Status::Stopped => unsent(record, steps),
     }
 }
 
@@ -287,6 +286,30 @@ fn replace(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     Some((advice, action))
 }
 
+/// The advice for a job that was canceled, if its delivery goes on or an approver has refused its file.
+fn canceled(record: &Record) -> Option<Advice> {
+    let (job, conditions) = (&record.job, &record.conditions);
+    let see = |advice: &str, id| Some((advice.to_owned(), Some(Action::Explain(JobRef { tenant: job.tenant, id }))));
+    if let Some(retry) = conditions.unapproved_file.as_ref().and_then(|file| file.separate_retry) {
+        return see("See the retry, which has its own delivery key. Do not send this data again.", retry);
+    } else if let Some(last) = conditions.set.as_ref().filter(|set| set.is_member()).and_then(|set| set.files.last()) {
+        return see("See the set that this file was built for.", last.job);
+    }
+    let refusal = conditions.refusal()?;
+    if let Some(latest) = record.family.jobs().first().filter(|latest| job.id == refusal.job && latest.id != job.id) {
+        see("See the latest job of this delivery.", latest.id)
+    } else if record.was_not_approved() && record.needs_person() {
+        let advice = "Correct the data, then retry. The file is rebuilt, and needs a new approval.";
+        Some((advice.to_owned(), Some(Action::Retry(job.into()))))
+    } else if record.needs_person() {
+        let advice = "This file cannot be rebuilt. If a corrected one is needed, send it as a new delivery. Then give \
+             this one up.";
+        Some((advice.to_owned(), super::way_out(record)))
+    } else {
+        None
+    }
+}
+
 fn unsent(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let job = &record.job;
     let code = job.rejection.as_ref().and_then(|rejection| rejection.get("code")?.as_str());
@@ -296,10 +319,10 @@ fn unsent(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
              job. Then give this one up.",
         )),
         (Some("nothing_to_send"), _) => None,
-        (_, Some(_)) => replace(record, steps),
-        (None, None) => Some(steps.create("If the file is still needed, create a new job.")),
-        (Some("too_late"), None) => Some(steps.create("If the partner still wants the file, create a new job.")),
-        (Some(_), None) => Some(steps.create("Fix that, then create a new job with another key.")),
+        _ if record.family.jobs().len() > 1 => replace(record, steps),
+        (None, _) => Some(steps.create("If the file is still needed, create a new job.")),
+        (Some("too_late"), _) => Some(steps.create("If the partner still wants the file, create a new job.")),
+        (Some(_), _) => Some(steps.create("Fix that, then create a new job with another key.")),
     }
 }
 

@@ -16,7 +16,8 @@ const KEY: usize = 200;
 /// The steps for a job that is Canceled or Stopped.
 pub(super) fn ended(job: &Job, family: &Family) -> Vec<Step> {
     match job.replaces {
-        None => vec![create_anew(job)],
+        // A file that was not approved is rebuilt under its own key. A new job could end up beside that retry.
+        None => vec![replace(job, family).unwrap_or_else(|| create_anew(job))],
         Some(_) => vec![look_at_original(job)].into_iter().chain(replace(job, family)).collect(),
     }
 }

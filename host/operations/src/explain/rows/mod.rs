@@ -108,6 +108,10 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
     let is_decided =
         (rows.owed.is_known || has_rows) && !rows.owed.counts.contains_key(&WhyOwed::Due) && !rows.depends_on_period;
     let sentence = match rows.fate {
+        FateOfRows::InDoubt if has_rows && record.job.status == Status::Completed => {
+            "Its rows are unconfirmed until the last file of its set arrives. They are not sent again unless you \
+             ask for that."
+        }
         FateOfRows::InDoubt if has_rows => {
             "Its rows are unconfirmed, and are left out of other files until the outcome is settled. If the file \
              did not arrive, they are owed again."
@@ -117,7 +121,8 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
              corrected rows in the next run, give the piece up and keep its rows owed."
         }
         FateOfRows::Pending if has_rows && in_set.is_some() => {
-            "This set's rows are left out of other files until the set is completed or given up."
+            "This set's rows, and newer versions of them, are left out of other files until the set is completed or \
+             given up."
         }
         FateOfRows::Returned if is_empty || is_decided || !is_undelivered(record) => return None,
         FateOfRows::Returned if rows.depends_on_period => {
@@ -125,8 +130,7 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
         }
         FateOfRows::Returned if in_set.is_some_and(|set| set.has_begun) => {
             "Rows from the undelivered files go into the next file, if the query still returns them. Rows that were \
-             also used for a delivered file, even just for a count, are treated as sent. Send those with `waybill \
-             row resend`."
+             used for a delivered file, even just for a count, are not sent again unless you ask for that."
         }
         FateOfRows::Returned => "Its rows go into the next file, if the query still returns them.",
         FateOfRows::Arrived | FateOfRows::InDoubt | FateOfRows::Pending => return None,

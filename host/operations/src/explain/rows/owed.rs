@@ -78,6 +78,7 @@ impl Record {
         let has_failed = matches!(self.state_with_rows(), Some(FileState::Failed | FileState::Rejected));
         self.release_of_refused().is_some()
             || self.keeps_rows_of_piece()
+            || (has_failed && self.withholds_rows() && self.stops_its_set())
             || self.state_with_rows() == Some(FileState::RowsOwed)
             || (has_failed
                 && self.withholds_rows()
@@ -182,9 +183,12 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
         || rows.depends_on_period
         || record.holds_up());
     match rows.owed.state? {
-        FileState::RowsToFollow if record.was_not_approved() && has(WhyOwed::OnItsWay) && !has(WhyOwed::Due) => {
+        FileState::RowsToFollow | FileState::Rejected
+            if record.was_not_approved() && has(WhyOwed::OnItsWay) && !has(WhyOwed::Due) && !has(WhyOwed::Held) =>
+        {
             return Some(Step::elsewhere("These rows are now in a later file. Review and approve that file."));
         }
+        FileState::Rejected if record.was_not_approved() && has(WhyOwed::Held) => {}
         FileState::RowsToFollow if !record.holds_up() => {
             return Some(Step::new(
                 Action::RunNow { tenant: job.tenant, destination: job.destination },
@@ -204,7 +208,7 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
         }
         _ => return release_step(record),
     }
-    Some(if has(WhyOwed::Bad) {
+    Some(if has(WhyOwed::Bad) && !(has(WhyOwed::Held) && record.was_not_approved()) {
         Step::new(
             list,
             "Correct the invalid rows in your database, and they go into the next file. If the partner has no \

@@ -53,8 +53,11 @@ async fn warning(pool: &Pool, job: &Job) -> Result<Option<String>, StoreError> {
             "This is a second copy. The partner already received the same file in the delivery “{}”.",
             bounded(&first.delivery_key, 200)
         ))
-    } else if let Some(why) = conditions.kept.and_then(|kept| kept.waits_because) {
+    } else if let Some(why) = conditions.kept.as_ref().and_then(|kept| kept.waits_because.clone()) {
         Some(why)
+    } else if let Some(refusal) = conditions.refusal() {
+        // A file that was rebuilt has its comparison with the refused one among the reasons for its wait.
+        Some(format!("{} The content has not changed since.", refusal.sentence("this file before")))
     } else if job.replaces.is_some() && Family::read(pool, job).await?.arrivals().any(|other| other.id != job.id) {
         Some("This may be a second copy. An earlier file of this delivery may have reached the partner.".to_owned())
     } else {

@@ -1,0 +1,134 @@
+//! What a person is asked and told about the rows and files of a delivery that they give up.
+
+use waybill_rules::job::status::Status;
+use waybill_rules::verbs::Delivery;
+use waybill_store::answers::summaries::Standing;
+use waybill_store::order::TurnRelease;
+use waybill_store::rows::decisions::RowsDecision;
+use waybill_store::rows::owed::WhyOwed;
+
+use super::give_up::is_about_refusals;
+use crate::explain::Record;
+use crate::message::Message;
+use crate::verbs::wording;
+use crate::words::{bounded, counted};
+
+/// The most files that a sentence names.
+const MOST_NAMED: usize = 10;
+
+fn subject(found: &Record, facts: &Delivery) -> String {
+    let rows = facts.at_stake();
+    if rows.is_empty() && !found.rows.as_ref().is_some_and(|rows| rows.owed.is_known) {
+        return "the rows that are due".to_owned();
+    }
+    counted(rows.count, if is_about_refusals(found, facts) { "refused row" } else { "row" }) + &wording::sums(&rows)
+}
+
+pub(super) fn question(found: &Record, facts: &Delivery) -> Message {
+    let unconfirmed = &facts.named.rows.unconfirmed;
+    let mut of_set = delivered_files(facts);
+    if !of_set.is_empty() && !unconfirmed.is_empty() {
+        of_set += &format!(
+            " None of these choices sends the {} in that part again. Ask the partner whether they discard an \
+             incomplete set. If they do, use `all-owed`, which sends those rows too.",
+            wording::rows(unconfirmed)
+        );
+    }
+    Message::new(format!(
+        "Nothing was changed. Is the partner still owed {}? Use `owed` to send them in the next file, \
+         `written-off` to leave them unsent (for example, if they were paid by hand), or `held` to put them on \
+         hold until their values change.{of_set}{}",
+        subject(found, facts),
+        unexplained(found.family.standing(&found.job).as_ref())
+    ))
+}
+
+/// What giving up means for refusals that the partner has not named. It is empty, or begins with a blank.
+pub fn unexplained(standing: Option<&Standing>) -> &'static str {
+    if standing.is_some_and(|standing| standing.counts_disagree || standing.refused_groups > 0) {
+        " The partner may be missing other rows that they did not name. Once the delivery is given up, those rows \
+         are not sent again, you get no reminder, and the balance counts them as unconfirmed. Ask the partner, and \
+         send the missing rows with `waybill row resend`."
+    } else {
+        ""
+    }
+}
+
+pub(super) fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -> String {
+    let owed = found.rows.as_ref().map(|rows| rows.owed.clone()).unwrap_or_default();
+    let rows = subject(found, facts);
+    let mut text = match decision {
+        _ if facts.at_stake().is_empty() && !facts.delivered_files.is_empty() => return String::new(),
+        RowsDecision::Owed | RowsDecision::AllOwed => {
+            return format!(" Still owed, for the next file whose query returns them: {rows}.");
+        }
+        RowsDecision::WrittenOff => format!(" Written off, and excluded from later files: {rows}."),
+        RowsDecision::Held if found.waits_for_a_person() => {
+            format!(" On hold until an operator retries the file, or their values change: {rows}.")
+        }
+        RowsDecision::Held => {
+            format!(" On hold until their values change, or you mark them as owed or written off: {rows}.")
+        }
+    };
+    if owed.counts.contains_key(&WhyOwed::OnItsWay) {
+        text += " Some are in a later file, which may already have been sent.";
+    }
+    let taken: u64 = found.rows.iter().flat_map(|rows| &rows.queries).map(|one| one.taken).sum();
+    if found.job.status != Status::Completed && taken > facts.at_stake().count && facts.delivered_files.is_empty() {
+        text += " Its other rows are not affected, and may have arrived in later files.";
+    }
+    if owed.surplus > 0 {
+        text += &format!(" Still owed, because they were not in its file: {}.", counted(owed.surplus, "row"));
+    }
+    if !owed.is_known {
+        text += " The build was interrupted, so rows that it had not read still go into the next file.";
+    }
+    text
+}
+
+/// Names the files that the partner has of an incomplete set. It is empty, or begins with a blank.
+fn delivered_files(facts: &Delivery) -> String {
+    let files = &facts.delivered_files;
+    let named: Vec<_> = files.iter().take(MOST_NAMED).map(|name| bounded(name, 200)).collect();
+    match files.len() - named.len() {
+        _ if files.is_empty() => String::new(),
+        0 => format!(" Of this set, the partner has {}.", named.join(", ")),
+        more => {
+            format!(" Of this set, the partner has {} and {}.", named.join(", "), counted(more as u64, "more file"))
+        }
+    }
+}
+
+/// What becomes of the delivered part of an incomplete set. It is empty, or begins with a blank.
+pub(super) fn delivered_part(facts: &Delivery, resends_rows: bool) -> String {
+    let (files, unconfirmed) = (delivered_files(facts), &facts.named.rows.unconfirmed);
+    let rows = wording::rows(unconfirmed);
+    if files.is_empty() {
+        files
+    } else if unconfirmed.is_empty() {
+        format!("{files} Tell them that the rest will not come.")
+    } else if resends_rows {
+        format!(
+            "{files} Owed again from that part: {rows}. Unless the partner discards that part, they get these rows twice."
+        )
+    } else {
+        format!(
+            "{files} Unconfirmed, and not sent again: {rows} in that part. If the partner discards an incomplete \
+             set, give it up with --rows all-owed, which sends these rows too."
+        )
+    }
+}
+
+/// What a release means for the job's serial number. It is empty, or begins with a blank.
+pub fn serial_after(release: &TurnRelease) -> String {
+    match release.serial {
+        None => String::new(),
+        Some(serial) if release.given_back && release.has_periods => {
+            format!(" Its serial number, {serial}, goes to the next job, unless the counter restarts first.")
+        }
+        Some(serial) if release.given_back => format!(" The next job gets its number, {serial}."),
+        Some(serial) => format!(
+            " The number {serial} is not used again, because the partner may have a file with that number or a later one. Tell them that it may be missing."
+        ),
+    }
+}

@@ -1,0 +1,2043 @@
+-- `make prepare` generated this migration from sql/. Edit the files there.
+
+SET LOCAL check_function_bodies = off;
+
+DROP FUNCTION cancel_part(export_jobs,text,text);
+
+CREATE OR REPLACE FUNCTION best_fits(answer answers, jobs uuid[]) RETURNS uuid[] LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    period_began timestamptz := answer.listed_at - make_interval(secs => (answer.rules ->> 'period_seconds')::float8);
+BEGIN
+    RETURN ARRAY(
+        WITH sent AS (
+            SELECT * FROM public.export_jobs WHERE id = ANY (jobs) AND publish_intended_at < answer.listed_at
+        ),
+        ranked AS (
+            SELECT id, publish_intended_at,
+                   rank() OVER (
+                       ORDER BY status = 'Failed'
+                           AND EXISTS (
+                               SELECT FROM sent AS later
+                               WHERE later.delivery_key = sent.delivery_key AND later.created_at > sent.created_at
+                           ),
+                                -- A person has given the number of this refused file to a later one.
+                                EXISTS (SELECT FROM public.quotes WHERE job_id = sent.id AND kind = 'serial')
+                                    AND EXISTS (
+                                        SELECT FROM public.turns
+                                        WHERE original_job_id = coalesce(member_of, replaces_job_id, sent.id)
+                                          AND serial IS NULL
+                                    ),
+                                -- The answer to the last job before the period may only be late.
+                                publish_intended_at < period_began
+                                    AND EXISTS (SELECT FROM sent WHERE publish_intended_at >= period_began)
+                                    AND (
+                                        publish_intended_at < (
+                                            SELECT max(publish_intended_at)
+                                            FROM sent
+                                            WHERE publish_intended_at < period_began
+                                        )
+                                        OR EXISTS (
+                                            SELECT FROM public.job_answers
+                                            WHERE job_id = sent.id AND result <> 'received'
+                                        )
+                                    )
+                   ) AS place
+            FROM sent
+        )
+        SELECT id
+        FROM ranked
+        WHERE place = 1 OR public.has_unknown_age(answer)
+        ORDER BY publish_intended_at DESC LIMIT 10
+    );
+END $$;
+COMMENT ON FUNCTION best_fits IS
+    'Those of the jobs that had published before the answer was seen. A replacement goes before its failed original, '
+    'and a job within the period before an older one, unless the latest of those still awaits its answer.';
+REVOKE ALL ON FUNCTION best_fits FROM PUBLIC;
+
+CREATE OR REPLACE VIEW event_data AS
+SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
+       event.detail || jsonb_build_object(
+           'tenant', event.tenant_id, 'destination', event.destination_id, 'job', event.job_id,
+           'destination_name', (SELECT name FROM destinations WHERE id = event.destination_id),
+           'file', (
+               -- A job gets its file's name only when it may be sent, but only that name says which order a piece is.
+               SELECT coalesce(
+                   job.expected_file_name,
+                   (
+                       SELECT kept.name
+                       FROM kept_files AS kept, deliveries AS delivery
+                       WHERE kept.job_id = job.id
+                         AND (delivery.tenant_id, delivery.delivery_key) = (job.tenant_id, job.delivery_key)
+                         AND delivery.piece_value IS NOT NULL
+                   )
+               )
+               FROM export_jobs AS job
+               WHERE job.id = event.job_id
+           )) AS data
+FROM events AS event;
+COMMENT ON VIEW event_data IS
+    'The events as their readers get them, with the names that destination and file have now.';
+GRANT SELECT ON event_data TO waybill_api, waybill_dispatcher, waybill_reader;
+
+CREATE OR REPLACE FUNCTION file_for_replacement(tenant uuid, key text) RETURNS SETOF kept_files
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
+    SELECT kept.*
+    FROM (
+        SELECT one
+        FROM public.export_jobs AS one
+        WHERE tenant_id = tenant AND delivery_key = key
+        ORDER BY created_at DESC LIMIT 1
+    ) AS latest
+    JOIN public.kept_files AS kept ON kept.job_id = (one).id
+    WHERE (SELECT removed_at FROM public.uploads WHERE id = kept.upload_id) IS NULL
+      -- A replacement has the scope of the original, and the job before it may have been edited.
+      AND (one).scope = (SELECT scope FROM public.export_jobs WHERE id = coalesce((one).replaces_job_id, (one).id))
+      -- Its rows may be in another file by now.
+      AND NOT EXISTS (
+          SELECT FROM public.row_files
+          WHERE upload_id = kept.upload_id
+            AND public.obstacle_of_rows(batch_id, positions, (one).resends IS NOT NULL) IS NOT NULL
+      )
+      AND NOT public.set_is_overtaken(one)
+      AND NOT public.must_be_rebuilt(tenant, key)
+      -- A run that is called canceled has sent nothing, and never will.
+      AND (
+          (one).piece_of IS NULL
+          OR NOT EXISTS (SELECT FROM public.jobs_of_set((one).piece_of) WHERE (job).status IN ('Canceled', 'Stopped'))
+      )
+      -- The file or its name may be what failed. A set and a resend have no other file to send.
+      AND (
+          (one).failure_reason IS DISTINCT FROM 'BuildFailed'
+          OR (one).resends IS NOT NULL
+          OR public.set_of(one) IS NOT NULL
+      );
+END $$;
+COMMENT ON FUNCTION file_for_replacement IS 'The kept file that a replacement of this delivery would send.';
+
+CREATE OR REPLACE FUNCTION is_refused(job export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN job.status = 'Canceled'
+        AND EXISTS (
+            SELECT FROM cancellation_requests
+            WHERE tenant_id = job.tenant_id AND id = job.cancellation_request_id AND is_refusal
+        );
+END $$;
+COMMENT ON FUNCTION is_refused IS 'True if the job has ended because an approver refused its file.';
+REVOKE ALL ON FUNCTION is_refused FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION refuse_file(named uuid, person text, why text) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    own export_jobs;
+BEGIN
+    -- An approval takes this lock too, so only one of the two decisions is recorded.
+    SELECT * INTO own FROM public.export_jobs WHERE id = named FOR NO KEY UPDATE;
+    IF own.status <> 'Queued'
+       OR public.job_is_held(own)
+       OR NOT EXISTS (SELECT FROM public.kept_files AS kept WHERE job_id = named AND public.awaits_approval(kept))
+    THEN
+        RETURN false;
+    ELSIF public.cancel_members(named, person, why) = 'HistoryUnknown' THEN
+        RETURN false;
+    END IF;
+    PERFORM public.cancel_part(own, person, why, true);
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION refuse_file IS
+    'Refuses a kept file, or all files of a set. It returns false, and changes nothing, unless they await an approval.';
+
+CREATE OR REPLACE FUNCTION separate_retry_of(job export_jobs) RETURNS SETOF export_jobs LANGUAGE sql STABLE AS $$
+    SELECT *
+    FROM public.jobs_with_keys(
+        job.tenant_id, ARRAY[job.delivery_key || '-retry', reverse(replace(job.id::text, '-', ''))]
+    ) AS retry
+    WHERE retry.replaces_job_id IS NULL AND retry.created_at > job.created_at AND NOT public.is_refused(job)
+    LIMIT 1
+$$;
+COMMENT ON FUNCTION separate_retry_of IS
+    'Version 0.5.0 rebuilt an unapproved file as a new delivery, under one of these two keys. Building it once more '
+    'would send its data twice.';
+REVOKE ALL ON FUNCTION separate_retry_of FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION ended_unapproved(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN job.status = 'Canceled'
+        AND num_nonnulls(job.member_of, job.piece_of, job.resends) = 0
+        AND (
+            SELECT upload_id IS NULL FROM deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+        )
+        AND (
+            is_refused(job)
+            OR EXISTS (SELECT FROM kept_files AS kept WHERE job_id = job.id AND awaits_approval(kept))
+        );
+END $$;
+COMMENT ON FUNCTION ended_unapproved IS
+    'True if a job was refused or canceled while it awaited an approval, and its file came from queries.';
+REVOKE ALL ON FUNCTION ended_unapproved FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION can_be_rebuilt(original export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN ended_unapproved(original) AND NOT EXISTS (SELECT FROM separate_retry_of(original));
+END $$;
+COMMENT ON FUNCTION can_be_rebuilt IS 'True of a canceled original that a person may replace nevertheless.';
+REVOKE ALL ON FUNCTION can_be_rebuilt FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION can_be_rebuilt TO waybill_api, waybill_corrector;
+
+CREATE OR REPLACE FUNCTION must_be_rebuilt(tenant uuid, key text) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    latest export_jobs := (SELECT one FROM jobs_with_keys(tenant, ARRAY[key]) AS one ORDER BY created_at DESC LIMIT 1);
+BEGIN
+    RETURN can_be_rebuilt(latest)
+        AND NOT set_has_begun(coalesce(latest.replaces_job_id, latest.id))
+        AND (is_refused(latest) OR arrival_of_delivery(tenant, key) = 'never');
+END $$;
+COMMENT ON FUNCTION must_be_rebuilt IS
+    'True if the next job of a delivery must build new files, because the last ones were not approved.';
+REVOKE ALL ON FUNCTION must_be_rebuilt FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION must_be_rebuilt TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION describe_refusal(job export_jobs) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_build_object('job', job.id, 'by', requested_by, 'reason', reason)
+        FROM cancellation_requests
+        WHERE tenant_id = job.tenant_id AND id = job.cancellation_request_id AND is_refusal
+    );
+END $$;
+COMMENT ON FUNCTION describe_refusal IS 'Who has refused a job''s file, and why. Null if nobody has.';
+REVOKE ALL ON FUNCTION describe_refusal FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION describe_refusal TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION describe_unapproved_file(own export_jobs) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    canceled export_jobs[] := ARRAY(
+        SELECT one FROM jobs_with_keys(own.tenant_id, ARRAY[own.delivery_key]) AS one WHERE status = 'Canceled'
+    );
+BEGIN
+    IF cardinality(canceled) = 0 THEN
+        RETURN NULL;
+    END IF;
+    RETURN jsonb_build_object(
+        'refusal', (
+            SELECT describe_refusal(job)
+            FROM unnest(canceled) AS job
+            WHERE is_refused(job)
+            ORDER BY created_at DESC LIMIT 1
+        ),
+        'original_can_be_rebuilt', EXISTS (
+            SELECT FROM unnest(canceled) AS job WHERE replaces_job_id IS NULL AND can_be_rebuilt(job)
+        ),
+        'must_be_rebuilt', must_be_rebuilt(own.tenant_id, own.delivery_key),
+        'separate_retry', (
+            SELECT retry.id FROM unnest(canceled) AS job, separate_retry_of(job) AS retry WHERE ended_unapproved(job)
+            LIMIT 1
+        )
+    );
+END $$;
+COMMENT ON FUNCTION describe_unapproved_file IS
+    'What a file of this job''s delivery that was not approved adds to the job''s conditions.';
+REVOKE ALL ON FUNCTION describe_unapproved_file FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION describe_unapproved_file TO waybill_api, waybill_corrector, waybill_reader,
+    waybill_reconciler, waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION compare_with_refused_files(named uuid) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    own_batches bigint[] := ARRAY(SELECT id FROM row_batches WHERE job_id = named AND attempt_id = own.attempt_id);
+    keys text[] := ARRAY(
+        SELECT own.delivery_key
+        UNION
+        SELECT delivery_key
+        FROM problems
+        WHERE tenant_id = own.tenant_id
+          AND destination_id = own.destination_id
+          AND closed_at IS NULL
+          AND delivery_key IS NOT NULL
+    );
+BEGIN
+    RETURN to_jsonb(ARRAY(
+        SELECT describe_refusal(refused) || jsonb_build_object(
+            'other_delivery', nullif(refused.delivery_key, own.delivery_key),
+            'has_same_content', (
+                SELECT digest = (SELECT digest FROM content_digests WHERE job_id = named)
+                FROM content_digests
+                WHERE job_id = refused.id
+            ),
+            'rows', (
+                SELECT jsonb_build_object(
+                    'refused', count(*),
+                    'repeated', count(again.key),
+                    'unchanged', count(*) FILTER (WHERE again.digest = entry.digest)
+                )
+                FROM row_batches AS batch
+                CROSS JOIN LATERAL (SELECT * FROM row_entries WHERE batch_id = batch.id OFFSET 0) AS entry
+                LEFT JOIN LATERAL (
+                    SELECT * FROM row_entries WHERE key = entry.key AND is_current LIMIT 1
+                ) AS again ON again.batch_id = ANY (own_batches)
+                WHERE batch.job_id = refused.id AND batch.send <> 'all'
+                HAVING count(*) > 0
+            )
+        )
+        FROM (
+            SELECT DISTINCT ON (delivery_key) job
+            FROM jobs_with_keys(own.tenant_id, keys) AS job
+            WHERE is_refused(job)
+            ORDER BY delivery_key, created_at DESC
+        ) AS latest, unnest(ARRAY[latest.job]) AS refused
+        ORDER BY refused.delivery_key <> own.delivery_key, refused.created_at DESC LIMIT 5
+    ));
+END $$;
+COMMENT ON FUNCTION compare_with_refused_files IS
+    'Compares what a running job has built with the last refused file of its delivery, and with the refused files of '
+    'its destination that still need attention.';
+REVOKE ALL ON FUNCTION compare_with_refused_files FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION compare_with_refused_files TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION standing_of_batch(batch row_batches, OUT held int4multirange, OUT is_open boolean)
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    arrived int4multirange;
+    unsettled int4multirange;
+BEGIN
+    IF batch.kind <> 'file' THEN
+        is_open := batch.built_at IS NULL AND batch.expires_at > statement_timestamp();
+        held := CASE WHEN is_open OR batch.built_at IS NOT NULL THEN batch.held ELSE '{}' END;
+        RETURN;
+    END IF;
+    -- A file that has not left gets no returned row back.
+    SELECT coalesce(range_agg(positions) FILTER (WHERE fate = 'arrived'), '{}'),
+           coalesce(range_agg(positions) FILTER (WHERE fate = 'in_doubt'), '{}')
+               + coalesce(range_agg(positions) FILTER (WHERE fate = 'pending'), '{}') * batch.held
+    INTO arrived, unsettled
+    FROM (SELECT positions, public.fate_of_rows(job) AS fate FROM public.carriers_of(batch) OFFSET 0) AS carrier;
+    held := arrived + unsettled;
+    is_open := NOT isempty(unsettled - arrived);
+    -- A partner may import a set when its last file arrives. Until then, newer versions of all its rows must wait.
+    IF batch.send = 'changes' AND NOT is_open AND NOT isempty(arrived) THEN
+        is_open := coalesce(
+            (
+                SELECT public.set_can_be_completed(of_set)
+                FROM public.export_jobs AS job, public.set_of(job) AS of_set
+                WHERE job.id = batch.job_id AND of_set IS NOT NULL
+            ),
+            false
+        );
+    END IF;
+END $$;
+COMMENT ON FUNCTION standing_of_batch IS
+    'The values of held and is_open that follow from the present state of the jobs.';
+
+CREATE OR REPLACE FUNCTION obstacle_of_rows_in(job export_jobs) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF set_is_overtaken(job) THEN
+        RETURN 'overtaken';
+    END IF;
+    RETURN (
+        SELECT max(
+            CASE
+                WHEN carried.batch_id IS NOT NULL
+                    THEN obstacle_of_rows(carried.batch_id, carried.positions, job.resends IS NOT NULL)
+                WHEN job.resends IS NULL OR record.send = 'changes' THEN 'unrecorded'
+            END
+        )
+        FROM row_records AS record
+        LEFT JOIN rows_carried_by(job) AS carried
+            ON record.id = (SELECT record_id FROM row_batches WHERE id = carried.batch_id)
+        WHERE record.destination_id = job.destination_id AND record.retired_at IS NULL AND record.send <> 'all'
+    );
+END $$;
+COMMENT ON FUNCTION obstacle_of_rows_in IS
+    'Why the file that a job has built or kept must not leave, by the records in force.';
+REVOKE ALL ON FUNCTION obstacle_of_rows_in FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION obstacle_of_rows_in TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION unconfirmed_positions(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT coalesce(range_agg(positions) FILTER (WHERE is_unconfirmed), '{}')
+            - coalesce(range_agg(positions) FILTER (WHERE NOT is_unconfirmed), '{}')
+        FROM carriers_of(batch), is_unconfirmed_member(job) AS is_unconfirmed
+        WHERE (job).status = 'Completed' OR fate_of_rows(job) = 'in_doubt'
+    );
+END $$;
+COMMENT ON FUNCTION unconfirmed_positions IS
+    'The rows of a batch that have reached the partner only in unconfirmed files of an incomplete set.';
+REVOKE ALL ON FUNCTION unconfirmed_positions FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION unconfirmed_entries(own export_jobs) RETURNS SETOF row_entries
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+DECLARE
+    of_set uuid := set_of(own);
+BEGIN
+    -- A purge removes acknowledgments, so the partner may have accepted a purged file.
+    IF of_set IS NULL OR EXISTS (SELECT FROM jobs_of_set(of_set) WHERE (job).purged_at IS NOT NULL) THEN
+        RETURN;
+    END IF;
+    RETURN QUERY
+    SELECT entry.*
+    FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, unconfirmed_positions(batch) AS positions,
+         LATERAL (
+             SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ positions AND is_current OFFSET 0
+         ) AS entry
+    WHERE NOT isempty(positions) AND (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id);
+END $$;
+COMMENT ON FUNCTION unconfirmed_entries IS 'The unconfirmed rows of a job''s set that have no newer version.';
+REVOKE ALL ON FUNCTION unconfirmed_entries FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION set_is_overtaken(own export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    was_given_up boolean;
+BEGIN
+    IF set_of(own) IS NULL THEN
+        RETURN false;
+    END IF;
+    was_given_up := EXISTS (
+        SELECT FROM problems
+        WHERE tenant_id = own.tenant_id
+          AND delivery_key = owed_key(own)
+          AND closed_as = 'dismissed'
+          AND state IN ('failed', 'rejected')
+    );
+    RETURN EXISTS (
+        SELECT FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch,
+               LATERAL (SELECT unconfirmed_positions(batch) WHERE batch.was_passed) AS unconfirmed (positions),
+               LATERAL (
+                   SELECT *
+                   FROM row_entries
+                   WHERE batch_id = batch.id AND NOT is_current AND position <@ positions
+                   OFFSET 0
+               ) AS entry
+        WHERE CASE
+            WHEN entry.released_by IS NOT NULL THEN was_given_up
+            ELSE batch.send = 'changes' AND (holder_of_row(entry.key)).kind = 'file'
+        END
+    );
+END $$;
+COMMENT ON FUNCTION set_is_overtaken IS
+    'True if completing a job''s set could make the partner import an outdated row, or a row that was sent again '
+    'after the set was given up.';
+REVOKE ALL ON FUNCTION set_is_overtaken FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION set_is_overtaken TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION size_of_turn(original uuid, OUT files bigint, OUT row_total bigint) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    SELECT greatest(count(most), 1), coalesce(sum(most), 0)
+    INTO files, row_total
+    FROM (
+        SELECT tenant_id, delivery_key
+        FROM public.export_jobs
+        WHERE id = original
+        UNION ALL
+        SELECT tenant_id, delivery_key
+        FROM public.members_of(original)
+    ) AS file,
+         LATERAL (
+             SELECT max(
+                 coalesce(job.row_count, (SELECT kept.row_count FROM public.kept_files AS kept WHERE job_id = job.id))
+             ) AS most
+             FROM public.export_jobs AS job
+             WHERE (job.tenant_id, job.delivery_key) = (file.tenant_id, file.delivery_key)
+         ) AS sent;
+END $$;
+COMMENT ON FUNCTION size_of_turn IS 'The data files and the rows of a delivery, which may be a set.';
+
+CREATE OR REPLACE FUNCTION number_was_refused(original uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT bool_or(is_refused)
+            AND bool_and(
+                status NOT IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
+                AND (is_refused OR (arrival_of(one)).arrival = 'never')
+            )
+        FROM jobs_of_set(original) AS file,
+             jobs_with_keys((file.job).tenant_id, ARRAY[(file.job).delivery_key]) AS one,
+             partner_has_refused(one) AS is_refused
+    );
+END $$;
+COMMENT ON FUNCTION number_was_refused IS
+    'True if a delivery has ended, and the partner has refused each of its files that they may have received.';
+REVOKE ALL ON FUNCTION number_was_refused FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION state_last_serial(
+    destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean
+) RETURNS TABLE (obstacle text, job uuid, delivery_key text, serial bigint, is_fixed boolean)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    today date;
+    days date[];
+    stated_round integer;
+    was_restored boolean;
+    above uuid[];
+    refused uuid[];
+BEGIN
+    -- The lock of claims, so that no job takes a number meanwhile.
+    PERFORM pg_advisory_xact_lock(hashtextextended(destination::text, 2));
+    SELECT serial_day(rules, clock_timestamp()),
+           serial_period(rules, coalesce(of_day, serial_day(rules, clock_timestamp()))), round + started_again::integer,
+           NOT history_is_known(NULL, known_system, known_timeline, true)
+    INTO today, days, stated_round, was_restored
+    FROM serial_numbers
+    JOIN destinations ON id = destination_id
+    WHERE id = destination;
+    stated_round := coalesce((SELECT in_round FROM highest_serial(destination, days)), stated_round);
+    above := ARRAY(
+        SELECT original_job_id
+        FROM turns AS turn
+        WHERE destination_id = destination
+          AND round = stated_round
+          AND turn.serial > stated
+          AND (days IS NULL OR day = ANY (days))
+    );
+    -- Some partners do not count a file that they have refused, and expect its number again.
+    -- The limit keeps a mistyped number from examining the destination's whole history.
+    refused := ARRAY(
+        SELECT original_job_id
+        FROM (
+            SELECT original_job_id FROM turns AS turn WHERE original_job_id = ANY (above) ORDER BY turn.serial DESC
+            LIMIT 1000
+        ) AS highest
+        WHERE number_was_refused(original_job_id)
+    );
+    RETURN QUERY
+    SELECT 'too_low', one.job, one.delivery_key, one.serial, one.is_fixed FROM numbered_deliveries(destination) AS one
+    WHERE one.job IN (SELECT unnest(above)) AND one.job <> ALL (refused) AND (one.is_fixed OR NOT one.is_open)
+    ORDER BY one.serial DESC LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    RETURN QUERY
+    SELECT 'undecided', one.job, one.delivery_key, one.serial, one.is_fixed
+    FROM numbered_deliveries(destination) AS one JOIN turns ON original_job_id = one.job
+    WHERE one.job <> ALL (above) AND one.is_open
+      AND CASE WHEN one.job = ANY (renumber) THEN one.is_fixed
+               ELSE one.in_doubt AND one.job <> ALL (keep) AND (days IS NULL OR day = ANY (days)) END
+    ORDER BY one.serial;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    -- These deliveries can no longer be retried under their keys, because other files get their numbers and names.
+    UPDATE turns
+    SET serial = NULL, released_by = coalesce(released_by, 'the person who freed its serial number')
+    WHERE original_job_id = ANY (refused);
+    DELETE FROM final_names AS held
+    USING unnest(refused) AS original, jobs_of_set(original) AS file
+    WHERE NOT held.reused AND (held.tenant_id, held.delivery_key) = ((file.job).tenant_id, (file.job).delivery_key);
+    -- These deliveries take a new number with their next claim.
+    RETURN QUERY
+    UPDATE turns SET serial = NULL FROM numbered_deliveries(destination) AS one
+    WHERE original_job_id = one.job AND one.is_open AND one.job = ANY (above || renumber)
+    RETURNING NULL::text, one.job, one.delivery_key, one.serial, one.is_fixed;
+    IF days IS NOT NULL THEN
+        UPDATE spent_serials SET is_confirmed = false WHERE destination_id = destination AND was_restored;
+        DELETE FROM spent_serials WHERE destination_id = destination AND day = ANY (days);
+        INSERT INTO spent_serials VALUES (destination, coalesce(of_day, today), stated_round, stated, true);
+    END IF;
+    UPDATE serial_numbers
+    SET last = stated, spent_through = CASE WHEN days IS NULL THEN stated END, round = greatest(round, stated_round),
+        doubted_until = CASE WHEN was_restored THEN today ELSE doubted_until END, known_system = here.system,
+        known_timeline = here.timeline
+    FROM database_history() AS here
+    WHERE destination_id = destination;
+    PERFORM wake_next(destination);
+END $$;
+COMMENT ON FUNCTION state_last_serial IS
+    'Records a person''s word on the last number that was used, in the period of a day if the counter has `reset`. It '
+    'returns the deliveries that are in the way, or else those that lose their numbers.';
+REVOKE ALL ON FUNCTION state_last_serial FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION state_last_serial TO waybill_api;
+
+CREATE OR REPLACE FUNCTION keep_order(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    turn turns;
+    original uuid := coalesce(changed.replaces_job_id, changed.id);
+    has_left_the_line boolean := changed.status IN ('Canceled', 'Stopped')
+        OR changed.destination_id <> former.destination_id;
+BEGIN
+    -- It has sent nothing there. If it is built again after a refusal, it takes a new turn.
+    -- A set of which a part has left keeps its turn until a person releases it.
+    IF changed.status = 'Rejected' AND NOT has_left_the_line THEN
+        has_left_the_line := NOT set_has_begun(original)
+            AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = original AND status = 'Running');
+    END IF;
+    -- A delivery that has failed keeps its turn, whatever becomes of its retry.
+    IF has_left_the_line AND changed.replaces_job_id IS NOT NULL THEN
+        has_left_the_line := NOT EXISTS (
+            SELECT FROM jobs_with_keys(changed.tenant_id, ARRAY[changed.delivery_key])
+            WHERE status NOT IN ('Canceled', 'Rejected', 'Stopped')
+        );
+    END IF;
+    IF has_left_the_line THEN
+        DELETE FROM turns WHERE original_job_id = original RETURNING * INTO turn;
+        IF FOUND THEN
+            PERFORM give_back_serial(turn);
+        END IF;
+    END IF;
+    IF NOT EXISTS (SELECT FROM destinations WHERE id = former.destination_id AND rules ? 'in_order') THEN
+        RETURN;
+    ELSIF changed.status <> 'Running' THEN
+        PERFORM wake_next(former.destination_id);
+    ELSIF changed.member_of IS NULL AND changed.resends IS NULL THEN
+        PERFORM take_turn(changed);
+    END IF;
+END $$;
+COMMENT ON FUNCTION keep_order IS 'A claim takes a turn and a number; an end wakes the next job.';
+REVOKE ALL ON FUNCTION keep_order FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION wake_next(destination uuid) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM wake_job(id)
+    FROM export_jobs
+    WHERE status = 'Queued'
+      AND id IN (
+          turn_holder(destination),
+          (
+              SELECT id
+              FROM export_jobs
+              WHERE destination_id = destination AND status = 'Queued'
+              ORDER BY created_at, id LIMIT 1
+          )
+      );
+    -- The job of a set sends its file last.
+    PERFORM wake_set(oldest.original)
+    FROM (
+        SELECT coalesce(replaces_job_id, id) AS original
+        FROM export_jobs
+        WHERE destination_id = destination AND status = 'Queued'
+        ORDER BY created_at, id LIMIT 1
+    ) AS oldest
+    WHERE EXISTS (SELECT FROM export_jobs WHERE member_of = oldest.original);
+END $$;
+COMMENT ON FUNCTION wake_next IS 'Wakes the job that may be next.';
+REVOKE ALL ON FUNCTION wake_next FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION release_turn(job uuid, who text, OUT released boolean, OUT number bigint, OUT given_back boolean)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    turn turns;
+BEGIN
+    SELECT * INTO turn FROM turns
+    WHERE original_job_id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = job)
+    FOR UPDATE;
+    released := EXISTS (
+        SELECT FROM export_jobs AS holder
+        WHERE id = turn_holder(turn.destination_id)
+          AND coalesce(replaces_job_id, id) = turn.original_job_id
+          AND status NOT IN ('Queued', 'Running', 'Delivering')
+          AND NOT job_is_held(holder)
+    );
+    number := turn.serial;
+    given_back := CASE WHEN released THEN give_back_serial(turn) ELSE false END;
+    IF released THEN
+        UPDATE turns
+        SET released_by = who, serial = CASE WHEN NOT given_back THEN serial END
+        WHERE original_job_id = turn.original_job_id;
+        -- The next job's name has the same number in it.
+        DELETE FROM final_names
+        WHERE given_back
+          AND NOT reused
+          AND (tenant_id, delivery_key) = (SELECT tenant_id, delivery_key FROM export_jobs WHERE id = job);
+        PERFORM wake_next(turn.destination_id);
+    END IF;
+END $$;
+COMMENT ON FUNCTION release_turn IS 'Lets later jobs pass a key that has ended without being delivered.';
+REVOKE ALL ON FUNCTION release_turn FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION release_turn TO waybill_api;
+
+CREATE OR REPLACE FUNCTION partner_has_refused(job export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    answers job_answers := (SELECT one FROM job_answers AS one WHERE job_id = job.id);
+BEGIN
+    IF answers.result IN ('accepted', 'partly_accepted', 'refused') THEN
+        RETURN answers.result = 'refused' AND NOT answers.is_disputed;
+    END IF;
+    RETURN coalesce(
+        (
+            SELECT bool_and(acknowledgment ->> 'says' = 'refused')
+            FROM export_attempt_events, jsonb_path_query(detail, '$.acknowledgments[*]') AS acknowledgment
+            WHERE job_id = job.id AND acknowledgment ->> 'says' <> 'received'
+        ),
+        false
+    );
+END $$;
+COMMENT ON FUNCTION partner_has_refused IS
+    'True if the partner has refused the whole file of a job, and has said nothing else that speaks against that.';
+REVOKE ALL ON FUNCTION partner_has_refused FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION partner_has_refused TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION statement_of(destination uuid, since timestamptz, before timestamptz, most integer, by_run boolean)
+RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
+SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET work_mem = '32MB' AS $$
+BEGIN
+    IF (
+        SELECT count(*)
+        FROM (
+            SELECT FROM export_jobs AS one
+            WHERE destination_id = destination
+              AND status = 'Completed'
+              AND member_of IS NULL
+              AND completed_by_pieces IS NULL
+              AND created_at < before
+              AND time_of_leaving(one) >= since
+              AND time_of_leaving(one) < before
+            LIMIT most + 1
+        ) AS first
+    ) > most
+    THEN
+        RETURN NULL;
+    END IF;
+    RETURN (
+        WITH gathered AS MATERIALIZED (
+            SELECT arrival, max(time_of_leaving(job)) AS at, count(*) AS files,
+                   array_agg(job ORDER BY time_of_leaving(job)) AS senders,
+                   jsonb_build_object(
+                       'arrival', arrival,
+                       'may_be_twice', bool_or(may_be_twice),
+                       'files_in_set', max((SELECT nullif(count(*), 0) + 1 FROM members_of((SELECT set_of(job))))),
+                       'is_disputed', bool_or(
+                           CASE
+                               WHEN (SELECT is_disputed OR disputed_rows > 0 FROM job_answers WHERE job_id = (job).id)
+                                   THEN true
+                               WHEN latest_contradiction((job).id) IS NULL THEN false
+                               ELSE (file_state((job).tenant_id, owed_key(job))).state = 'contradicted'
+                           END
+                       )
+                   ) || coalesce(line_of_run(run, count(*)), '{}') AS about
+            FROM files_that_left(destination, since, before),
+                 LATERAL (SELECT CASE WHEN by_run THEN run_of(job) END AS run) AS piece
+            GROUP BY run, CASE WHEN run IS NULL THEN owed_key(job) END, arrival
+        ),
+        line AS MATERIALIZED (SELECT arrival, at, files, totals || about AS told FROM gathered, totals_of(senders)),
+        summed AS (
+            SELECT arrival, query, currency, sum(rows) AS rows, sum(sent)::text AS sent,
+                   sum(accepted)::text AS accepted, sum(refused)::text AS refused
+            FROM line,
+                 jsonb_to_recordset(told -> 'sums') AS one (
+                     query text, currency text, rows bigint, sent numeric, accepted numeric, refused numeric
+                 )
+            GROUP BY arrival, query, currency
+        )
+        SELECT jsonb_build_object(
+            'may_lack_files', was_lost_since(since),
+            'deliveries', ARRAY(SELECT told FROM line ORDER BY at, told ->> 'delivery_key'),
+            'totals', ARRAY(
+                SELECT jsonb_build_object(
+                    'arrival', arrival,
+                    'files', sum(files),
+                    'rows', sum((told ->> 'rows')::bigint),
+                    'accepted_rows', sum((told ->> 'accepted_rows')::bigint),
+                    'refused_rows', sum((told ->> 'refused_rows')::bigint),
+                    'sums', ARRAY(
+                        SELECT to_jsonb(summed) - 'arrival'
+                        FROM summed
+                        WHERE summed.arrival = line.arrival
+                        ORDER BY query, currency
+                    )
+                )
+                FROM line
+                GROUP BY arrival
+                ORDER BY arrival
+            )
+        )
+    );
+END $$;
+COMMENT ON FUNCTION statement_of IS
+    'The deliveries of a destination in this time, with their totals. Null if it has delivered more than the most '
+    'that are asked for.';
+REVOKE ALL ON FUNCTION statement_of FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION statement_of TO waybill_api, waybill_reader;
+
+CREATE OR REPLACE FUNCTION guard_replacement() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    original export_jobs := (SELECT one FROM export_jobs AS one WHERE id = NEW.replaces_job_id);
+    of_set uuid := set_of(original);
+    kept kept_files;
+BEGIN
+    NEW.member_of := original.member_of;
+    NEW.piece_of := original.piece_of;
+    NEW.resends := original.resends;
+    IF must_be_rebuilt(NEW.tenant_id, NEW.delivery_key) THEN
+        -- This also discards the members of a set that was not approved.
+        NEW.builds_anew := true;
+        of_set := NULL;
+    END IF;
+    SELECT * INTO kept FROM file_for_replacement(NEW.tenant_id, NEW.delivery_key) WHERE NOT NEW.builds_anew;
+    IF (
+        SELECT released_by FROM turns WHERE original_job_id = coalesce(of_set, NEW.replaces_job_id) FOR SHARE
+    ) IS NOT NULL
+       OR (
+           SELECT removed_at
+           FROM uploads
+           WHERE id = coalesce(
+               kept.upload_id,
+               (SELECT upload_id FROM deliveries WHERE tenant_id = NEW.tenant_id AND delivery_key = NEW.delivery_key)
+           )
+           FOR SHARE
+       ) IS NOT NULL
+       OR (kept.job_id IS NULL AND coalesce(of_set, NEW.resends, NEW.piece_of) IS NOT NULL)
+       OR (of_set IS NOT NULL AND set_has_ended(of_set))
+    THEN
+        RETURN NULL;
+    END IF;
+    -- An approval covers one arrival.
+    IF arrival_of_delivery(NEW.tenant_id, NEW.delivery_key) <> 'never' THEN
+        SELECT NULL, NULL, NULL, false, NULL
+        INTO kept.token_issued_by, kept.approved_by, kept.approved_at, kept.approved_by_second_person,
+             kept.waits_because;
+    END IF;
+    IF kept.job_id IS NOT NULL THEN
+        NEW.built_by := (SELECT built_by FROM export_jobs WHERE id = kept.job_id);
+        SELECT NEW.id, true INTO kept.job_id, kept.is_fixed;
+        INSERT INTO kept_files SELECT kept.*;
+    END IF;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION guard_replacement IS
+    'Skips a replacement whose turn was released, whose content is gone or whose set has ended. Any other gets the '
+    'kept file, if there is one.';
+
+CREATE OR REPLACE FUNCTION was_canceled(job export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM export_jobs AS other
+        JOIN cancellation_requests AS request ON request.tenant_id = other.tenant_id AND request.job_id = other.id
+        WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND is_refusal IS NOT TRUE
+    )
+        OR (job.member_of IS NOT NULL AND set_given_up_by(job.member_of) IS NOT NULL);
+END $$;
+COMMENT ON FUNCTION was_canceled IS
+    'True if a cancellation is recorded for any job of this job''s key, whatever the answer to it was.';
+REVOKE ALL ON FUNCTION was_canceled FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION was_canceled TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION job_conditions(job export_jobs) RETURNS jsonb
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_strip_nulls(
+            jsonb_build_object(
+                'now', clock_timestamp(),
+                'not_after', CASE
+                    WHEN job.replaces_job_id IS NULL OR job.standing_order_id IS NOT NULL THEN key.not_after
+                END,
+                'deadline', key.deadline,
+                'deadline_missed', key.deadline_missed,
+                'is_asked_to_wait', destination.asked_wait_until > clock_timestamp(),
+                'rows', job.row_count,
+                'piece_of', job.piece_of,
+                'pieces', CASE WHEN key.last_piece IS NOT NULL THEN public.describe_pieces(job) END,
+                'upload', public.describe_upload(key.upload_id),
+                'keeping', coalesce(
+                    (destination.rules -> 'keeping') || key.carried_rules, destination.rules -> 'keeping',
+                    key.carried_rules
+                ),
+                'keyed', public.row_conditions(job, destination.rules),
+                'small', (
+                    SELECT to_jsonb(small)
+                    FROM public.small_exports AS small
+                    WHERE job_id = job.id AND version = job.version
+                ),
+                'serial', turn.serial,
+                'released_by', turn.released_by,
+                'order', CASE
+                    WHEN destination.rules ? 'in_order' THEN jsonb_build_object(
+                        'serial_held', public.serial_is_held(destination.id),
+                        'holds_up', EXISTS (
+                            SELECT FROM public.export_jobs
+                            WHERE id = public.turn_holder(destination.id)
+                              AND delivery_key = CASE job.status
+                                  WHEN 'Failed' THEN public.owed_key(job)
+                                  ELSE job.delivery_key
+                              END
+                              AND status NOT IN ('Queued', 'Running', 'Delivering')
+                        ),
+                        'ahead', (
+                            SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
+                            -- Outside a subquery, the planner would call the function, also where no order is kept.
+                            FROM public.export_jobs
+                            WHERE job.status = 'Queued' AND id = (SELECT public.job_ahead(job))
+                        )
+                    )
+                    -- Pieces have numbers without an order.
+                    WHEN destination.rules ? 'serial'
+                        THEN jsonb_build_object('serial_held', public.serial_is_held(destination.id), 'holds_up', false)
+                END
+            ) || public.kept_file_conditions(job)
+        ) || public.name_wait_conditions(job)
+        FROM public.deliveries AS key
+        JOIN public.destinations AS destination ON destination.id = job.destination_id
+        LEFT JOIN public.turns AS turn ON turn.original_job_id = coalesce(job.member_of, key.original_job_id)
+        WHERE key.tenant_id = job.tenant_id AND key.delivery_key = job.delivery_key
+    );
+END $$;
+COMMENT ON FUNCTION job_conditions IS 'What applies to a job besides the terms in its row.';
+
+CREATE OR REPLACE FUNCTION kept_file_conditions(own export_jobs) RETURNS jsonb
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    kept jsonb := public.describe_kept_file(own.id);
+    of_set uuid;
+BEGIN
+    IF kept IS NULL AND own.replaces_job_id IS NULL AND own.status IN ('Queued', 'Running') THEN
+        RETURN '{}';
+    END IF;
+    of_set := public.set_of(own);
+    RETURN jsonb_build_object(
+        'kept', kept,
+        'unapproved_file', CASE
+            WHEN own.replaces_job_id IS NOT NULL OR own.status NOT IN ('Queued', 'Running', 'Completed')
+                THEN public.describe_unapproved_file(own)
+        END,
+        'reference', public.reference_of(own),
+        'checksum_to_approve', encode(public.checksum_to_approve(own), 'hex'),
+        'replacement_has_file', own.status NOT IN ('Queued', 'Running')
+            AND EXISTS (SELECT FROM public.file_for_replacement(own.tenant_id, own.delivery_key)),
+        'resends', (
+            SELECT jsonb_build_object(
+                'job', id,
+                'delivery_key', delivery_key,
+                'reason', (
+                    SELECT resend_reason
+                    FROM public.deliveries
+                    WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+                )
+            )
+            FROM public.export_jobs
+            WHERE id = own.resends
+        ),
+        'resent_by', ARRAY(
+            SELECT jsonb_build_object(
+                'job', (job).id,
+                'delivery_key', (job).delivery_key,
+                'status', (job).status,
+                'by', resend.created_by
+            )
+            FROM public.export_jobs AS resend,
+                 LATERAL (SELECT job FROM public.jobs_of_set(resend.id) ORDER BY place DESC LIMIT 1) AS now
+            WHERE resend.resends = coalesce(own.resends, own.replaces_job_id, own.id)
+              AND resend.replaces_job_id IS NULL
+              AND (own.resends IS NULL OR public.follows_resend(resend, own))
+            ORDER BY resend.created_at
+        ),
+        'set', CASE
+            WHEN of_set IS NOT NULL THEN (
+                SELECT jsonb_build_object(
+                    'job', of_set,
+                    'place', coalesce(max(place) FILTER (WHERE (job).delivery_key = own.delivery_key), 0),
+                    'has_begun', public.set_has_begun(of_set),
+                    'given_up_by', public.set_given_up_by(of_set),
+                    'is_retired', public.is_retired(own.destination_id),
+                    'files', jsonb_agg(
+                        jsonb_build_object(
+                            'job', (job).id,
+                            'delivery_key', (job).delivery_key,
+                            'status', (job).status,
+                            'failure_reason', (job).failure_reason,
+                            'is_forgotten', (job).delivery_forgotten,
+                            'reference', public.reference_of(job),
+                            'kept', public.describe_kept_file((job).id)
+                        )
+                        ORDER BY place
+                    )
+                )
+                FROM public.jobs_of_set(of_set)
+            )
+        END
+    );
+END $$;
+COMMENT ON FUNCTION kept_file_conditions IS 'What a kept file, a resend and a set add to a job''s conditions.';
+
+CREATE OR REPLACE FUNCTION journal_entry(named uuid, fence jsonb) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
+SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    own export_jobs;
+    keys text[];
+    relatives jsonb[] := '{}';
+    batches jsonb[] := '{}';
+BEGIN
+    SELECT * INTO own FROM export_jobs WHERE id = named;
+    IF coalesce(own.replaces_job_id, own.member_of, own.piece_of) IS NOT NULL THEN
+        keys := ARRAY(
+            SELECT delivery_key FROM export_jobs WHERE id IN (named, own.member_of, own.piece_of)
+            UNION
+            -- The first file of a set says which others must follow.
+            SELECT delivery_key
+            FROM export_jobs
+            WHERE member_of = own.member_of
+              AND (
+                  SELECT position_in_set = 1
+                  FROM deliveries
+                  WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+              )
+        );
+        relatives := ARRAY(
+            SELECT journal_job(job)
+            FROM jobs_with_keys(own.tenant_id, keys) AS job
+            WHERE id <> named
+            ORDER BY coalesce(member_of, piece_of) NULLS FIRST, created_at
+        );
+    END IF;
+    IF own.resends IS NULL AND EXISTS (SELECT FROM row_records WHERE destination_id = own.destination_id) THEN
+        batches := journal_batches(own);
+    END IF;
+    RETURN jsonb_build_object(
+        'own', journal_job(own), 'fence', fence, 'relatives', relatives, 'batches', batches,
+        'earlier', earlier_delivery(own))::text;
+END $$;
+COMMENT ON FUNCTION journal_entry IS
+    'What a host writes to its journal at the publish fence. fence is the detail of that event.';
+REVOKE ALL ON FUNCTION journal_entry FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION journal_entry TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION return_turn(turn turns) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    days date[] := (SELECT serial_period(rules, turn.day) FROM destinations WHERE id = turn.destination_id);
+    other export_jobs;
+BEGIN
+    -- This other delivery gave its number back in the lost time.
+    SELECT job.* INTO other
+    FROM turns
+    JOIN export_jobs AS job ON id = original_job_id
+    WHERE turns.destination_id = turn.destination_id
+      AND (round, serial) = (turn.round, turn.serial)
+      AND id <> turn.original_job_id
+      AND (day IS NULL AND turn.day IS NULL OR day = ANY (days || turn.day));
+    IF (
+        other.publish_intended_at IS NOT NULL
+        OR other.status = 'Completed'
+        OR (other.status = 'Queued' AND set_of(other) IS NOT NULL)
+    )
+       -- After the partner has refused a file, a person can lower the counter, so that its number is used again.
+       AND NOT EXISTS (
+           SELECT FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
+           WHERE part = 'request'
+             AND entry.action = 'destination.state_serial'
+             AND content ->> 'destination' = turn.destination_id::text
+             AND entry.recorded_at > greatest(other.publish_intended_at, last_acceptance())
+             AND other.publish_intended_at IS NOT NULL
+       )
+    THEN
+        RAISE EXCEPTION 'the delivery % has the same serial number', other.delivery_key USING ERRCODE = 'WB030';
+    ELSIF other.status IN ('Queued', 'Running') THEN
+        DELETE FROM turns WHERE original_job_id = other.id;
+        DELETE FROM kept_files WHERE job_id = other.id;
+    ELSE
+        UPDATE turns
+        SET serial = NULL, released_by = coalesce(released_by, 'a person before the restore')
+        WHERE original_job_id = other.id;
+    END IF;
+    INSERT INTO turns (original_job_id, destination_id, serial, round, day)
+    VALUES (turn.original_job_id, turn.destination_id, turn.serial, turn.round, turn.day)
+    ON CONFLICT (original_job_id) DO UPDATE
+    SET destination_id = excluded.destination_id, serial = excluded.serial, round = excluded.round, day = excluded.day;
+    UPDATE turns
+    SET (counted_on, day_serial, rows_before) = (turn.counted_on, turn.day_serial, turn.rows_before)
+    WHERE original_job_id = turn.original_job_id;
+    UPDATE serial_numbers
+    SET last = turn.serial, round = greatest(round, turn.round),
+        spent_through = CASE WHEN round = turn.round THEN spent_through END
+    WHERE destination_id = turn.destination_id
+      AND turn.serial IS NOT NULL
+      AND (turn.day IS NOT NULL OR (round, coalesce(last, -1)) < (turn.round, turn.serial));
+    -- Pieces are sent in any order, and the next counts follow from the latest turn.
+    UPDATE turns SET position = DEFAULT
+    FROM serial_numbers AS counter
+    WHERE counter.destination_id = turn.destination_id
+      AND (turns.destination_id, turns.round, serial) = (counter.destination_id, counter.round, last)
+      AND day IS NULL
+      AND (SELECT piece_of FROM export_jobs WHERE id = turn.original_job_id) IS NOT NULL;
+END $$;
+COMMENT ON FUNCTION return_turn IS
+    'Gives a delivery its turn and its serial number again, and moves the counter past that number.';
+REVOKE ALL ON FUNCTION return_turn FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION return_delivery(line journal_lines) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    entry jsonb := line.content;
+    outcome jsonb := (SELECT content FROM journal_lines WHERE attempt_id = line.attempt_id AND part = 'outcome');
+    first export_jobs := jsonb_populate_record(
+        NULL::export_jobs, coalesce(entry #> '{relatives,0,job}', entry #> '{own,job}')
+    );
+    repeated export_jobs;
+    own export_jobs;
+BEGIN
+    IF NOT EXISTS (SELECT FROM destinations WHERE id = first.destination_id) THEN
+        RAISE EXCEPTION 'its destination is newer than the backup; start a host that serves it' USING ERRCODE = 'WB030';
+    END IF;
+    -- A program may have repeated its request during the hold.
+    -- The delivery then returns under the id that the program has now.
+    SELECT * INTO repeated
+    FROM export_jobs
+    WHERE tenant_id = first.tenant_id
+      AND delivery_key = first.delivery_key
+      AND replaces_job_id IS NULL
+      AND id <> first.id;
+    IF FOUND THEN
+        IF (repeated.destination_id, repeated.scope) <> (first.destination_id, first.scope) AND first.version = 1
+           OR (repeated.attempt_count > 0 AND repeated.created_at <> first.created_at)
+           OR EXISTS (
+               SELECT FROM deliveries
+               JOIN uploads ON id = upload_id
+               WHERE tenant_id = first.tenant_id
+                 AND delivery_key = first.delivery_key
+                 AND NOT coalesce(entry #> '{own,uploads}', '[]') @> jsonb_build_array(
+                     jsonb_build_object('sha256', sha256)
+                 )
+           )
+        THEN
+            RAISE EXCEPTION 'another job has got its key since the restore' USING ERRCODE = 'WB030';
+        END IF;
+        entry := replace(entry::text, first.id::text, repeated.id::text)::jsonb;
+    END IF;
+    SELECT job.* INTO repeated
+    FROM jsonb_populate_recordset(
+        NULL::idempotency_keys, coalesce(entry #> '{relatives,0,requests}', entry #> '{own,requests}')
+    ) AS lost
+    JOIN idempotency_keys AS again USING (tenant_id, key)
+    JOIN export_jobs AS job ON job.id = (again.answer ->> 'job')::uuid
+    WHERE job.delivery_key <> first.delivery_key AND job.status = 'Queued';
+    IF FOUND THEN
+        RAISE EXCEPTION 'its request was repeated since the restore; settle the job % as delivered, and repeat this',
+            repeated.id
+            USING ERRCODE = 'WB030';
+    END IF;
+    own := jsonb_populate_record(NULL::export_jobs, (entry #> '{own,job}') || coalesce(outcome, '{}'));
+    own.publish_intended_at := line.fenced_at;
+    -- All members are created together, and are returned with the first one.
+    IF (entry #>> '{own,delivery,position_in_set}')::integer > 1
+       AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = own.member_of AND delivery_key = own.delivery_key)
+    THEN
+        RAISE EXCEPTION 'no journal has the first file of its set' USING ERRCODE = 'WB030';
+    END IF;
+    PERFORM return_job(relative) FROM jsonb_array_elements(entry -> 'relatives') AS relative;
+    PERFORM return_job(
+        (entry -> 'own') || jsonb_build_object(
+            'job', own,
+            'events', (entry #> '{own,events}') || jsonb_build_object(
+                'kind', 'PublishIntended',
+                'worker_id', own.claimed_by,
+                'detail', entry -> 'fence',
+                'recorded_at', line.fenced_at
+            ) || coalesce(outcome -> 'events', '[]')
+        )
+    );
+    INSERT INTO looks (job_id, attempt_id, purpose, next_at, until)
+    SELECT own.id, own.attempt_id, 'acknowledgment', clock_timestamp(), (outcome ->> 'looks_until')::timestamptz
+    WHERE outcome ->> 'looks_until' IS NOT NULL ON CONFLICT DO NOTHING;
+    UPDATE journal_lines SET is_returned = true, job_id = own.id, lacks_rows = NOT return_rows(own, entry -> 'batches')
+    WHERE attempt_id = line.attempt_id AND part = 'publish';
+END $$;
+COMMENT ON FUNCTION return_delivery IS
+    'Puts one publish of a journal on record, with the outcome that its host concluded, if the journal has that.';
+REVOKE ALL ON FUNCTION return_delivery FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION return_rest_of_set(of_set uuid) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    closed export_jobs;
+BEGIN
+    -- One approval covers all files.
+    UPDATE kept_files AS kept
+    SET (approved_by, approved_at, approved_by_second_person, token_issued_by)
+        = (whole.approved_by, whole.approved_at, whole.approved_by_second_person, whole.token_issued_by)
+    FROM (
+        SELECT one.*
+        FROM export_jobs AS member
+        JOIN kept_files AS one ON job_id = id
+        WHERE (member_of = of_set OR id = of_set) AND replaces_job_id IS NULL AND approved_by IS NOT NULL
+        ORDER BY approved_at LIMIT 1
+    ) AS whole
+    WHERE kept.approved_by IS NULL
+      AND kept.job_id = ANY (ARRAY(SELECT id FROM members_of(of_set)));
+    -- A file leaves only after all files before it are delivered.
+    FOR closed IN
+        WITH file AS (SELECT * FROM jobs_of_set(of_set))
+        UPDATE export_jobs
+        SET status = 'Completed', delivery_forgotten = true, lease_expires_at = NULL, failure_reason = NULL
+        WHERE status IN ('Queued', 'Running', 'Delivering', 'Failed')
+          AND id = ANY (ARRAY(
+              SELECT (job).id
+              FROM file
+              WHERE place < (
+                  SELECT max(place)
+                  FROM file
+                  JOIN journal_lines ON attempt_id = (job).attempt_id
+                  WHERE is_returned AND fenced_at > last_acceptance()
+              )
+          ))
+        RETURNING *
+    LOOP
+        PERFORM announce_state(closed);
+        PERFORM review_row_batch(batch_id, false) FROM rows_carried_by(closed);
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION return_rest_of_set IS
+    'Gives all files of a set its returned approval, and records those before a returned file as delivered.';
+REVOKE ALL ON FUNCTION return_rest_of_set FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION files_without_value(files jsonb, job uuid, piece_value text) RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
+    SELECT jsonb_agg(
+        CASE
+            WHEN entry ->> 'job' = job::text
+                THEN entry || jsonb_build_object('file', public.without_value(entry ->> 'file', piece_value))
+            ELSE entry
+        END
+        ORDER BY place
+    )
+    FROM jsonb_array_elements(files) WITH ORDINALITY AS listed (entry, place)
+$$;
+COMMENT ON FUNCTION files_without_value IS 'The files that an incident lists, with the value of one piece masked.';
+REVOKE ALL ON FUNCTION files_without_value FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION purge_piece_value(piece deliveries) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    value text := piece.piece_value;
+    job export_jobs;
+    as_listed jsonb;
+BEGIN
+    FOR job IN SELECT * FROM export_jobs WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key LOOP
+        UPDATE file_references SET reference = without_value(reference, value)
+        WHERE destination_id = job.destination_id
+          AND sha256 = (SELECT sha256 FROM kept_files JOIN uploads ON id = upload_id WHERE job_id = job.id);
+        UPDATE export_jobs SET expected_file_name = without_value(expected_file_name, value)
+        WHERE id = job.id AND expected_file_name <> without_value(expected_file_name, value);
+        UPDATE kept_files SET name = without_value(name, value) WHERE job_id = job.id;
+        UPDATE final_name_uses SET directory = '', folded_name = name_digest(directory, folded_name)
+        WHERE job_id = job.id;
+        UPDATE events SET detail = detail || jsonb_build_object('why', without_value(detail ->> 'why', value))
+        WHERE job_id = job.id AND type = 'job.contradicted';
+        -- An incident keeps the names that its files had. Once the value is gone, nothing could mask them any more.
+        as_listed := jsonb_build_array(jsonb_build_object('job', job.id));
+        UPDATE events
+        SET detail = jsonb_set(
+            detail, '{incident,files}', files_without_value(detail #> '{incident,files}', job.id, value)
+        )
+        WHERE type IN ('incident.opened', 'incident.closed') AND detail #> '{incident,files}' @> as_listed;
+        UPDATE incidents
+        SET announced = jsonb_set(announced, '{files}', files_without_value(announced -> 'files', job.id, value))
+        WHERE announced -> 'files' @> as_listed;
+        DELETE FROM quotes WHERE job_id = job.id AND kind IN ('name', 'stem', 'reference') AND strpos(quote, value) > 0;
+    END LOOP;
+    UPDATE final_names SET directory = '', folded_name = name_digest(directory, folded_name)
+    WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
+    UPDATE problems SET why = without_value(why, value)
+    WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
+    UPDATE deliveries SET piece_value = NULL WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
+END $$;
+COMMENT ON FUNCTION purge_piece_value IS 'Removes a piece''s value from the rows that outlast its history.';
+REVOKE ALL ON FUNCTION purge_piece_value FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION standing_of_rows(keys uuid[])
+RETURNS TABLE (place bigint, standing text, digest bigint, built_at timestamptz, job uuid)
+LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' SET enable_seqscan = off AS $$
+BEGIN
+    RETURN QUERY
+    WITH found AS MATERIALIZED (
+        SELECT one.place, one.key, entry.*
+        FROM unnest(keys) WITH ORDINALITY AS one (key, place)
+        LEFT JOIN LATERAL (
+            SELECT own.batch_id, own.position, own.digest
+            FROM row_entries AS own
+            WHERE own.key = one.key AND is_current
+            LIMIT 1
+        ) AS entry ON true
+    ),
+    file AS (
+        SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at,
+               coalesce(carrier.positions, '{[0,)}') AS positions, answers.refused_rows > 0 AS has_refusals,
+               CASE WHEN answers.refused_rows > 0 THEN written_off_parts((carrier.job).id) END AS written_off,
+               -- Any row that the partner has not named may be among those that they lack.
+               answers.result = 'partly_accepted'
+                   AND NOT answers.accepts_the_rest
+                   AND (
+                       answers.counts_disagree OR answers.refused_groups > 0 OR answers.refused_rows = 0
+                   ) AS has_unnamed_refusals,
+               CASE
+                   WHEN answers.result IN ('partly_accepted', 'refused') THEN EXISTS (
+                       SELECT FROM problems
+                       WHERE tenant_id = (carrier.job).tenant_id
+                         AND delivery_key = owed_key(carrier.job)
+                         AND closed_as = 'dismissed'
+                         AND state IN ('rows_refused', 'contradicted')
+                         AND problems.raised_at >= answers.raised_at
+                   )
+               END AS is_given_up,
+               CASE
+                   WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
+                   WHEN fate = 'pending' THEN 'on_its_way'
+                   WHEN fate = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
+                   WHEN fate IS DISTINCT FROM 'arrived' THEN 'owed'
+                   WHEN answers.result = 'refused' THEN 'refused'
+                   WHEN is_unconfirmed_member(carrier.job) THEN 'in_doubt'
+                   WHEN EXISTS (
+                       SELECT FROM events
+                       WHERE job_id = (carrier.job).id
+                         AND type = 'job.contradicted'
+                         AND detail ->> 'status' = 'Completed'
+                         AND NOT was_misread(job_id, detail)
+                   ) THEN 'in_doubt'
+                   ELSE 'delivered'
+               END AS standing
+        FROM row_batches AS batch
+        LEFT JOIN LATERAL (
+            SELECT one.*, fate_of_rows(one.job) AS fate FROM carriers_of(batch) AS one OFFSET 0
+        ) AS carrier ON true
+        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS answers ON true
+        WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM found))
+    ),
+    -- Of several files with the same row, the one that got furthest counts.
+    part AS MATERIALIZED (
+        SELECT file.*,
+               positions - coalesce(
+                   range_agg(positions) OVER (
+                       PARTITION BY id
+                       ORDER BY array_position('{delivered,refused,in_doubt,on_its_way}', file.standing),
+                                created_at ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING
+                   ),
+                   '{}'
+               ) AS own_positions
+        FROM file
+    )
+    SELECT found.place,
+           CASE
+               WHEN has_refusals
+                   AND EXISTS (SELECT FROM findings_about(found.key) WHERE result = 'refused' OFFSET 0)
+                   AND (verdict_of_row(part.job, found.key)).result = 'refused'
+               THEN CASE
+                   WHEN (verdict_of_row(part.job, found.key)).is_disputed THEN 'in_doubt'
+                   WHEN is_given_up OR is_refused_in(written_off, found.key) THEN 'written_off'
+                   ELSE 'refused'
+               END
+               WHEN part.standing = 'refused' AND is_given_up THEN 'written_off'
+               WHEN part.standing = 'delivered'
+                   AND has_unnamed_refusals
+                   AND NOT EXISTS (
+                       SELECT FROM findings_about(found.key) AS said
+                       JOIN answer_parts AS tied ON tied.id = said.part_id
+                       WHERE said.result = 'accepted' AND tied.job_id = part.job
+                       OFFSET 0
+                   ) THEN 'in_doubt'
+               WHEN found.batch_id IS NOT NULL THEN coalesce(part.standing, 'owed')
+           END,
+           found.digest, part.built_at, part.job
+    FROM found
+    LEFT JOIN part ON part.id = found.batch_id AND found.position <@ own_positions;
+END $$;
+COMMENT ON FUNCTION standing_of_rows IS
+    'How the latest recorded version of each row stands, and in which job. The standing is null if no file has the '
+    'row.';
+REVOKE ALL ON FUNCTION standing_of_rows FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION describe_rows_of(named uuid) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
+SET enable_seqscan = off AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    of_set uuid := set_of(own);
+    senders export_jobs[] := ARRAY[own];
+    fate text := fate_of_rows(own);
+BEGIN
+    -- The job of a set speaks for all its files.
+    IF of_set IS NOT NULL AND own.member_of IS NULL THEN
+        senders := senders || ARRAY(SELECT job FROM jobs_of_set(of_set) WHERE (job).member_of IS NOT NULL);
+    END IF;
+    RETURN jsonb_build_object(
+        'fate', CASE WHEN is_unconfirmed_member(own) THEN 'in_doubt' ELSE fate END,
+        'owed', owed_rows_of(own),
+        'is_before_loss', was_lost_since(own.created_at),
+        'has_purged_rows', EXISTS (
+            SELECT FROM row_records
+            WHERE destination_id = own.destination_id AND retired_at IS NULL AND purged_until IS NOT NULL
+        ),
+        'sums', (SELECT sums FROM sums_of(senders)),
+        'queries', ARRAY(
+            SELECT jsonb_build_object(
+                'query', known.query,
+                'send', batch.send,
+                'taken', rows_taken,
+                'deferred', rows_deferred,
+                'withheld', CASE
+                    WHEN own.piece_of IS NULL THEN rows_read - rows_taken - rows_deferred - rows_left
+                    ELSE 0
+                END,
+                'left_owed', rows_left,
+                'withholds_taken', known.retired_at IS NULL
+                    AND (
+                        SELECT true
+                        FROM row_entries
+                        WHERE batch_id = batch.id AND position <@ carried.positions AND is_current
+                        LIMIT 1
+                    ) IS NOT NULL,
+                'gone', CASE fate WHEN 'pending' THEN rows_gone ELSE 0 END,
+                'delivered_until', since,
+                'is_complete', built_at IS NOT NULL,
+                'followed_by', (
+                    SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key)
+                    FROM export_jobs
+                    WHERE id = (
+                        SELECT successor_of_batch(batch)
+                        WHERE fate = 'returned' AND NOT EXISTS (SELECT FROM rows_owed_by(batch))
+                    )
+                )
+            )
+            FROM rows_carried_by(own) AS carried
+            JOIN row_batches AS batch ON batch.id = carried.batch_id
+            JOIN row_records AS known ON known.id = batch.record_id
+            ORDER BY known.query
+        ),
+        'depends_on_period', EXISTS (
+            SELECT FROM destination_versions
+            WHERE destination_id = own.destination_id
+              AND in_force_since IS NOT NULL
+              AND 'period_start' = ANY (parameters)
+        )
+    ) || (
+        SELECT jsonb_build_object(
+            'arrived_twice', coalesce(sum(count), 0),
+            'also_in', coalesce(jsonb_agg(to_jsonb(shared) - 'place' ORDER BY place) FILTER (WHERE place <= 20), '[]')
+        )
+        FROM (
+            SELECT query, file, other_job, other_delivery_key, other_file, count(*),
+                   jsonb_agg(jsonb_build_object('row', own_row, 'other_row', other_row) ORDER BY own_row)
+                       FILTER (WHERE rank <= 100) AS rows,
+                   row_number() OVER (ORDER BY file, other_job, query) AS place
+            FROM (
+                SELECT twice.*, row_number() OVER (PARTITION BY query, file, other_job ORDER BY own_row) AS rank
+                FROM generate_subscripts(senders, 1) AS at, rows_that_arrived_twice(senders[at]) AS twice
+            ) AS ranked
+            GROUP BY query, file, other_job, other_delivery_key, other_file
+        ) AS shared
+    );
+END $$;
+COMMENT ON FUNCTION describe_rows_of IS
+    'What the record says about the rows of a job: how many it took, what has become of them, and which arrived twice.';
+REVOKE ALL ON FUNCTION describe_rows_of FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION describe_rows_of TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION release_unconfirmed_rows(named uuid, person text, why text) RETURNS integer
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
+    RETURN (
+        SELECT coalesce(sum(release_rows(record_id, keys, person, why)), 0)
+        FROM (
+            SELECT (SELECT record_id FROM row_batches WHERE id = batch_id), array_agg(key) AS keys
+            FROM (SELECT * FROM unconfirmed_entries(own) LIMIT 16384) AS entry
+            GROUP BY batch_id
+        ) AS chosen
+        WHERE NOT set_can_be_completed(set_of(own))
+    );
+END $$;
+COMMENT ON FUNCTION release_unconfirmed_rows IS
+    'Marks some unconfirmed rows of a set that was given up for resending. It is called until it returns 0.';
+REVOKE ALL ON FUNCTION release_unconfirmed_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION release_unconfirmed_rows TO waybill_api;
+
+CREATE OR REPLACE FUNCTION apply_row_batch(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    stale int4multirange := (
+        (batch.held - batch.applied) + (batch.applied - batch.held)
+    ) * int4multirange(int4range(0, batch.rows_read));
+    chunk integer := lower(stale) >> 14;
+    part int4multirange := stale * int4multirange(int4range(chunk << 14, (chunk + 1) << 14));
+    keys uuid[];
+BEGIN
+    IF isempty(stale) OR batch.rows_taken = 0 THEN
+        UPDATE row_batches SET applied = held WHERE id = batch.id;
+        RETURN;
+    END IF;
+    keys := ARRAY(
+        SELECT key FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ part
+    );
+    PERFORM owe_again(batch, array_agg(key), array_agg(digest))
+    FROM row_entries
+    WHERE batch.counts_debts
+      AND batch_id = batch.id
+      AND position >> 14 = chunk
+      AND position <@ (part - batch.held)
+      AND released_by IS NULL;
+    -- Only a file that has passed cutoff 2 can turn out to have arrived.
+    -- The rows of a file that an approver has refused are compared with those of the next one.
+    IF NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at IS NOT NULL)
+       AND NOT EXISTS (SELECT FROM export_jobs AS job WHERE id = batch.job_id AND is_refused(job))
+       AND NOT is_of_piece(batch)
+    THEN
+        DELETE FROM row_entries
+        WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held);
+        DELETE FROM row_labels
+        WHERE batch_id = batch.id
+          AND position >= lower(part)
+          AND position < upper(part)
+          AND position <@ (part - batch.held);
+        -- This form finds each debt by its index, and inserts none.
+        WITH gone AS (
+            DELETE FROM row_amounts
+            WHERE batch_id = batch.id
+              AND position >= lower(part)
+              AND position < upper(part)
+              AND position <@ (part - batch.held)
+            RETURNING *
+        )
+        INSERT INTO row_debts (key, batch_id, owed_by, why, seen_by, amount, currency)
+        SELECT DISTINCT ON (key) key, batch.id, '{}', 'due', batch.id, amount, currency
+        FROM gone
+        WHERE (SELECT true FROM row_debts WHERE key = gone.key)
+        ON CONFLICT (key) DO UPDATE
+        SET amount = excluded.amount, currency = excluded.currency;
+    END IF;
+    PERFORM choose_current(keys);
+    PERFORM follow_debts(batch.record_id, keys);
+    UPDATE row_batches SET applied = (applied - part) + (held * part) WHERE id = batch.id;
+END $$;
+COMMENT ON FUNCTION apply_row_batch IS 'Brings is_current in line with held, for at most 16,384 rows of a batch.';
+REVOKE ALL ON FUNCTION apply_row_batch FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION rows_at_stake(of_job uuid, is_refused_whole boolean, with_unsent boolean)
+RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off SET work_mem = '32MB' AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    batches row_batches[] := ARRAY(
+        SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one WHERE with_unsent
+    );
+BEGIN
+    RETURN QUERY
+    WITH unsent AS MATERIALIZED (
+        SELECT batch.record_id, one.*
+        FROM unnest(batches) AS batch,
+             LATERAL (
+                 SELECT key,
+                        CASE
+                            WHEN is_carried THEN 'carried'
+                            WHEN NOT needs_person THEN 'due'
+                            WHEN why = 'held' THEN 'held'
+                            ELSE 'stuck'
+                        END AS kind
+                 FROM rows_owed_by(batch)
+                 WHERE NOT is_surplus
+                 UNION ALL
+                 SELECT key, 'due'
+                 FROM (SELECT (standing_of_batch(batch)).held - arrived_rows(batch) AS waiting OFFSET 0) AS file,
+                      LATERAL (
+                          SELECT key
+                          FROM row_entries
+                          WHERE batch.built_at IS NOT NULL
+                            AND NOT isempty(waiting)
+                            AND batch_id = batch.id
+                            AND position <@ waiting
+                            AND is_current
+                          OFFSET 0
+                      ) AS entry
+             ) AS one
+    ),
+    found AS (
+        -- Grouping joins the two lists in one pass, whatever the planner knows of their sizes.
+        SELECT joined.kind, record_id, key, coalesce(joined.amount, debt.amount) AS amount,
+               coalesce(joined.currency, debt.currency) AS currency
+        FROM (
+            SELECT key, max(half.kind) AS kind, max(record_id) AS record_id, max(amount) AS amount,
+                   max(half.currency) AS currency
+            FROM (
+                SELECT key, unsent.kind, record_id, NULL AS amount, NULL AS currency
+                FROM unsent
+                UNION ALL
+                SELECT key, NULL, NULL, amount, sent.currency
+                FROM row_amounts AS sent
+                WHERE batch_id = ANY (
+                    ARRAY(SELECT max(id) FROM unnest(batches) WHERE rows_taken > 0 GROUP BY record_id)
+                )
+                  AND EXISTS (TABLE unsent)
+            ) AS half
+            GROUP BY key
+        ) AS joined
+        LEFT JOIN LATERAL (
+            SELECT amount, one.currency
+            FROM row_debts AS one
+            WHERE joined.amount IS NULL AND one.key = joined.key
+            LIMIT 1
+        ) AS debt ON true
+        WHERE joined.kind IS NOT NULL
+        UNION ALL
+        SELECT 'unconfirmed', (SELECT record_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
+               sent.currency
+        FROM unconfirmed_entries(own) AS entry
+        LEFT JOIN LATERAL (
+            SELECT * FROM row_amounts WHERE batch_id = entry.batch_id AND position = entry.position LIMIT 1
+        ) AS sent ON true
+        WHERE with_unsent
+        UNION ALL
+        SELECT 'refused', (SELECT record_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
+               sent.currency
+        FROM refused_entries(of_job, is_refused_whole) AS entry
+        LEFT JOIN LATERAL (
+            SELECT * FROM row_amounts WHERE batch_id = entry.batch_id AND position = entry.position LIMIT 1
+        ) AS sent ON true
+        WHERE NOT (
+            is_refused_whole
+            AND EXISTS (
+                SELECT FROM problems
+                WHERE tenant_id = own.tenant_id
+                  AND delivery_key = owed_key(own)
+                  AND closed_as = 'dismissed'
+                  AND state = 'contradicted'
+                  AND raised_at >= (
+                      SELECT max(recorded_at) FROM events WHERE job_id = of_job AND type = 'job.contradicted'
+                  )
+            )
+        )
+    )
+    SELECT found.kind, (SELECT known.query FROM row_records AS known WHERE id = record_id), found.currency, count(*),
+           sum(amount)::text, bit_xor(uuid_hash_extended(key, 0))
+    FROM found
+    GROUP BY found.kind, record_id, found.currency
+    ORDER BY 1, 2, 3;
+END $$;
+COMMENT ON FUNCTION rows_at_stake IS
+    'Counts and sums the rows of a file that are refused and not written off, and those of its delivery that are due, '
+    'held, stuck, carried by a later file, or unconfirmed in an incomplete set.';
+REVOKE ALL ON FUNCTION rows_at_stake FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION rows_at_stake TO waybill_api, waybill_corrector, waybill_reader;
+
+CREATE OR REPLACE FUNCTION is_discarded(member export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM public.export_jobs AS rebuild
+        WHERE rebuild.tenant_id = member.tenant_id
+          AND rebuild.delivery_key = public.owed_key(member)
+          AND rebuild.builds_anew
+          AND rebuild.created_at > member.created_at
+    );
+END $$;
+COMMENT ON FUNCTION is_discarded IS
+    'True of a canceled member whose set was not approved, and has since been built again with new members.';
+
+CREATE OR REPLACE FUNCTION members_of(of_set uuid) RETURNS SETOF export_jobs LANGUAGE sql STABLE AS $$
+    SELECT *
+    FROM public.export_jobs AS member
+    WHERE member_of = of_set
+      AND replaces_job_id IS NULL
+      AND CASE WHEN status = 'Canceled' THEN NOT public.is_discarded(member) ELSE true END
+$$;
+COMMENT ON FUNCTION members_of IS 'The original job of each file of a set, apart from the last file.';
+
+CREATE OR REPLACE FUNCTION set_of(job export_jobs) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF job.member_of IS NOT NULL AND job.status <> 'Canceled' THEN
+        RETURN job.member_of;
+    END IF;
+    RETURN (SELECT member_of FROM public.members_of(coalesce(job.member_of, job.replaces_job_id, job.id)) LIMIT 1);
+END $$;
+COMMENT ON FUNCTION set_of IS
+    'The original job of the set to which this job belongs, as a member or as the set''s own job. Null outside a set.';
+
+CREATE OR REPLACE FUNCTION jobs_of_set(of_set uuid) RETURNS TABLE (place integer, job export_jobs) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
+    SELECT
+        (
+            row_number() OVER (
+                ORDER BY (
+                    SELECT position_in_set
+                    FROM public.deliveries
+                    WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key
+                ) NULLS LAST
+            )
+        )::integer,
+        (
+            SELECT one
+            FROM public.export_jobs AS one
+            WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key
+            ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1
+        )
+    FROM (
+        SELECT tenant_id, delivery_key
+        FROM public.members_of(of_set)
+        UNION ALL
+        SELECT tenant_id, delivery_key
+        FROM public.export_jobs
+        WHERE id = of_set
+    ) AS original
+    ORDER BY 1;
+END $$;
+COMMENT ON FUNCTION jobs_of_set IS 'For each file of a set, in order, the job that says how that file stands.';
+
+CREATE OR REPLACE FUNCTION add_member(own export_jobs, of_set uuid, place integer, resent uuid) RETURNS uuid LANGUAGE plpgsql AS $$
+DECLARE
+    member uuid := gen_random_uuid();
+    -- No key that a person gives has a slash. A set that is built again continues the numbers of its discarded members.
+    key text := own.delivery_key || '/'
+        || (SELECT count(*) + 1 FROM export_jobs WHERE member_of = of_set AND replaces_job_id IS NULL);
+BEGIN
+    INSERT INTO deliveries (
+        tenant_id, delivery_key, original_job_id, not_after, partner_key, position_in_set, resend_reason
+    )
+    SELECT tenant_id, key, member,
+           CASE WHEN own.replaces_job_id IS NULL OR own.standing_order_id IS NOT NULL THEN not_after END,
+           coalesce(partner_key, delivery_key), place, resend_reason
+    FROM deliveries
+    WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key;
+    INSERT INTO export_jobs (
+        id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
+        known_system, known_timeline, trace_parent, member_of, resends, built_by
+    )
+    SELECT member, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, key, own.created_by,
+           clock_timestamp(), system, timeline, own.trace_parent, of_set, resent, own.built_by
+    FROM database_history();
+    PERFORM wake_job(member);
+    RETURN member;
+END $$;
+COMMENT ON FUNCTION add_member IS 'Creates the job that sends one file of a set.';
+REVOKE ALL ON FUNCTION add_member FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION set_can_be_completed(of_set uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT bool_or((job).status <> 'Completed' AND (job).member_of IS NULL)
+            AND NOT public.set_has_ended(of_set)
+            AND (NOT bool_or((job).status = 'Failed') OR public.set_given_up_by(of_set) IS NULL)
+        FROM public.jobs_of_set(of_set)
+    );
+END $$;
+COMMENT ON FUNCTION set_can_be_completed IS 'True while the last file of a set has not arrived, and still may.';
+
+CREATE OR REPLACE FUNCTION is_unconfirmed_member(sender export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF sender.member_of IS NULL OR sender.status <> 'Completed' THEN
+        RETURN false;
+    END IF;
+    RETURN NOT EXISTS (
+            SELECT FROM jobs_with_keys(sender.tenant_id, ARRAY[owed_key(sender)]) WHERE status = 'Completed'
+        )
+        AND NOT EXISTS (
+            SELECT FROM job_answers WHERE job_id = sender.id AND result IN ('accepted', 'partly_accepted', 'refused')
+        )
+        AND NOT EXISTS (
+            SELECT FROM export_attempt_events
+            WHERE job_id = sender.id
+              AND detail @? '$.acknowledgments[*] ? (@.says == "accepted" || @.says == "refused")'
+        );
+END $$;
+COMMENT ON FUNCTION is_unconfirmed_member IS
+    'True if a file has arrived, the last file of its set has not, and the partner has neither accepted nor refused '
+    'it. A partner who waits for the last file has then processed none of its rows.';
+REVOKE ALL ON FUNCTION is_unconfirmed_member FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION is_unconfirmed_member TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION cancel_part(job export_jobs, person text, why text, as_refusal boolean DEFAULT NULL) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    request uuid := gen_random_uuid();
+BEGIN
+    INSERT INTO public.cancellation_requests (
+        tenant_id, id, job_id, requested_by, reason, outcome, found_status, found_attempt_id, found_attempt_count,
+        found_delivery_authorized_at, is_refusal
+    )
+    VALUES (
+        job.tenant_id, request, job.id, person, why,
+        CASE job.status
+            WHEN 'Queued' THEN 'CanceledWhileQueued'
+            WHEN 'Running' THEN 'StopRequested'
+            ELSE 'AlreadyEnded'
+        END,
+        job.status, job.attempt_id, job.attempt_count, job.delivery_authorized_at, as_refusal
+    );
+    IF job.status = 'Queued' THEN
+        UPDATE public.export_jobs SET status = 'Canceled', cancellation_request_id = request WHERE id = job.id;
+    ELSIF job.status = 'Running' THEN
+        UPDATE public.export_jobs SET stop_request_id = request WHERE id = job.id;
+    END IF;
+END $$;
+COMMENT ON FUNCTION cancel_part IS
+    'Cancels a member with its set, a piece with its run, or a refused file. The caller holds the job''s lock.';
+
+CREATE OR REPLACE FUNCTION file_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean)
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    delivery deliveries;
+    latest problems;
+    own export_jobs;
+    missing export_jobs;
+    keys text[];
+    is_dismissed boolean;
+    is_abandoned_set boolean := false;
+    refused uuid;
+BEGIN
+    SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
+    SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key AND NOT is_about_rows
+    ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
+    is_late := false;
+    keys := key || ARRAY(SELECT delivery_key FROM members_of(delivery.original_job_id));
+    SELECT one.id
+    INTO job
+    FROM jobs_with_keys(tenant, keys) AS one
+    JOIN events ON events.job_id = one.id
+    WHERE events.type = 'job.contradicted'
+      AND events.detail ->> 'status' = one.status
+      AND NOT was_misread(one.id, events.detail)
+      AND NOT EXISTS (
+          SELECT FROM problems AS dismissed
+          WHERE dismissed.tenant_id = tenant
+            AND dismissed.delivery_key = key
+            AND dismissed.closed_as = 'dismissed'
+            AND dismissed.state = 'contradicted'
+            AND dismissed.raised_at >= events.recorded_at
+      )
+    -- A refused file of a set whose rows are sent again must not hide a refusal of another file.
+    ORDER BY cardinality(keys) > 1 AND was_released_whole(one.id), events.id DESC LIMIT 1;
+    IF FOUND
+       AND NOT (
+           cardinality(keys) > 1
+           AND was_released_whole(job)
+           AND EXISTS (SELECT FROM jobs_with_keys(tenant, keys) WHERE has_open_refusals(id))
+       )
+    THEN
+        state := 'contradicted';
+        RETURN;
+    END IF;
+    SELECT * INTO own FROM export_jobs WHERE tenant_id = tenant AND delivery_key = key
+    ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1;
+    -- A set stands as its first file that has not arrived, unless the set has ended without that file having failed.
+    IF cardinality(keys) > 1 AND own.status NOT IN ('Canceled', 'Stopped') AND NOT own.delivery_forgotten THEN
+        missing := (
+            SELECT file.job
+            FROM jobs_of_set(delivery.original_job_id) AS file
+            WHERE (file.job).status <> 'Completed'
+            ORDER BY place LIMIT 1
+        );
+        IF missing.status IN ('Delivering', 'Failed', 'OutcomeUnknown')
+           OR (
+               own.status IN ('Queued', 'Completed')
+               AND (missing.status = 'Running' OR missing.replaces_job_id IS NOT NULL)
+           )
+        THEN
+            own := missing;
+        END IF;
+    END IF;
+    job := own.id;
+    -- Whatever goes wrong with the file after a dismissal opens a new problem, which is then the latest.
+    is_dismissed := coalesce(latest.closed_as = 'dismissed' AND latest.job_id = own.id, false);
+    -- Giving up an incomplete set decides nothing about the rows that were refused in its delivered files.
+    IF cardinality(keys) > 1 AND own.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped') THEN
+        is_abandoned_set := EXISTS (
+            SELECT FROM problems AS ended
+            WHERE ended.tenant_id = tenant
+              AND ended.delivery_key = key
+              AND ended.job_id = own.id
+              AND ended.closed_as = 'dismissed'
+              AND ended.state IN ('failed', 'rejected')
+        )
+        AND EXISTS (
+            SELECT FROM jobs_with_keys(tenant, keys) AS one
+            JOIN job_answers AS standing ON standing.job_id = one.id
+            WHERE standing.result = 'partly_accepted'
+        );
+        is_dismissed := is_dismissed OR is_abandoned_set;
+    END IF;
+    IF own.status = 'Completed' OR is_abandoned_set THEN
+        SELECT one.id
+        INTO refused
+        FROM jobs_with_keys(tenant, keys) AS one,
+             LATERAL (
+                 SELECT job_id, raised_at FROM job_answers WHERE job_id = one.id AND result = 'partly_accepted' OFFSET 0
+             ) AS standing
+        WHERE has_open_refusals(standing.job_id)
+        ORDER BY standing.raised_at DESC LIMIT 1;
+        IF FOUND THEN
+            SELECT 'rows_refused', refused INTO state, job;
+            RETURN;
+        END IF;
+    END IF;
+    IF own.status = 'Completed' THEN
+        state := CASE WHEN is_dismissed AND latest.state = 'contradicted' THEN 'dismissed' ELSE 'delivered' END;
+        RETURN;
+    ELSIF own.status = 'OutcomeUnknown' THEN
+        state := 'unknown';
+    ELSIF own.status IN ('Queued', 'Running', 'Delivering') THEN
+        state := CASE WHEN own.replaces_job_id IS NOT NULL AND own.standing_order_id IS NULL
+                           AND latest.id IS NOT NULL AND latest.closed_at IS NULL THEN 'replacing'
+                      WHEN delivery.deadline_missed AND NOT is_dismissed THEN 'overdue'
+                      WHEN own.status = 'Queued' THEN 'waiting'
+                      ELSE 'sending' END;
+    ELSIF own.rejection ->> 'code' = 'nothing_to_send' THEN
+        -- An empty replacement does not make up for a file that had rows.
+        state := CASE
+            WHEN is_dismissed THEN 'dismissed'
+            WHEN latest.id IS NOT NULL
+                AND latest.closed_as IS DISTINCT FROM 'nothing_to_send'
+                AND EXISTS (
+                    SELECT FROM export_jobs AS one
+                    LEFT JOIN kept_files AS kept ON kept.job_id = one.id
+                    WHERE one.tenant_id = tenant
+                      AND one.delivery_key = key
+                      AND coalesce(one.row_count, kept.row_count) > 0
+                ) THEN 'rejected'
+            ELSE 'nothing_to_send'
+        END;
+    ELSIF is_dismissed THEN
+        state := 'dismissed';
+    ELSIF delivery.last_piece IS NOT NULL AND own.status IN ('Failed', 'Rejected')
+          AND (own.rejection ->> 'code' = 'pieces_incomplete' OR NOT is_owed(delivery)) THEN
+        -- Each missing piece was given up, or is a problem of its own.
+        state := 'dismissed';
+    ELSIF (own.status IN ('Canceled', 'Stopped') OR NOT is_owed(delivery))
+       AND NOT is_refused(own)
+       AND NOT set_has_begun(delivery.original_job_id)
+    THEN
+        state := 'canceled';
+    ELSIF own.resends IS NOT NULL
+       AND own.publish_intended_at IS NULL
+       AND NOT set_has_begun(delivery.original_job_id)
+       AND EXISTS (
+           SELECT FROM export_jobs AS later,
+                  LATERAL (SELECT one FROM export_jobs AS one WHERE id = delivery.original_job_id) AS original
+           WHERE later.resends = (original.one).resends
+             AND later.status = 'Completed'
+             AND follows_resend(later, original.one)
+       )
+    THEN
+        -- A later resend has delivered the file, so this one is no longer owed.
+        state := 'canceled';
+    ELSIF own.status = 'Rejected' OR is_refused(own) THEN
+        state := 'rejected';
+    ELSIF awaits_standing_order(own) IS NOT NULL THEN
+        state := CASE WHEN delivery.deadline_missed THEN 'overdue' ELSE 'waiting' END;
+    ELSE
+        state := 'failed';
+    END IF;
+    is_late := coalesce(delivery.deadline_missed, false)
+        AND state IN ('unknown', 'replacing', 'overdue', 'rejected', 'failed');
+END $$;
+COMMENT ON FUNCTION file_state IS 'How the file of a delivery stands, whatever has become of its rows since.';
+REVOKE ALL ON FUNCTION file_state FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION is_owed(key deliveries) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN (
+        SELECT CASE
+            WHEN bool_or(job.status = 'Completed' OR job.rejection ->> 'code' = 'nothing_to_send') THEN false
+            WHEN bool_or(job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')) THEN true
+            -- A person's last word counts: a cancellation, or a job that was created after it.
+            ELSE coalesce(
+                max(request.recorded_at) < max(job.created_at) FILTER (WHERE job.standing_order_id IS NULL), true
+            )
+        END
+        FROM export_jobs AS job
+        LEFT JOIN cancellation_requests AS request
+            ON request.tenant_id = job.tenant_id AND request.job_id = job.id AND request.is_refusal IS NOT TRUE
+        WHERE job.tenant_id = key.tenant_id AND job.delivery_key = key.delivery_key
+    );
+END $$;
+COMMENT ON FUNCTION is_owed IS
+    'False once a key is delivered, had nothing to send, or has ended after a person canceled one of its jobs.';
+REVOKE ALL ON FUNCTION is_owed FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION is_owed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION open_problem() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = NEW.job_id);
+BEGIN
+    IF NEW.type = 'job.ended' AND NEW.detail ->> 'status' = 'Canceled' AND NOT is_refused(own) THEN
+        RETURN NULL;
+    END IF;
+    -- Neither a deadline that passes nor the end of the rest of a set brings back what a person has dismissed.
+    IF (NEW.type = 'job.deadline_missed' OR own.rejection ->> 'code' = 'set_incomplete')
+       AND (SELECT state FROM file_state(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
+        RETURN NULL;
+    END IF;
+    -- The update locks the row, so that the problem is not closed for the state that the delivery had before.
+    INSERT INTO problems (tenant_id, destination_id, delivery_key)
+    VALUES (NEW.tenant_id, NEW.destination_id, owed_key(own))
+    ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
+    SET raised_at = excluded.raised_at, is_about_rows = false;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION open_problem IS 'Opens a problem for the delivery that an event is about, unless one is open.';
+
+CREATE OR REPLACE FUNCTION open_attempts(tenant uuid, key text)
+    RETURNS TABLE (job_id uuid, attempt_id uuid, status text, publish_intended_at timestamptz) LANGUAGE sql STABLE
+BEGIN ATOMIC
+    SELECT job.id, job.attempt_id, job.status, job.publish_intended_at
+    FROM export_jobs AS job
+    WHERE job.tenant_id = tenant
+      AND job.delivery_key = key
+      AND (
+          job.status IN ('Queued', 'Running', 'Delivering')
+          OR (
+              job.attempt_id IS NOT NULL
+              AND (
+                  job.publish_intended_at IS NOT NULL
+                  OR NOT history_is_known(job.id, job.known_system, job.known_timeline, true)
+              )
+              -- An attempt publishes at most once, so it is over if the partner has refused that publish.
+              AND NOT EXISTS (
+                  SELECT FROM export_attempt_events AS event
+                  WHERE event.job_id = job.id
+                    AND event.attempt_id = job.attempt_id
+                    AND job.status = 'Failed'
+                    AND event.kind = 'Finished'
+                    AND event.detail @> '{"proof": {"code": "refused_and_unchanged"}}'
+              )
+              -- It is also over if it has sent that publish, and the partner has refused the file afterwards, or their
+              -- API has finished the request with a reply that a person has since settled as a refusal.
+              AND NOT EXISTS (
+                  SELECT FROM export_attempt_events AS event
+                  WHERE event.job_id = job.id
+                    AND event.attempt_id = job.attempt_id
+                    AND event.detail @> '{"evidence": "publish"}'
+                    AND (
+                        partner_has_refused(job)
+                        OR (job.status = 'Failed' AND event.detail ->> 'why' ~ ' got 20[014] ')
+                    )
+              )
+              AND NOT EXISTS (
+                  SELECT FROM export_attempt_events AS event
+                  WHERE event.job_id = job.id
+                    AND event.attempt_id = job.attempt_id
+                    AND event.kind = 'DeliveryEvidence'
+                    AND (
+                        event.detail @> '{"temporary_removed": true}'
+                        OR event.detail @> '{"evidence": "removal_answered", "answer": "acknowledged"}'
+                    )
+              )
+          )
+      );
+END;
+COMMENT ON FUNCTION open_attempts IS
+    'Attempts of a delivery key that may still bring its file to the partner: they have not ended, or they passed the '
+    'publish fence (or may have, in a database that lost commits) and neither a refusal nor the removal of their '
+    'temporary file is confirmed.';
+
+COMMENT ON TRIGGER open_problem ON events IS NULL;
+CREATE OR REPLACE TRIGGER open_problem AFTER INSERT ON events FOR EACH ROW
+WHEN (NEW.type IN ('job.outcome_unknown', 'job.contradicted', 'job.deadline_missed')
+      OR (NEW.type = 'job.ended' AND NEW.detail ->> 'status' IN ('Failed', 'Rejected', 'Canceled')))
+EXECUTE FUNCTION open_problem();

@@ -1,0 +1,188 @@
+-- An approver's refusal ends a job, and leaves its delivery owed. A retry builds the file again under the same key.
+
+CREATE FUNCTION is_refused(job export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN job.status = 'Canceled'
+        AND EXISTS (
+            SELECT FROM cancellation_requests
+            WHERE tenant_id = job.tenant_id AND id = job.cancellation_request_id AND is_refusal
+        );
+END $$;
+COMMENT ON FUNCTION is_refused IS 'True if the job has ended because an approver refused its file.';
+REVOKE ALL ON FUNCTION is_refused FROM PUBLIC;
+
+CREATE FUNCTION refuse_file(named uuid, person text, why text) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    own export_jobs;
+BEGIN
+    -- An approval takes this lock too, so only one of the two decisions is recorded.
+    SELECT * INTO own FROM public.export_jobs WHERE id = named FOR NO KEY UPDATE;
+    IF own.status <> 'Queued'
+       OR public.job_is_held(own)
+       OR NOT EXISTS (SELECT FROM public.kept_files AS kept WHERE job_id = named AND public.awaits_approval(kept))
+    THEN
+        RETURN false;
+    ELSIF public.cancel_members(named, person, why) = 'HistoryUnknown' THEN
+        RETURN false;
+    END IF;
+    PERFORM public.cancel_part(own, person, why, true);
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION refuse_file IS
+    'Refuses a kept file, or all files of a set. It returns false, and changes nothing, unless they await an approval.';
+
+CREATE FUNCTION separate_retry_of(job export_jobs) RETURNS SETOF export_jobs LANGUAGE sql STABLE AS $$
+    SELECT *
+    FROM public.jobs_with_keys(
+        job.tenant_id, ARRAY[job.delivery_key || '-retry', reverse(replace(job.id::text, '-', ''))]
+    ) AS retry
+    WHERE retry.replaces_job_id IS NULL AND retry.created_at > job.created_at AND NOT public.is_refused(job)
+    LIMIT 1
+$$;
+COMMENT ON FUNCTION separate_retry_of IS
+    'Version 0.5.0 rebuilt an unapproved file as a new delivery, under one of these two keys. Building it once more '
+    'would send its data twice.';
+REVOKE ALL ON FUNCTION separate_retry_of FROM PUBLIC;
+
+CREATE FUNCTION ended_unapproved(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN job.status = 'Canceled'
+        AND num_nonnulls(job.member_of, job.piece_of, job.resends) = 0
+        AND (
+            SELECT upload_id IS NULL FROM deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+        )
+        AND (
+            is_refused(job)
+            OR EXISTS (SELECT FROM kept_files AS kept WHERE job_id = job.id AND awaits_approval(kept))
+        );
+END $$;
+COMMENT ON FUNCTION ended_unapproved IS
+    'True if a job was refused or canceled while it awaited an approval, and its file came from queries.';
+REVOKE ALL ON FUNCTION ended_unapproved FROM PUBLIC;
+
+CREATE FUNCTION can_be_rebuilt(original export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN ended_unapproved(original) AND NOT EXISTS (SELECT FROM separate_retry_of(original));
+END $$;
+COMMENT ON FUNCTION can_be_rebuilt IS 'True of a canceled original that a person may replace nevertheless.';
+REVOKE ALL ON FUNCTION can_be_rebuilt FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION can_be_rebuilt TO waybill_api, waybill_corrector;
+
+CREATE FUNCTION must_be_rebuilt(tenant uuid, key text) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    latest export_jobs := (SELECT one FROM jobs_with_keys(tenant, ARRAY[key]) AS one ORDER BY created_at DESC LIMIT 1);
+BEGIN
+    RETURN can_be_rebuilt(latest)
+        AND NOT set_has_begun(coalesce(latest.replaces_job_id, latest.id))
+        AND (is_refused(latest) OR arrival_of_delivery(tenant, key) = 'never');
+END $$;
+COMMENT ON FUNCTION must_be_rebuilt IS
+    'True if the next job of a delivery must build new files, because the last ones were not approved.';
+REVOKE ALL ON FUNCTION must_be_rebuilt FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION must_be_rebuilt TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE FUNCTION describe_refusal(job export_jobs) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_build_object('job', job.id, 'by', requested_by, 'reason', reason)
+        FROM cancellation_requests
+        WHERE tenant_id = job.tenant_id AND id = job.cancellation_request_id AND is_refusal
+    );
+END $$;
+COMMENT ON FUNCTION describe_refusal IS 'Who has refused a job''s file, and why. Null if nobody has.';
+REVOKE ALL ON FUNCTION describe_refusal FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION describe_refusal TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE FUNCTION describe_unapproved_file(own export_jobs) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    canceled export_jobs[] := ARRAY(
+        SELECT one FROM jobs_with_keys(own.tenant_id, ARRAY[own.delivery_key]) AS one WHERE status = 'Canceled'
+    );
+BEGIN
+    IF cardinality(canceled) = 0 THEN
+        RETURN NULL;
+    END IF;
+    RETURN jsonb_build_object(
+        'refusal', (
+            SELECT describe_refusal(job)
+            FROM unnest(canceled) AS job
+            WHERE is_refused(job)
+            ORDER BY created_at DESC LIMIT 1
+        ),
+        'original_can_be_rebuilt', EXISTS (
+            SELECT FROM unnest(canceled) AS job WHERE replaces_job_id IS NULL AND can_be_rebuilt(job)
+        ),
+        'must_be_rebuilt', must_be_rebuilt(own.tenant_id, own.delivery_key),
+        'separate_retry', (
+            SELECT retry.id FROM unnest(canceled) AS job, separate_retry_of(job) AS retry WHERE ended_unapproved(job)
+            LIMIT 1
+        )
+    );
+END $$;
+COMMENT ON FUNCTION describe_unapproved_file IS
+    'What a file of this job''s delivery that was not approved adds to the job''s conditions.';
+REVOKE ALL ON FUNCTION describe_unapproved_file FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION describe_unapproved_file TO waybill_api, waybill_corrector, waybill_reader,
+    waybill_reconciler, waybill_recovery, waybill_worker;
+
+-- A plan that was made while the tables were small would read one of them again for each row.
+CREATE FUNCTION compare_with_refused_files(named uuid) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    own_batches bigint[] := ARRAY(SELECT id FROM row_batches WHERE job_id = named AND attempt_id = own.attempt_id);
+    keys text[] := ARRAY(
+        SELECT own.delivery_key
+        UNION
+        SELECT delivery_key
+        FROM problems
+        WHERE tenant_id = own.tenant_id
+          AND destination_id = own.destination_id
+          AND closed_at IS NULL
+          AND delivery_key IS NOT NULL
+    );
+BEGIN
+    RETURN to_jsonb(ARRAY(
+        SELECT describe_refusal(refused) || jsonb_build_object(
+            'other_delivery', nullif(refused.delivery_key, own.delivery_key),
+            'has_same_content', (
+                SELECT digest = (SELECT digest FROM content_digests WHERE job_id = named)
+                FROM content_digests
+                WHERE job_id = refused.id
+            ),
+            'rows', (
+                SELECT jsonb_build_object(
+                    'refused', count(*),
+                    'repeated', count(again.key),
+                    'unchanged', count(*) FILTER (WHERE again.digest = entry.digest)
+                )
+                FROM row_batches AS batch
+                CROSS JOIN LATERAL (SELECT * FROM row_entries WHERE batch_id = batch.id OFFSET 0) AS entry
+                LEFT JOIN LATERAL (
+                    SELECT * FROM row_entries WHERE key = entry.key AND is_current LIMIT 1
+                ) AS again ON again.batch_id = ANY (own_batches)
+                WHERE batch.job_id = refused.id AND batch.send <> 'all'
+                HAVING count(*) > 0
+            )
+        )
+        FROM (
+            SELECT DISTINCT ON (delivery_key) job
+            FROM jobs_with_keys(own.tenant_id, keys) AS job
+            WHERE is_refused(job)
+            ORDER BY delivery_key, created_at DESC
+        ) AS latest, unnest(ARRAY[latest.job]) AS refused
+        ORDER BY refused.delivery_key <> own.delivery_key, refused.created_at DESC LIMIT 5
+    ));
+END $$;
+COMMENT ON FUNCTION compare_with_refused_files IS
+    'Compares what a running job has built with the last refused file of its delivery, and with the refused files of '
+    'its destination that still need attention.';
+REVOKE ALL ON FUNCTION compare_with_refused_files FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION compare_with_refused_files TO waybill_worker;

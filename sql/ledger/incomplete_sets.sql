@@ -1,0 +1,74 @@
+-- The rows in the delivered files of an incomplete set are unconfirmed. They go into no other file unless a person
+-- asks for that, and the set can then no longer be completed.
+
+CREATE FUNCTION unconfirmed_positions(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT coalesce(range_agg(positions) FILTER (WHERE is_unconfirmed), '{}')
+            - coalesce(range_agg(positions) FILTER (WHERE NOT is_unconfirmed), '{}')
+        FROM carriers_of(batch), is_unconfirmed_member(job) AS is_unconfirmed
+        WHERE (job).status = 'Completed' OR fate_of_rows(job) = 'in_doubt'
+    );
+END $$;
+COMMENT ON FUNCTION unconfirmed_positions IS
+    'The rows of a batch that have reached the partner only in unconfirmed files of an incomplete set.';
+REVOKE ALL ON FUNCTION unconfirmed_positions FROM PUBLIC;
+
+-- A plan that was made while the tables were small would read one of them again for each row.
+CREATE FUNCTION unconfirmed_entries(own export_jobs) RETURNS SETOF row_entries
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+DECLARE
+    of_set uuid := set_of(own);
+BEGIN
+    -- A purge removes acknowledgments, so the partner may have accepted a purged file.
+    IF of_set IS NULL OR EXISTS (SELECT FROM jobs_of_set(of_set) WHERE (job).purged_at IS NOT NULL) THEN
+        RETURN;
+    END IF;
+    RETURN QUERY
+    SELECT entry.*
+    FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, unconfirmed_positions(batch) AS positions,
+         LATERAL (
+             SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ positions AND is_current OFFSET 0
+         ) AS entry
+    WHERE NOT isempty(positions) AND (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id);
+END $$;
+COMMENT ON FUNCTION unconfirmed_entries IS 'The unconfirmed rows of a job''s set that have no newer version.';
+REVOKE ALL ON FUNCTION unconfirmed_entries FROM PUBLIC;
+
+-- A plan that was made while the tables were small would read one of them again for each row.
+CREATE FUNCTION set_is_overtaken(own export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    was_given_up boolean;
+BEGIN
+    IF set_of(own) IS NULL THEN
+        RETURN false;
+    END IF;
+    was_given_up := EXISTS (
+        SELECT FROM problems
+        WHERE tenant_id = own.tenant_id
+          AND delivery_key = owed_key(own)
+          AND closed_as = 'dismissed'
+          AND state IN ('failed', 'rejected')
+    );
+    RETURN EXISTS (
+        SELECT FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch,
+               LATERAL (SELECT unconfirmed_positions(batch) WHERE batch.was_passed) AS unconfirmed (positions),
+               LATERAL (
+                   SELECT *
+                   FROM row_entries
+                   WHERE batch_id = batch.id AND NOT is_current AND position <@ positions
+                   OFFSET 0
+               ) AS entry
+        WHERE CASE
+            WHEN entry.released_by IS NOT NULL THEN was_given_up
+            ELSE batch.send = 'changes' AND (holder_of_row(entry.key)).kind = 'file'
+        END
+    );
+END $$;
+COMMENT ON FUNCTION set_is_overtaken IS
+    'True if completing a job''s set could make the partner import an outdated row, or a row that was sent again '
+    'after the set was given up.';
+REVOKE ALL ON FUNCTION set_is_overtaken FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION set_is_overtaken TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
