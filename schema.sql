@@ -59,12 +59,15 @@ CREATE TABLE acknowledged_findings (
     -- The person.
     acknowledged_by text NOT NULL,
     -- That person's reason.
-    reason text NOT NULL
+    reason text NOT NULL,
+    -- When the person saw the finding.
+    acknowledged_at timestamp with time zone DEFAULT statement_timestamp() NOT NULL
 );
 ALTER TABLE acknowledged_findings ADD CONSTRAINT acknowledged_findings_pkey PRIMARY KEY (check_name, subject);
-GRANT INSERT (check_name, subject, until, acknowledged_by, reason) ON acknowledged_findings TO waybill_api;
+GRANT INSERT (check_name, subject, until, acknowledged_by, reason, acknowledged_at) ON acknowledged_findings TO
+    waybill_api;
 GRANT SELECT ON acknowledged_findings TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
-GRANT UPDATE (until, acknowledged_by, reason) ON acknowledged_findings TO waybill_api;
+GRANT UPDATE (until, acknowledged_by, reason, acknowledged_at) ON acknowledged_findings TO waybill_api;
 
 -- Files at partners that a person has declared to be ours to replace. Append-only.
 CREATE TABLE adopted_files (
@@ -1105,7 +1108,7 @@ GRANT UPDATE (tenant_id, delivery_key, job_id, reused, held_since) ON final_name
 CREATE TABLE findings (
     -- The check.
     check_name text NOT NULL,
-    -- The finding without the figures that change while it lasts.
+    -- The identity of the finding. If it is about a destination, it begins with that destination's id.
     subject text NOT NULL,
     -- The finding in whole.
     finding text NOT NULL,

@@ -48,7 +48,7 @@ groups:
         annotations: { summary: "It is not known whether a file reached {{ $labels.destination }}." }
       - alert: WaybillDestinationNeedsAttention
         expr: max by (job, namespace) (waybill_doctor_findings{check="needs_attention"}) > 0
-        labels: { severity: warning }
+        labels: { severity: critical }
         annotations: { summary: "A destination needs attention, and its jobs are blocked." }
       - alert: WaybillJobsWaiting
         expr: max by (job, namespace, check) (waybill_doctor_findings{check=~"oldest_queued|unserved"}) > 0

@@ -3,6 +3,7 @@
 SET LOCAL check_function_bodies = off;
 
 DROP FUNCTION cancel_part(export_jobs,text,text);
+DROP FUNCTION end_login_turn(uuid,uuid,bytea,jsonb);
 
 CREATE OR REPLACE FUNCTION best_fits(answer answers, jobs uuid[]) RETURNS uuid[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -54,6 +55,143 @@ COMMENT ON FUNCTION best_fits IS
     'Those of the jobs that had published before the answer was seen. A replacement goes before its failed original, '
     'and a job within the period before an older one, unless the latest of those still awaits its answer.';
 REVOKE ALL ON FUNCTION best_fits FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION take_login_turn(destination uuid, who uuid, presented bytea, seconds float8,
+                                OUT admitted boolean, OUT refused jsonb)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    account text := (SELECT lower(endpoint) FROM destinations WHERE id = destination);
+BEGIN
+    PERFORM pg_advisory_xact_lock(hashtextextended(account, 2));
+    -- A refusal stands while its destination needs attention. Whoever was refused needs a few seconds to record that.
+    SELECT login.refusal
+    INTO refused
+    FROM destinations AS member
+    JOIN logins AS login ON login.destination_id = member.id
+    WHERE lower(member.endpoint) = account
+      AND login.refusal IS NOT NULL
+      AND (member.id = destination OR login.credentials = presented)
+      AND (member.attention_since IS NOT NULL OR login.refused_at > clock_timestamp() - interval '15 seconds')
+    ORDER BY member.id = destination DESC LIMIT 1;
+    admitted := refused IS NULL AND NOT EXISTS (
+        SELECT FROM destinations AS member
+        JOIN logins AS login ON login.destination_id = member.id
+        WHERE lower(member.endpoint) = account AND login.holder <> who AND login.expires_at > clock_timestamp());
+    IF admitted THEN
+        INSERT INTO logins (destination_id, holder, expires_at)
+        VALUES (destination, who, clock_timestamp() + make_interval(secs => seconds))
+        ON CONFLICT (destination_id) DO UPDATE SET holder = who, expires_at = excluded.expires_at;
+    ELSIF refused IS NOT NULL THEN
+        INSERT INTO logins (destination_id, cause) VALUES (destination, account || encode(presented, 'hex'))
+        ON CONFLICT (destination_id) DO UPDATE SET cause = coalesce(logins.cause, excluded.cause);
+    END IF;
+END $$;
+COMMENT ON FUNCTION take_login_turn IS
+    'Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead.';
+REVOKE ALL ON FUNCTION take_login_turn FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION take_login_turn TO waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION end_login_turn(destination uuid, who uuid, presented bytea, refused jsonb, is_unreadable boolean)
+RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    -- With this lock, nobody sees the turn free without also seeing the refusal.
+    PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 2)) FROM destinations WHERE id = destination;
+    UPDATE logins
+    SET holder = NULL, expires_at = NULL, refusal = refused,
+        cause = CASE
+            WHEN refused IS NULL AND NOT is_unreadable THEN cause
+            ELSE (SELECT lower(endpoint) FROM destinations WHERE id = destination) || encode(presented, 'hex')
+        END,
+        credentials = CASE WHEN refused IS NOT NULL THEN presented END,
+        refused_at = CASE WHEN refused IS NOT NULL THEN clock_timestamp() END
+    WHERE destination_id = destination AND holder = who;
+END $$;
+COMMENT ON FUNCTION end_login_turn IS
+    'Gives the turn back, and records it if the server refused the login or the credential could not be read.';
+REVOKE ALL ON FUNCTION end_login_turn FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION end_login_turn TO waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION forget_refused_login() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    -- The refusal is over for all who share the login, or it would stop this destination again. The others may belong
+    -- to another tenant, so they still wait to be resumed.
+    UPDATE logins SET credentials = NULL, refusal = NULL, refused_at = NULL
+    WHERE OLD.attention_since IS NOT NULL
+      AND refusal IS NOT NULL
+      AND cause = (SELECT cause FROM logins WHERE destination_id = NEW.id);
+    UPDATE logins SET credentials = NULL, refusal = NULL, refused_at = NULL, cause = NULL
+    WHERE destination_id = NEW.id AND (refusal IS NOT NULL OR cause IS NOT NULL);
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION forget_refused_login IS
+    'Allows a new login when a person resumes the destination, or when another of our sessions turns out to have '
+    'caused the refusal.';
+REVOKE ALL ON FUNCTION forget_refused_login FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION same_refusal(destination uuid) RETURNS TABLE (other uuid, is_at_source boolean)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT id, cause LIKE 'source %' FROM logins JOIN destinations ON id = destination_id
+    WHERE attention_since IS NOT NULL AND cause = (SELECT cause FROM logins WHERE destination_id = destination)
+$$;
+COMMENT ON FUNCTION same_refusal IS
+    'The destinations that wait for the same refused or unreadable credential as this one, which is among them.';
+REVOKE ALL ON FUNCTION same_refusal FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION same_refusal TO waybill_api;
+
+CREATE OR REPLACE FUNCTION note_refused_source(of_destination uuid, of_query text, version text, why text) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    WITH reader AS MATERIALIZED (
+        SELECT DISTINCT ON (destination) destination, query, address
+        FROM readers_of_source(of_destination, of_query)
+        WHERE version = (
+            SELECT digest FROM destination_versions WHERE destination_id = of_destination AND in_force_since IS NOT NULL
+        )
+        ORDER BY destination, query <> of_query, query
+    ),
+    stopped AS (
+        UPDATE destinations
+        SET attention_since = clock_timestamp(),
+            -- Each gets the name of its own query, because the refused one may be another tenant's.
+            attention_why = replace(
+                why, to_json(of_query)::text, (SELECT to_json(query)::text FROM reader WHERE destination = id)
+            )
+        WHERE id = ANY (ARRAY(
+            SELECT id
+            FROM destinations
+            WHERE id IN (SELECT destination FROM reader) AND enabled AND attention_since IS NULL
+            ORDER BY id
+            FOR NO KEY UPDATE
+        ))
+        RETURNING id
+    )
+    INSERT INTO logins (destination_id, cause)
+    SELECT id, 'source ' || address
+    FROM stopped
+    JOIN reader ON destination = id
+    ON CONFLICT (destination_id) DO UPDATE
+    SET cause = excluded.cause
+$$;
+COMMENT ON FUNCTION note_refused_source IS
+    'Stops all destinations that share a source whose login was refused, so that none tries it again.';
+REVOKE ALL ON FUNCTION note_refused_source FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION note_refused_source TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION note_unusable_source(of_destination uuid, of_query text) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    INSERT INTO logins (destination_id, cause)
+    SELECT destination, 'source ' || address
+    FROM readers_of_source(of_destination, of_query)
+    WHERE destination = of_destination AND query = of_query
+    ON CONFLICT (destination_id) DO UPDATE
+    SET cause = excluded.cause
+$$;
+COMMENT ON FUNCTION note_unusable_source IS
+    'Records that a destination waits for an address that cannot be used, so that all who do are resumed together. '
+    'Trying it locks no account, so the other destinations are not stopped.';
+REVOKE ALL ON FUNCTION note_unusable_source FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION note_unusable_source TO waybill_worker;
 
 CREATE OR REPLACE VIEW event_data AS
 SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
@@ -681,6 +819,164 @@ REVOKE ALL ON FUNCTION partner_has_refused FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION partner_has_refused TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+CREATE OR REPLACE FUNCTION announce_incidents(quiet interval, longest interval) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    nobody constant uuid := '00000000-0000-0000-0000-000000000000';
+    incident incidents;
+    told jsonb;
+    due text[];
+BEGIN
+    IF NOT EXISTS (SELECT FROM incidents) THEN
+        RETURN;
+    END IF;
+    PERFORM lock_incidents();
+    FOR incident IN
+        DELETE FROM incidents AS ended
+        WHERE NOT EXISTS (SELECT FROM problems WHERE incidents @> ARRAY[ended.id] AND closed_at IS NULL)
+          AND NOT EXISTS (SELECT FROM findings WHERE incident_id IN (ended.id, ended.successor_id))
+        RETURNING *
+    LOOP
+        CONTINUE WHEN incident.announced IS NULL;
+        told := incident.announced || jsonb_build_object(
+            'outcomes', coalesce(
+                (
+                    SELECT jsonb_object_agg(closed_as, count)
+                    FROM (
+                        SELECT closed_as, count(*)
+                        FROM problems
+                        WHERE incidents @> ARRAY[incident.id]
+                        GROUP BY closed_as
+                    ) AS counted
+                ),
+                (
+                    SELECT jsonb_build_object('acknowledged', count(*))
+                    FROM snoozes_in_force
+                    WHERE check_name = incident.cause
+                      AND subject IN (SELECT jsonb_array_elements_text(incident.announced -> 'subjects'))
+                    HAVING count(*) > 0
+                ),
+                '{}'
+            )
+        );
+        IF incident.tenant_id IS NOT NULL THEN
+            told := told || incident_files(incident.id, true);
+        END IF;
+        PERFORM announce_incident('incident.closed', incident, told);
+    END LOOP;
+    due := ARRAY(
+        SELECT cause
+        FROM incidents
+        -- After a restore, a file that is recorded as failed may have been delivered since.
+        WHERE announced IS NULL AND tenant_id IS NOT NULL AND NOT installation_is_held()
+        GROUP BY cause
+        HAVING min(opened_at) <= clock_timestamp() - longest OR max(grown_at) <= clock_timestamp() - quiet
+    );
+    WITH joint AS (
+        INSERT INTO incidents (tenant_id, cause, state, why)
+        SELECT nobody, cause, min(state), min(why) FROM incidents
+        WHERE announced IS NULL AND tenant_id <> nobody AND cause = ANY (due) GROUP BY cause HAVING count(*) > 1
+        RETURNING id, cause),
+    part AS (
+        UPDATE incidents SET joint_id = joint.id FROM joint
+        WHERE announced IS NULL AND tenant_id <> nobody AND incidents.cause = joint.cause
+        RETURNING incidents.id, joint_id)
+    UPDATE problems SET incidents = ARRAY(SELECT joint_id FROM part WHERE part.id = ANY (incidents)) || incidents
+    WHERE incidents && ARRAY(SELECT id FROM part) AND EXISTS (SELECT FROM part);
+    FOR incident IN
+        SELECT *
+        FROM incidents
+        WHERE announced IS NULL
+          AND CASE WHEN tenant_id IS NULL THEN opened_at <= clock_timestamp() - longest ELSE cause = ANY (due) END
+        ORDER BY id
+    LOOP
+        IF incident.tenant_id IS NULL THEN
+            SELECT jsonb_build_object(
+                'check', incident.cause,
+                'count', count(*),
+                'findings', (array_agg(finding ORDER BY finding))[:10],
+                'subjects', array_agg(subject)
+            )
+            INTO told
+            FROM findings
+            WHERE incident_id = incident.id;
+            IF incident.cause IN ('approval', 'small_export') THEN
+                told := told || incident_approvals(incident.id);
+            END IF;
+        ELSE
+            told := incident_files(incident.id, false) || jsonb_build_object('state', incident.state);
+        END IF;
+        -- Its last problem was dismissed just now, or its last file approved.
+        CONTINUE WHEN told ->> 'count' = '0';
+        told := told || jsonb_build_object('id', incident.id);
+        UPDATE incidents
+        SET announced = told, event_id = announce_incident('incident.opened', incident, told)
+        WHERE id = incident.id;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION announce_incidents IS
+    'Announces the incidents that have ended, those whose problems have not grown for the quiet time, and all that '
+    'are older than the longest time. An event about the installation has the nil id as its tenant and destination.';
+REVOKE ALL ON FUNCTION announce_incidents FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION announce_incidents TO waybill_recovery;
+
+CREATE OR REPLACE VIEW snoozes_in_force AS
+SELECT check_name, subject, until, acknowledged_by, reason
+FROM acknowledged_findings AS snooze
+-- The identity of a finding about a destination begins with that destination's id.
+LEFT JOIN destinations AS destination ON destination.id::text = left(subject, 36)
+WHERE until > statement_timestamp()
+  AND NOT CASE
+      WHEN check_name = 'needs_attention' AND attention_since > acknowledged_at THEN true
+      WHEN check_name IN (
+          'needs_attention', 'disabled_owes', 'retired_owes', 'order_blocked', 'serial_held', 'rows_held',
+          'rows_question', 'unknown_file', 'name_taken', 'unserved', 'oldest_queued', 'swept_often', 'query_changed'
+      ) THEN EXISTS (
+          SELECT FROM export_jobs
+          WHERE destination_id = destination.id
+            AND status = 'Queued'
+            AND greatest(created_at, not_before) > acknowledged_at
+            AND greatest(created_at, not_before) <= statement_timestamp()
+                - CASE WHEN check_name = 'oldest_queued' THEN interval '1 hour' ELSE interval '0' END
+      )
+      WHEN check_name = 'unknown_outcomes' THEN EXISTS (
+          SELECT FROM export_jobs
+          WHERE destination_id = destination.id
+            AND status = 'OutcomeUnknown'
+            AND greatest(created_at, publish_intended_at) > acknowledged_at
+      )
+      WHEN check_name IN ('rows_without_job', 'rows_backlog') THEN EXISTS (
+          SELECT FROM row_records AS ledger
+          JOIN row_batches AS batch ON record_id = ledger.id
+          WHERE ledger.destination_id = destination.id
+            AND retired_at IS NULL
+            AND (has_debts OR is_open OR held <> applied)
+            AND greatest(batch.began_at, batch.returned_at) > acknowledged_at
+      )
+      ELSE false
+  END;
+COMMENT ON VIEW snoozes_in_force IS
+    'The snoozes that have not run out, without those whose findings have since affected another job or other rows.';
+GRANT SELECT ON snoozes_in_force TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION store_snoozes_by_identity(snoozed jsonb) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    WITH worded AS (
+        DELETE FROM acknowledged_findings
+        USING jsonb_to_recordset(snoozed) AS finding ("check" text, wording text, identity text)
+        WHERE check_name = finding."check" AND subject = finding.wording
+        RETURNING check_name, identity, until, acknowledged_by, reason, acknowledged_at
+    )
+    INSERT INTO acknowledged_findings (check_name, subject, until, acknowledged_by, reason, acknowledged_at)
+    TABLE worded
+    ON CONFLICT DO NOTHING
+$$;
+COMMENT ON FUNCTION store_snoozes_by_identity IS
+    'Converts the snoozes that releases up to 0.5.0 stored under the wording of a finding. A migration cannot do that, '
+    'because only a host knows the wording.';
+REVOKE ALL ON FUNCTION store_snoozes_by_identity FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION store_snoozes_by_identity TO waybill_recovery;
+
 CREATE OR REPLACE FUNCTION statement_of(destination uuid, since timestamptz, before timestamptz, most integer, by_run boolean)
 RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
@@ -829,6 +1125,112 @@ COMMENT ON FUNCTION was_canceled IS
 REVOKE ALL ON FUNCTION was_canceled FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION was_canceled TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION condition_facts(tenants uuid[], wanted uuid[]) RETURNS SETOF jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
+DECLARE
+    can_balance boolean := NOT installation_is_held()
+        AND EXISTS (
+            SELECT FROM hosts
+            WHERE 'worker' = ANY (roles)
+              AND stopped_at IS NULL
+              AND seen_at > statement_timestamp() - interval '30 seconds'
+        );
+BEGIN
+    RETURN QUERY
+    SELECT jsonb_build_object(
+        'id', id,
+        'name', name,
+        'tenant', tenant_id,
+        'now', statement_timestamp(),
+        'is_enabled', enabled,
+        'is_retired', NOT enabled AND is_retired(id),
+        'job_due_since', (
+            SELECT min(greatest(coalesce(occurrence, created_at), not_before))
+            FROM export_jobs
+            WHERE NOT enabled AND destination_id = one.id AND status = 'Queued'
+        ),
+        'expected', (SELECT definition FROM expected_files WHERE destination_id = one.id),
+        'owed', CASE WHEN rules ? 'rows' THEN rows_awaiting_file(id) ELSE '[]' END,
+        'skipped_since', CASE
+            WHEN contract ->> 'small' = 'skip' AND NOT EXISTS (
+                SELECT FROM row_records WHERE destination_id = one.id AND retired_at IS NULL AND send <> 'all'
+            ) THEN (
+                SELECT min(greatest(created_at, not_before))
+                FROM export_jobs AS job
+                WHERE destination_id = one.id
+                  AND status = 'Rejected'
+                  AND (SELECT skip AND size > 0 FROM small_exports WHERE job_id = job.id)
+                  AND created_at > (
+                      SELECT coalesce(max(created_at), '-infinity')
+                      FROM export_jobs WHERE destination_id = one.id AND status = 'Completed'
+                  )
+            )
+        END,
+        'balance', (
+            SELECT jsonb_build_object(
+                'why_incomplete', why_incomplete,
+                'keys_doubted_at', keys_doubted_at,
+                'can_start', can_balance AND why_rows_wait(one.id) IS NULL,
+                'awaited_since', coalesce(
+                    ended_at,
+                    greatest(
+                        first.began_at,
+                        (SELECT max(in_force_since) FROM destination_versions WHERE destination_id = one.id)
+                    )
+                )
+            )
+            FROM row_records AS known
+            CROSS JOIN LATERAL (
+                SELECT began_at FROM row_batches WHERE record_id = known.id ORDER BY id LIMIT 1
+            ) AS first
+            LEFT JOIN row_balances USING (destination_id)
+            WHERE destination_id = one.id
+              AND retired_at IS NULL
+              AND send <> 'all'
+              AND rules -> 'rows' ? 'balance_seconds'
+            ORDER BY first.began_at LIMIT 1
+        ),
+        'settings_since', (SELECT max(in_force_since) FROM destination_versions WHERE destination_id = one.id),
+        'lost_jobs', ARRAY(
+            SELECT target
+            FROM audit AS lost
+            WHERE outcome = 'LostInRestore'
+              AND detail ->> 'owed_to' = one.id::text
+              AND (SELECT true FROM deliveries WHERE tenant_id = one.tenant_id AND delivery_key = target) IS NULL
+              -- Where a ledger alone selects the rows, any later file has taken those of the lost job.
+              AND NOT EXISTS (
+                  SELECT FROM row_records AS known, LATERAL (
+                      SELECT began_at FROM row_batches
+                      WHERE record_id = known.id AND kind = 'file' ORDER BY id DESC LIMIT 1
+                  ) AS latest
+                  WHERE destination_id = one.id AND send <> 'all' AND latest.began_at > lost.recorded_at
+                    AND EXISTS (
+                        SELECT FROM destination_versions
+                        WHERE destination_id = one.id AND in_force_since IS NOT NULL
+                          AND parameters <@ '{tenant,delivered_until}'
+                    )
+              )
+            ORDER BY recorded_at DESC LIMIT 4
+        ),
+        'unclear_answers', ARRAY(
+            SELECT subject
+            FROM looks, jsonb_array_elements_text(last_found -> 'not_understood') AS subject
+            WHERE destination_id = one.id AND last_found ? 'not_understood'
+            GROUP BY subject
+            HAVING max(coalesce(ended_at, 'infinity')) <= statement_timestamp() - interval '7 days'
+            ORDER BY max(ended_at) DESC, subject LIMIT 4
+        ),
+        'unanswered', CASE WHEN rules ? 'answers' THEN long_unanswered_files(id) ELSE '{}' END
+    )
+    FROM destinations AS one
+    WHERE coalesce(tenant_id = ANY (tenants), true) AND coalesce(id = ANY (wanted), true)
+    ORDER BY name, id;
+END $$;
+COMMENT ON FUNCTION condition_facts IS 'The facts about each of these destinations. A null array stands for all.';
+REVOKE ALL ON FUNCTION condition_facts FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION condition_facts
+    TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION job_conditions(job export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$

@@ -2,16 +2,15 @@
 
 -- The function is volatile, so each statement after the lock sees what the lock's last holder committed.
 CREATE FUNCTION take_login_turn(destination uuid, who uuid, presented bytea, seconds float8,
-                                OUT admitted boolean, OUT refused jsonb, OUT refused_for text)
+                                OUT admitted boolean, OUT refused jsonb)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     account text := (SELECT lower(endpoint) FROM destinations WHERE id = destination);
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended(account, 2));
     -- A refusal stands while its destination needs attention. Whoever was refused needs a few seconds to record that.
-    SELECT login.refusal,
-           CASE WHEN member.id <> destination AND member.attention_since IS NOT NULL THEN member.id::text END
-    INTO refused, refused_for
+    SELECT login.refusal
+    INTO refused
     FROM destinations AS member
     JOIN logins AS login ON login.destination_id = member.id
     WHERE lower(member.endpoint) = account
@@ -33,12 +32,12 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION take_login_turn IS
-    'Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead, '
-    'and with the other destination that must be resumed first, if there is one.';
+    'Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead.';
 REVOKE ALL ON FUNCTION take_login_turn FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION take_login_turn TO waybill_recovery, waybill_worker;
 
-CREATE FUNCTION end_login_turn(destination uuid, who uuid, presented bytea, refused jsonb) RETURNS void
+CREATE FUNCTION end_login_turn(destination uuid, who uuid, presented bytea, refused jsonb, is_unreadable boolean)
+RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     -- With this lock, nobody sees the turn free without also seeing the refusal.
@@ -46,20 +45,27 @@ BEGIN
     UPDATE logins
     SET holder = NULL, expires_at = NULL, refusal = refused,
         cause = CASE
-            WHEN refused IS NULL THEN cause
+            WHEN refused IS NULL AND NOT is_unreadable THEN cause
             ELSE (SELECT lower(endpoint) FROM destinations WHERE id = destination) || encode(presented, 'hex')
         END,
         credentials = CASE WHEN refused IS NOT NULL THEN presented END,
         refused_at = CASE WHEN refused IS NOT NULL THEN clock_timestamp() END
     WHERE destination_id = destination AND holder = who;
 END $$;
-COMMENT ON FUNCTION end_login_turn IS 'Gives the turn back, and records the refusal if the server refused the login.';
+COMMENT ON FUNCTION end_login_turn IS
+    'Gives the turn back, and records it if the server refused the login or the credential could not be read.';
 REVOKE ALL ON FUNCTION end_login_turn FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION end_login_turn TO waybill_recovery, waybill_worker;
 
 CREATE FUNCTION forget_refused_login() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
+    -- The refusal is over for all who share the login, or it would stop this destination again. The others may belong
+    -- to another tenant, so they still wait to be resumed.
+    UPDATE logins SET credentials = NULL, refusal = NULL, refused_at = NULL
+    WHERE OLD.attention_since IS NOT NULL
+      AND refusal IS NOT NULL
+      AND cause = (SELECT cause FROM logins WHERE destination_id = NEW.id);
     UPDATE logins SET credentials = NULL, refusal = NULL, refused_at = NULL, cause = NULL
     WHERE destination_id = NEW.id AND (refusal IS NOT NULL OR cause IS NOT NULL);
     RETURN NULL;
@@ -78,6 +84,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     WHERE attention_since IS NOT NULL AND cause = (SELECT cause FROM logins WHERE destination_id = destination)
 $$;
 COMMENT ON FUNCTION same_refusal IS
-    'The destinations that wait for the same refused login as this one, which is among them.';
+    'The destinations that wait for the same refused or unreadable credential as this one, which is among them.';
 REVOKE ALL ON FUNCTION same_refusal FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION same_refusal TO waybill_api;

@@ -38,15 +38,20 @@ REVOKE ALL ON FUNCTION readers_of_source FROM PUBLIC;
 CREATE FUNCTION note_refused_source(of_destination uuid, of_query text, version text, why text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     WITH reader AS MATERIALIZED (
-        SELECT DISTINCT destination, address
+        SELECT DISTINCT ON (destination) destination, query, address
         FROM readers_of_source(of_destination, of_query)
         WHERE version = (
             SELECT digest FROM destination_versions WHERE destination_id = of_destination AND in_force_since IS NOT NULL
         )
+        ORDER BY destination, query <> of_query, query
     ),
     stopped AS (
         UPDATE destinations
-        SET attention_since = clock_timestamp(), attention_why = why
+        SET attention_since = clock_timestamp(),
+            -- Each gets the name of its own query, because the refused one may be another tenant's.
+            attention_why = replace(
+                why, to_json(of_query)::text, (SELECT to_json(query)::text FROM reader WHERE destination = id)
+            )
         WHERE id = ANY (ARRAY(
             SELECT id
             FROM destinations
@@ -67,3 +72,18 @@ COMMENT ON FUNCTION note_refused_source IS
     'Stops all destinations that share a source whose login was refused, so that none tries it again.';
 REVOKE ALL ON FUNCTION note_refused_source FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_refused_source TO waybill_worker;
+
+CREATE FUNCTION note_unusable_source(of_destination uuid, of_query text) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    INSERT INTO logins (destination_id, cause)
+    SELECT destination, 'source ' || address
+    FROM readers_of_source(of_destination, of_query)
+    WHERE destination = of_destination AND query = of_query
+    ON CONFLICT (destination_id) DO UPDATE
+    SET cause = excluded.cause
+$$;
+COMMENT ON FUNCTION note_unusable_source IS
+    'Records that a destination waits for an address that cannot be used, so that all who do are resumed together. '
+    'Trying it locks no account, so the other destinations are not stopped.';
+REVOKE ALL ON FUNCTION note_unusable_source FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION note_unusable_source TO waybill_worker;

@@ -297,9 +297,8 @@ BEGIN
                 ),
                 (
                     SELECT jsonb_build_object('acknowledged', count(*))
-                    FROM acknowledged_findings
+                    FROM snoozes_in_force
                     WHERE check_name = incident.cause
-                      AND until > clock_timestamp()
                       AND subject IN (SELECT jsonb_array_elements_text(incident.announced -> 'subjects'))
                     HAVING count(*) > 0
                 ),

@@ -63,9 +63,6 @@ REVOKE ALL ON FUNCTION rows_awaiting_file FROM PUBLIC;
 CREATE FUNCTION condition_facts(tenants uuid[], wanted uuid[]) RETURNS SETOF jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 DECLARE
-    has_several_tenants boolean := (
-        SELECT count(DISTINCT coalesce(tenant_name, tenant_id::text)) > 1 FROM destinations
-    );
     can_balance boolean := NOT installation_is_held()
         AND EXISTS (
             SELECT FROM hosts
@@ -80,7 +77,6 @@ BEGIN
         'name', name,
         'tenant', tenant_id,
         'now', statement_timestamp(),
-        'tenant_name', CASE WHEN has_several_tenants THEN coalesce(tenant_name, tenant_id::text) END,
         'is_enabled', enabled,
         'is_retired', NOT enabled AND is_retired(id),
         'job_due_since', (

@@ -1,7 +1,7 @@
 //! What is wrong with an installation, what that means, and what to do. The metrics count the same findings.
 
 pub mod acknowledge;
-pub(crate) mod concerns;
+mod concerns;
 mod diagnosis;
 mod outbox;
 mod rows;
@@ -17,7 +17,7 @@ use waybill_store::Pool;
 use waybill_store::health::{self, DestinationHealth, Health};
 use waybill_store::hosts::{self, Host, HostRole};
 use waybill_store::order::{self, ShortCounter};
-use waybill_store::owed::findings::{self, Acknowledgment, RecordedFinding};
+use waybill_store::owed::findings::{RecordedFinding, Snoozed};
 use waybill_store::owed::problems::{self, Problems};
 use waybill_store::rows::owed::{self, RowNote};
 
@@ -26,7 +26,8 @@ use self::diagnosis::{note, problem, problem_at};
 use self::schedules::SchedulesAndVersions;
 pub use self::storage::DATABASE_DISK_ADVICE;
 use crate::error::OperationError;
-use crate::owed::{attention, conditions, open_concerns};
+use crate::owed::snoozes::Snoozes;
+use crate::owed::{attention, conditions, kinds, open_concerns};
 use crate::waiting;
 use crate::words::counted;
 
@@ -54,7 +55,7 @@ pub struct Examination {
     pub concerns: Vec<health::Concern>,
     pub problems: Problems,
     pub now: OffsetDateTime,
-    acknowledgments: Vec<Acknowledgment>,
+    snoozes: Snoozes,
     row_notes: Vec<RowNote>,
     short_counters: Vec<ShortCounter>,
     /// By destination, what its oldest job waits for, if that has been due for too long.
@@ -75,11 +76,11 @@ impl Examination {
             concerns: [
                 attention::as_concerns(&problems.listed),
                 open_concerns::read(pool, None, None, None).await?,
-                conditions::concerns(pool, None, None, &[]).await?,
+                conditions::concerns(pool, None, None).await?,
             ]
             .concat(),
             problems,
-            acknowledgments: findings::acknowledgments(pool).await?,
+            snoozes: Snoozes::read(pool).await?,
             row_notes: owed::notes(pool).await?,
             short_counters: order::short_counters(pool).await?,
             now: waybill_store::clock(pool).await?,
@@ -88,6 +89,14 @@ impl Examination {
     }
 
     pub fn diagnoses(&self) -> Vec<Diagnosis> {
+        self.with_snoozed().into_iter().map(|diagnosis| diagnosis.apart_from(&self.snoozes)).collect()
+    }
+
+    pub(crate) fn snoozed_by_wording(&self) -> Vec<Snoozed> {
+        self.with_snoozed().iter().flat_map(|diagnosis| diagnosis.snoozed_by_wording(&self.snoozes)).collect()
+    }
+
+    fn with_snoozed(&self) -> Vec<Diagnosis> {
         [
             self.of_database(),
             storage::diagnoses(&self.hosts, self.now),
@@ -101,9 +110,6 @@ impl Examination {
             self.of_credentials(),
         ]
         .concat()
-        .into_iter()
-        .map(|diagnosis| diagnosis.apart_from(&self.acknowledgments))
-        .collect()
     }
 
     /// The diagnoses as people get them. A long list of files or answers ends with a line that counts the rest.
@@ -168,15 +174,12 @@ impl Examination {
                 .filter_map(|one| Some((one.id, format!("{} of {}: {}", one.name, one.tenant, find(one)?))))
                 .collect()
         };
+        let advice = |code| kinds::find(code).unwrap_or_default().advice;
         let is_served = |one: &DestinationHealth| {
             self.hosts.iter().any(|host| host.runs(HostRole::Worker) && host.serves.contains(&one.id))
         };
         vec![
-            problem_at(
-                "unknown_outcomes",
-                each(&|one| some(one.unknown, "waiting")),
-                "The partner may or may not have these files. See `waybill job list --status unknown`, then `waybill job explain`.",
-            ),
+            problem_at("unknown_outcomes", each(&|one| some(one.unknown, "waiting")), advice("unknown_outcomes")),
             problem_at(
                 "needs_attention",
                 each(&|one| {
@@ -187,7 +190,7 @@ impl Examination {
                         one.queued
                     ))
                 }),
-                "Jobs for these destinations are blocked. Fix the cause, then run `waybill partner resume`.",
+                advice("needs_attention"),
             ),
             problem_at(
                 "unserved",
@@ -396,7 +399,7 @@ mod tests {
             health,
             concerns: Vec::new(),
             problems: Problems::default(),
-            acknowledgments: Vec::new(),
+            snoozes: Snoozes::default(),
             short_counters: Vec::new(),
             hosts: vec![serde_json::from_value(host).unwrap()],
             now: OffsetDateTime::UNIX_EPOCH,

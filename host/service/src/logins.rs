@@ -42,9 +42,7 @@ impl LoginTurns for StoredTurns {
             let credentials = account.facts().login.as_ref().map(|login| login.credentials.clone()).unwrap_or_default();
             let turn = match store::LoginTurn::wait(&self.0, destination, credentials, TURN_WITHIN).await {
                 Ok(LoginAdmission::Admitted(turn)) => Some(turn),
-                Ok(LoginAdmission::Refused { refusal, other_destination }) => {
-                    return Err(refused(server, refusal, other_destination));
-                }
+                Ok(LoginAdmission::Refused(refusal)) => return Err(refused(server, refusal)),
                 Ok(LoginAdmission::TimedOut) => {
                     let why = format!("other logins to this account took more than {} s", TURN_WITHIN.as_secs());
                     return Err(ConnectError::Unreachable { server, why });
@@ -69,6 +67,7 @@ impl LoginTurn for StoredTurn {
                 Some(ConnectError::Credential { server, user, secret, accepts }) => {
                     serde_json::to_value(Refusal { server, user, secret, accepts }).ok()
                 }
+                Some(ConnectError::SecretMissing { .. }) => return turn.end_without_credential().await,
                 Some(_) | None => None,
             };
             turn.end(refusal).await;
@@ -77,14 +76,9 @@ impl LoginTurn for StoredTurn {
 }
 
 /// The error of the login that the server refused, for a login that was therefore not tried.
-fn refused(server: String, refusal: serde_json::Value, other_destination: Option<String>) -> ConnectError {
+fn refused(server: String, refusal: serde_json::Value) -> ConnectError {
     match serde_json::from_value(refusal) {
-        Ok(Refusal { server, user, secret, mut accepts }) => {
-            accepts.extend(other_destination.map(|other| {
-                format!(" (the destination {other} has the same login and was refused; `waybill partner resume` resumes both)")
-            }));
-            ConnectError::Credential { server, user, secret, accepts }
-        }
+        Ok(Refusal { server, user, secret, accepts }) => ConnectError::Credential { server, user, secret, accepts },
         Err(error) => ConnectError::Protocol {
             server,
             why: format!("it refused an earlier login, whose record cannot be read ({error}); check the account"),

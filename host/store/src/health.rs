@@ -113,6 +113,9 @@ pub struct Concern {
     /// When the first job of its delivery was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created_at: Option<crate::Timestamp>,
+    /// The ids of its destination and subject. With the kind, they identify it however it is worded.
+    #[serde(skip)]
+    pub identity: String,
 }
 
 /// The concerns of some tenants and destinations or of all, the newest first. Some subjects are codes, which
@@ -128,6 +131,9 @@ pub async fn concerns(
         r#"-- store::concerns
            SELECT kind AS "kind!", tenant_id AS "tenant!", id AS "destination!", name AS "destination_name!", job_id AS job, subject AS "subject!",
                   why, answer_id AS answer,
+                  -- The doctor counts unknown outcomes by destination, so they are snoozed together.
+                  id || '/' || CASE WHEN kind IN ('unknown_outcomes', 'needs_attention') THEN ''
+                                    ELSE coalesce(answer_id::text, job_id::text, nullif(subject, name), '') END AS "identity!",
                   (SELECT created_at FROM export_jobs
                    WHERE id = (SELECT coalesce(replaces_job_id, id) FROM export_jobs WHERE id = ranked.job_id)) AS "created_at?: _"
            FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY

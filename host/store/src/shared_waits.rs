@@ -64,3 +64,14 @@ pub async fn note_refused_source(
     );
     run!(pool, "note_refused_source", query.execute).map(drop)
 }
+
+/// Records that the destination waits because the address of this query's database cannot be read or used.
+pub async fn note_unusable_source(pool: &Pool, destination: Uuid, name: &str) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::note_unusable_source
+         SELECT FROM note_unusable_source($1, $2)",
+        destination,
+        name
+    );
+    run!(pool, "note_unusable_source", query.execute).map(drop)
+}

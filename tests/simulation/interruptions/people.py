@@ -9,7 +9,7 @@ from people import REASON, identity, post_verb
 from .importer import Importer
 
 # A job can move on between the advice and the request, because the host keeps checking and sending.
-MOVED_ON = ("AlreadySettled", "NotUnknown", "TooLate", "AlreadyEnded")
+MOVED_ON = ("AlreadySettled", "AlreadyReconciled", "TooLate", "AlreadyEnded")
 
 
 def create_job(importer: Importer, day: int) -> None:
@@ -21,14 +21,16 @@ def create_job(importer: Importer, day: int) -> None:
 def run_script(importer: Importer) -> None:
     """Sends a day's records under a new key if the manual allows that, and keeps anyone from retrying the old one."""
     for day, key in list(importer.keys.items()) * (not importer.has_ledger):
-        # The script remembers the id of the job that it has created, which is the oldest of its key.
-        first = jobs_of(importer, key)[-1]
-        state = importer.get(f"/v1/jobs/{first['job']}")["delivery"]["state"]
-        if state == "not_delivered":
+        if state_of(importer, key) == "not_delivered":
             importer.log(f"the script sends {key} again")
             if any(item.get("delivery_key") == key for item in importer.items()):
                 give_up(importer, jobs_of(importer, key)[0]["job"])
             create_job(importer, day)
+
+
+def state_of(importer: Importer, key: str) -> Any:
+    """A script remembers the id of the job that it has created, which is the oldest of its key."""
+    return importer.get(f"/v1/jobs/{jobs_of(importer, key)[-1]['job']}")["delivery"]["state"]
 
 
 def jobs_of(importer: Importer, key: str) -> Any:
@@ -108,6 +110,7 @@ def give_up(importer: Importer, job: str) -> None:
     arrived = [file.name for file in importer.files() if file.name.rpartition("-")[0] == key]
     if named != arrived:
         raise Broken(f"advice: {importer.folder.name} has {arrived} of {key}, and the plan names {named}")
-    # Without a ledger, nothing can send the rest of a set, so the operator hands it over.
-    for day in [day for day, sent_as in importer.keys.items() if sent_as == key and named and not importer.has_ledger]:
+    # Without a ledger, nothing can send the rest of a set that may have begun to arrive, so the operator hands it over.
+    is_partial = not importer.has_ledger and state_of(importer, key) == "partial"
+    for day in [day for day, sent_as in importer.keys.items() if sent_as == key and is_partial]:
         importer.imported |= dict.fromkeys(importer.days[day], 1)

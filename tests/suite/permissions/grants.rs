@@ -12,7 +12,7 @@ use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
 use waybill_tests::SeededDatabase;
 
 /// They can only be read.
-const VIEWS: [&str; 11] = [
+const VIEWS: [&str; 12] = [
     "unread_results",
     "answer_troubles",
     "awaited_statements",
@@ -22,6 +22,7 @@ const VIEWS: [&str; 11] = [
     "long_name_waits",
     "open_concerns",
     "open_problems",
+    "snoozes_in_force",
     "unclear_answers",
     "waiting_for_people",
 ];
@@ -56,6 +57,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("expected_files", &[Api, Worker, Recovery, Reader], ""),
     ("findings", &[Api, Reader], ""),
     ("acknowledged_findings", &[Api, Worker, Recovery, Reader], ""),
+    ("snoozes_in_force", &[Api, Worker, Recovery, Reader], ""),
     ("event_data", &[Api, Dispatcher, Reader], ""),
     ("upload_chunks", &[Api, Worker], ""),
     ("upload_chunks", &[Corrector], "upload_id"),
@@ -179,7 +181,7 @@ const INSERT: &[(&str, &[Role], &str)] = &[
     ("hosts", &[Api, Worker, Recovery], "report"),
     ("worker_requests", &[Api], "id request subject"),
     ("webhooks", &[Dispatcher], "name types tenant_id kind"),
-    ("acknowledged_findings", &[Api], "check_name subject until acknowledged_by reason"),
+    ("acknowledged_findings", &[Api], "check_name subject until acknowledged_by reason acknowledged_at"),
     ("hosts", &[Api, Worker, Dispatcher, Recovery, Reconciler], "id version roles serves"),
 ];
 
@@ -243,7 +245,7 @@ const UPDATE: &[(&str, &[Role], &str)] = &[
     ("hosts", &[Api, Worker, Recovery], "report"),
     ("worker_requests", &[Worker], "taken answer"),
     ("webhooks", &[Dispatcher], "types tenant_id kind refused_recipients"),
-    ("acknowledged_findings", &[Api], "until acknowledged_by reason"),
+    ("acknowledged_findings", &[Api], "until acknowledged_by reason acknowledged_at"),
     ("destinations", &[Api], "one_session_until"),
     ("hosts", &[Api, Worker, Dispatcher, Recovery, Reconciler], "roles serves seen_at stopped_at"),
 ];

@@ -40,6 +40,10 @@ impl JobRecord {
             );
             noted.await.map_err(|error| end(&error.into()))?;
         }
+        if let Some(query) = seen.unusable_address.as_ref().filter(|_| !is_built) {
+            let noted = waybill_store::shared_waits::note_unusable_source(&self.pool, self.destination, query);
+            noted.await.map_err(|error| end(&error.into()))?;
+        }
         let taken = self.taken_rows.get();
         let wait = taken.and_then(TakenRows::wait).or(seen.lacks_period.then_some(RowsError::Behind));
         let notes = source_notes(seen, taken.map(TakenRows::filter));

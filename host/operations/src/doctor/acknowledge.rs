@@ -51,7 +51,7 @@ pub async fn acknowledge(
         let text = format!("The check {check} has no such finding now, so nothing was snoozed.");
         return Err(OperationError::conflict("NothingFound", Message::new(text)));
     }
-    let subjects: Vec<_> = chosen.iter().map(|finding| diagnosis.subject(finding).to_owned()).collect();
+    let subjects: Vec<_> = chosen.iter().map(|finding| diagnosis.identity(finding)).collect();
     findings::acknowledge(pool, check, &subjects, request.time, request.person, request.reason).await?;
     Ok(chosen)
 }

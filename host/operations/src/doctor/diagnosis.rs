@@ -6,11 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_store::Timestamp;
-use waybill_store::owed::findings::{Acknowledgment, RecordedFinding};
+use waybill_store::owed::findings::{Acknowledgment, RecordedFinding, Snoozed};
 
-/// The checks for files that are owed. Each such file is delivered or dismissed, and not merely put off.
-const CHECKS_OF_FILES: [&str; 7] =
-    ["rows_owed", "rows_missed", "undelivered", "contradiction", "rows_refused", "missing_file", "deadline_missed"];
+use crate::owed::kinds::CHECKS_OF_FILES;
+use crate::owed::snoozes::{Snoozes, bounded};
 
 /// The checks whose findings end in a colon and a figure, which changes while the finding lasts.
 const CHECKS_WITH_A_FIGURE: [&str; 16] = [
@@ -48,6 +47,9 @@ pub struct Diagnosis {
     /// The destinations that each finding concerns.
     #[serde(skip)]
     pub(super) destinations: HashMap<String, BTreeSet<Uuid>>,
+    /// The identities of the findings that are concerns.
+    #[serde(skip)]
+    pub(super) identities: HashMap<String, String>,
 }
 
 /// A finding that raises no alert and sends no message for a time.
@@ -60,26 +62,51 @@ pub struct AcknowledgedFinding {
 }
 
 impl Diagnosis {
+    /// Files and rows that are owed are delivered or given up, and not merely put off.
     pub fn can_be_acknowledged(&self) -> bool {
-        !CHECKS_OF_FILES.contains(&self.check.as_str())
+        self.check != "rows_missed" && CHECKS_OF_FILES.iter().all(|(check, _)| *check != self.check)
     }
 
-    /// What stays the same about a finding while it lasts.
-    pub(super) fn subject<'a>(&self, finding: &'a str) -> &'a str {
-        let has_figure = CHECKS_WITH_A_FIGURE.contains(&self.check.as_str());
-        let subject = finding.rsplit_once(": ").filter(|_| has_figure).map_or(finding, |(subject, _)| subject);
-        // A subject is a key of an index, which has a limit.
-        subject.get(..subject.floor_char_boundary(1000)).unwrap_or(subject)
+    fn has_figure(&self) -> bool {
+        CHECKS_WITH_A_FIGURE.contains(&self.check.as_str())
     }
 
-    pub(super) fn apart_from(mut self, acknowledgments: &[Acknowledgment]) -> Self {
-        let own: HashMap<_, _> = acknowledgments
-            .iter()
-            .filter(|one| one.check == self.check)
-            .map(|one| (one.subject.as_str(), one))
-            .collect();
+    fn without_figure<'a>(&self, finding: &'a str) -> &'a str {
+        bounded(finding.rsplit_once(": ").filter(|_| self.has_figure()).map_or(finding, |(subject, _)| subject))
+    }
+
+    /// What stays the same about a finding while it lasts. It begins with the id of the destination, if there is one.
+    pub(super) fn identity(&self, finding: &str) -> String {
+        // A finding about a bundle begins with the bundle's name, and may concern any number of destinations.
+        let destinations = self.destinations.get(finding).filter(|_| self.check != "bundles");
+        let identity = match (self.identities.get(finding), destinations) {
+            (Some(identity), _) => identity.clone(),
+            (None, Some(destinations)) => {
+                let ids: Vec<_> = destinations.iter().map(Uuid::to_string).collect();
+                let after_name = finding.split_once(": ").filter(|_| !self.has_figure()).map(|(_, rest)| rest);
+                format!("{}/{}", ids.join("/"), after_name.unwrap_or_default())
+            }
+            (None, None) => self.without_figure(finding).to_owned(),
+        };
+        bounded(&identity).to_owned()
+    }
+
+    /// The findings whose snoozes are still stored under their wording, as releases up to 0.5.0 did.
+    pub(super) fn snoozed_by_wording(&self, snoozes: &Snoozes) -> Vec<Snoozed> {
+        let of_finding = |finding: &String| {
+            let (wording, identity) = (self.without_figure(finding), self.identity(finding));
+            (wording != identity && snoozes.find(&self.check, wording).is_some()).then(|| Snoozed {
+                check: self.check.clone(),
+                wording: wording.to_owned(),
+                identity,
+            })
+        };
+        self.findings.iter().filter_map(of_finding).collect()
+    }
+
+    pub(super) fn apart_from(mut self, snoozes: &Snoozes) -> Self {
         for finding in std::mem::take(&mut self.findings) {
-            match own.get(self.subject(&finding)) {
+            match snoozes.find(&self.check, &self.identity(&finding)) {
                 Some(Acknowledgment { until, by, reason, .. }) => {
                     self.acknowledged.push(AcknowledgedFinding {
                         finding,
@@ -97,7 +124,7 @@ impl Diagnosis {
     pub(super) fn recorded(&self) -> impl Iterator<Item = RecordedFinding> {
         self.findings.iter().map(|finding| RecordedFinding {
             check: self.check.clone(),
-            subject: self.subject(finding).to_owned(),
+            subject: self.identity(finding),
             finding: finding.clone(),
             advice: self.advice.clone(),
             destinations: self.destinations.get(finding).into_iter().flatten().copied().collect(),
@@ -114,6 +141,7 @@ pub(super) fn problem(check: &str, findings: impl IntoIterator<Item = String>, a
         serious: true,
         advice: advice.to_owned(),
         destinations: HashMap::new(),
+        identities: HashMap::new(),
     }
 }
 

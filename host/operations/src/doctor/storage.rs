@@ -2,10 +2,11 @@
 
 use time::{Duration, OffsetDateTime};
 use waybill_store::hosts::Host;
-use waybill_store::owed::findings::{self, RecordedFinding};
+use waybill_store::owed::findings::RecordedFinding;
 use waybill_store::{Pool, StoreError};
 
 use super::diagnosis::{Diagnosis, problem};
+use crate::owed::snoozes::Snoozes;
 
 pub const DATABASE_DISK_ADVICE: &str = "Enlarge the disk. Do not delete any of PostgreSQL's files. Waiting jobs then continue automatically, and this \
      finding clears a few minutes after the last failed write. To slow the database's growth, set [retention] and \
@@ -42,7 +43,7 @@ pub(crate) async fn full_disk(pool: &Pool, hosts: &[Host]) -> Result<Option<Reco
     if diagnosis.findings.is_empty() {
         return Ok(None);
     }
-    Ok(diagnosis.apart_from(&findings::acknowledgments(pool).await?).recorded().next())
+    Ok(diagnosis.apart_from(&Snoozes::read(pool).await?).recorded().next())
 }
 
 /// Dispatchers cannot finish their claims while the database's disk is full, and reclaims are counted for an hour.

@@ -5,7 +5,6 @@ use std::collections::{BTreeSet, HashMap};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_rules::status::delivery::DeliveryStatus;
 use waybill_store::health::Concern;
 use waybill_store::hosts::{self, HostRole};
 use waybill_store::owed::findings::{self, RecordedFinding};
@@ -13,80 +12,14 @@ use waybill_store::owed::problems::{self, FileState, Problem};
 use waybill_store::{self as store, DestinationState, Pool, StoreError, Timestamp};
 
 use super::day::{best_cause, causes_of, needs_cause, owed_rows};
-use super::{conditions, open_concerns};
+use super::snoozes::Snoozes;
+use super::{conditions, kinds, open_concerns};
 use crate::error::OperationError;
 use crate::explain;
 use crate::standing::{self, Standings};
 
 /// The most problems of one state that are listed.
-const MOST_OF_A_STATE: u16 = 50;
-
-/// The kinds of concerns, the most urgent first, each with its heading and what it means.
-pub const CONCERNS: [(&str, &str, &str); 26] = [
-    ("unknown_outcomes", DeliveryStatus::OutcomeUnknown.name(), "The partner may or may not have this file."),
-    ("unclear_answer", "Unclear answer", "Waybill could not apply this answer to any delivery. It may be a refusal."),
-    (
-        "answer_needs_person",
-        "Answer needs review",
-        "Part of the answer matches no job, or was read differently after the reader changed. It may be a refusal.",
-    ),
-    ("answers_not_fetched", "Answers not fetched", "A refusal may go unseen until this is fixed."),
-    (
-        "answer_overdue",
-        "Answer is overdue",
-        "The partner has not accepted or refused this file within the agreed time.",
-    ),
-    ("needs_attention", "Needs attention", "Jobs for this destination wait until the cause is fixed."),
-    ("disabled_owes", "Disabled", "Nothing is sent or checked until somebody resumes the partner."),
-    ("jobs_lost", "Lost in a restore", "Somebody must create these jobs again."),
-    ("query_fails", "Query fails", "No file can be built until the query can run."),
-    ("order_blocked", "Blocks later jobs", "Later jobs wait until it is settled, retried or given up."),
-    ("approval", DeliveryStatus::NeedsApproval.name(), "The file is ready, and will be sent once it is approved."),
-    ("small_export", DeliveryStatus::NeedsApproval.name(), "The export is empty, or much smaller than expected."),
-    (
-        "serial_held",
-        "Serial number needed",
-        "The database was restored. Recover it first. If this item remains, enter the last serial number.",
-    ),
-    (
-        "rows_held",
-        "Ledger needs review",
-        "The ledger may be missing rows that were already sent. Skip those rows, then confirm the ledger.",
-    ),
-    (
-        "rows_question",
-        "Jobs wait",
-        "The source, receiver or row key has changed. Confirm whether the ledger of sent rows still applies.",
-    ),
-    (
-        "rows_missed",
-        "Rows owed",
-        "No run will pick up these rows. Run a balance check, then send them or write them off.",
-    ),
-    (
-        "rows_without_job",
-        "Rows owed",
-        "These rows are waiting for a job with matching parameters, and none has been created.",
-    ),
-    ("rows_backlog", "Backlog", "The backlog is not shrinking, because max_rows limits each file."),
-    ("rows_limited", "Rows cut off", "The query's LIMIT may prevent some rows from ever being sent."),
-    ("source_behind", "Source lags", "Newer rows cannot be sent until the database replica catches up."),
-    ("balance_failed", "Not balanced", "Missed rows may go unnoticed until a balance check succeeds."),
-    ("standing_order_held", "Retries paused", "The database was restored. Turn automatic retry on again."),
-    (
-        "unknown_file",
-        "Unknown file",
-        "A file that Waybill does not recognize blocks all deliveries. Have it \
-         removed, or adopt it to allow overwriting.",
-    ),
-    (
-        "name_taken",
-        "Name is taken",
-        "The job has waited over an hour for the partner to collect the previous file with the same name.",
-    ),
-    ("retired_owes", "Retired, not finished", "The partner is retired, and something is still owed."),
-    ("schedule_stuck", "Schedule waits", "No job was created for a scheduled run."),
-];
+pub(super) const MOST_OF_A_STATE: u16 = 50;
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Attention {
@@ -135,10 +68,10 @@ pub async fn read(
         owed.listed.iter().any(|problem| problem.state == FileState::Unknown && problem.job == concern.job)
     };
     concerns.retain(|concern| concern.kind != "unknown_outcomes" || !is_listed(concern));
-    concerns.sort_by_key(|concern| CONCERNS.iter().position(|(kind, ..)| *kind == concern.kind));
+    concerns.sort_by_key(|concern| kinds::urgency(&concern.kind));
     let mut findings = findings::recorded(pool).await?;
     // These were read just now.
-    findings.retain(|one| one.check != "hosts" && CONCERNS.iter().all(|(kind, ..)| *kind != one.check));
+    findings.retain(|one| one.check != "hosts" && kinds::find(&one.check).is_none());
     findings.extend(crate::doctor::storage::full_disk(pool, &hosts).await?);
     if let Some(tenants) = tenants.filter(|_| !findings.is_empty()) {
         let visible = crate::destinations::states_of_tenants(pool, tenants, destinations).await?;
@@ -158,8 +91,12 @@ async fn concerns_of(
     tenants: Option<&[Uuid]>,
     destinations: Option<&[Uuid]>,
 ) -> Result<Vec<Concern>, StoreError> {
-    let mut all = open_concerns::read(pool, tenants, destinations, Some(MOST_OF_A_STATE)).await?;
-    all.extend(conditions::concerns(pool, tenants, destinations, &findings::acknowledgments(pool).await?).await?);
+    let snoozes = Snoozes::read(pool).await?;
+    // Snoozed concerns must not crowd the others out of the list.
+    let most = u16::try_from(snoozes.most_of_a_check()).ok().and_then(|snoozed| snoozed.checked_add(MOST_OF_A_STATE));
+    let mut all = open_concerns::read(pool, tenants, destinations, most).await?;
+    all.extend(conditions::concerns(pool, tenants, destinations).await?);
+    all.retain(|one| !snoozes.covers(one));
     Ok(all)
 }
 
@@ -223,6 +160,7 @@ pub fn as_concerns(listed: &[Problem]) -> Vec<Concern> {
             why: problem.why.clone(),
             answer: None,
             created_at: problem.created_at,
+            identity: format!("{}/{}", problem.destination, problem.id),
         };
         let kind = check_of(problem.state);
         kind.into_iter().chain(problem.late.then_some("deadline_missed")).map(concern).collect::<Vec<_>>()

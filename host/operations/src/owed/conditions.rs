@@ -6,23 +6,21 @@ use uuid::Uuid;
 use waybill_rules::status::{Balance, DestinationFacts, OwedRows, PlannedRuns, RemovedSchedule, Violation};
 use waybill_store::health::Concern;
 use waybill_store::owed::conditions::{self, StoredFacts};
-use waybill_store::owed::findings::{self, Acknowledgment};
 use waybill_store::schedules::ScheduleState;
 use waybill_store::{Pool, StoreError};
 
-use crate::doctor::concerns::is_snoozed;
+use super::snoozes::Snoozes;
 use crate::schedules;
 use crate::words::at;
 
 /// The most files that one item names.
 const NAMED_FILES: usize = 3;
 
-/// The conditions that do not hold at these destinations, without those that are `snoozed`.
+/// The conditions that do not hold at these destinations.
 pub(crate) async fn concerns(
     pool: &Pool,
     tenants: Option<&[Uuid]>,
     destinations: Option<&[Uuid]>,
-    snoozed: &[Acknowledgment],
 ) -> Result<Vec<Concern>, StoreError> {
     // The schedules come first, so that no run is seen without its job.
     let only_tenant = if let Some([only]) = tenants { Some(*only) } else { None };
@@ -32,8 +30,7 @@ pub(crate) async fn concerns(
     let mut all = Vec::new();
     for stored in conditions::read(pool, tenants, destinations).await? {
         let own_schedules = schedules_of.get(&stored.id).copied().unwrap_or_default();
-        let own = facts(&stored, own_schedules).violations().into_iter().map(|one| in_words(&stored, one));
-        all.extend(own.filter(|one| !is_snoozed(one, stored.tenant_name.as_deref(), snoozed)));
+        all.extend(facts(&stored, own_schedules).violations().into_iter().map(|one| in_words(&stored, one)));
     }
     Ok(all)
 }
@@ -41,9 +38,9 @@ pub(crate) async fn concerns(
 /// True if the status lists delivered rows of this destination whose keys may have been reused.
 pub async fn has_keys_in_doubt(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
     let Some(stored) = conditions::read(pool, None, Some(&[destination])).await?.pop() else { return Ok(false) };
-    let snoozed = findings::acknowledgments(pool).await?;
+    let snoozes = Snoozes::read(pool).await?;
     let doubt = facts(&stored, &[]).violations().into_iter().find(|one| matches!(one, Violation::KeysInDoubt(_)));
-    Ok(doubt.is_some_and(|one| !is_snoozed(&in_words(&stored, one), stored.tenant_name.as_deref(), &snoozed)))
+    Ok(doubt.is_some_and(|one| !snoozes.covers(&in_words(&stored, one))))
 }
 
 fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFacts {
@@ -94,8 +91,30 @@ fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFa
     }
 }
 
-/// A snooze applies to one text, so none of these has a figure that changes while the violation lasts.
+/// Tells the violations of one kind at one destination apart. Where a snooze accepts a situation for good, this names
+/// that situation, so that the next one is reported.
+fn subject_id(stored: &StoredFacts, violation: &Violation) -> String {
+    let settings = stored.settings_since.map(|since| since.0.unix_timestamp_nanos()).unwrap_or_default();
+    match violation {
+        Violation::DueWhileDisabled => String::new(),
+        Violation::ScheduleRemoved { name, .. } => format!("removed/{name}"),
+        Violation::RowsPassedOver { query }
+        | Violation::RowsWithoutJob { query }
+        | Violation::BacklogGrows { query } => format!("query/{query}"),
+        Violation::SkippedAsTooSmall => "skipped".to_owned(),
+        Violation::BalanceIncomplete { .. } => format!("incomplete/{settings}"),
+        Violation::KeysInDoubt(since) => format!("keys/{settings}/{}", since.unix_timestamp_nanos()),
+        Violation::BalanceOverdue => "overdue".to_owned(),
+        Violation::JobsLost(newest_first)
+        | Violation::Unanswered(newest_first)
+        | Violation::UnclearAnswers(newest_first) => {
+            format!("up_to/{}", newest_first.first().map_or("", String::as_str))
+        }
+    }
+}
+
 fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
+    let identity = format!("{}/{}", stored.id, subject_id(stored, &violation));
     let rows_of = |query: String| format!("owed rows{}", crate::titles::of_query(&query));
     let settings = stored.settings_since.map(|since| {
         format!(
@@ -154,6 +173,7 @@ fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
         why,
         answer: None,
         created_at: None,
+        identity,
     }
 }
 

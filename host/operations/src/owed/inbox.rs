@@ -11,14 +11,15 @@ use waybill_store::health::Concern;
 use waybill_store::owed::findings::RecordedFinding;
 use waybill_store::owed::problems::Problem;
 
-use super::attention::{Attention, CONCERNS};
+use super::attention::{Attention, MOST_OF_A_STATE};
+use super::kinds::{self, Kind};
 use super::states::{Badge, FileState, Tone, reason};
 use crate::titles;
 use crate::words::{at, bounded, sentence, without_commands};
 
 /// The most characters of a cause or a finding.
 const LONGEST: usize = 300;
-/// Further findings of one check are only counted.
+/// Further findings of one check, and further destinations with one cause, are only counted.
 const NAMED_FINDINGS: usize = 3;
 
 /// One row of the list.
@@ -52,7 +53,9 @@ pub fn items<'a>(needs: &'a Attention, zone: &Zone, now: OffsetDateTime) -> Vec<
         }
     }));
     items.extend(needs.problems.iter().map(|problem| of_problem(problem, zone, now)));
-    for concern in &needs.concerns {
+    let (blocked, others): (Vec<_>, Vec<_>) = needs.concerns.iter().partition(|one| one.kind == "needs_attention");
+    items.extend(of_blocked_destinations(&blocked, zone, now));
+    for concern in others {
         let own = of_concern(concern, zone, now);
         let is_approval = matches!(concern.kind.as_str(), "approval" | "small_export");
         match items.iter_mut().find(|item| item.about.includes(concern)) {
@@ -119,7 +122,7 @@ impl About<'_> {
             Self::Concern(concern) if concern.kind == "needs_attention" => Rank::Destination,
             Self::File(_) if self.can_wait() => Rank::CanWait,
             Self::File(problem) => Rank::File(DeliveryFacts::of(problem.state).assess().status, problem.state),
-            Self::Concern(concern) => Rank::Concern(CONCERNS.iter().position(|(kind, ..)| *kind == concern.kind)),
+            Self::Concern(concern) => Rank::Concern(kinds::urgency(&concern.kind)),
             Self::Check(_) => Rank::Finding,
         }
     }
@@ -151,7 +154,7 @@ fn of_problem<'a>(problem: &'a Problem, zone: &Zone, now: OffsetDateTime) -> Ite
 }
 
 fn of_concern<'a>(concern: &'a Concern, zone: &Zone, now: OffsetDateTime) -> Item<'a> {
-    let (kind, word, meaning) = CONCERNS.into_iter().find(|(kind, ..)| *kind == concern.kind).unwrap_or_default();
+    let Kind { code: kind, badge: word, meaning, .. } = kinds::find(&concern.kind).unwrap_or_default();
     let (destination, subject) = (&concern.destination_name, &concern.subject);
     Item {
         badge: Badge { word, tone: if kind == "needs_attention" { Tone::Bad } else { Tone::Warn } },
@@ -163,6 +166,24 @@ fn of_concern<'a>(concern: &'a Concern, zone: &Zone, now: OffsetDateTime) -> Ite
         why: concern.why.as_ref().map_or(meaning.to_owned(), |why| bounded(&sentence(why), LONGEST)),
         about: About::Concern(concern),
     }
+}
+
+/// Destinations that are blocked by the same cause have one row.
+fn of_blocked_destinations<'a>(blocked: &[&'a Concern], zone: &Zone, now: OffsetDateTime) -> Vec<Item<'a>> {
+    let mut causes = Vec::<(&Concern, Vec<&str>)>::new();
+    for concern in blocked {
+        match causes.iter_mut().find(|(first, _)| first.why == concern.why) {
+            Some((_, names)) => names.push(&concern.destination_name),
+            None => causes.push((concern, vec![&concern.destination_name])),
+        }
+    }
+    let at_least = if blocked.len() >= MOST_OF_A_STATE.into() { "at least " } else { "" };
+    let of_cause = |(first, names): (&'a Concern, Vec<&str>)| {
+        let (named, others) = names.split_at(names.len().min(NAMED_FINDINGS));
+        let more = if others.is_empty() { String::new() } else { format!(" and {at_least}{} more", others.len()) };
+        Item { title: named.join(", ") + &more, ..of_concern(first, zone, now) }
+    };
+    causes.into_iter().map(of_cause).collect()
 }
 
 fn of_check<'a>(findings: &[&'a RecordedFinding]) -> Option<Item<'a>> {

@@ -1,4 +1,4 @@
-//! Puts the concerns that the database lists into words. Snoozes are stored under these words.
+//! Puts the concerns that the database lists into words.
 
 use uuid::Uuid;
 use waybill_store::health::{self, Concern};

@@ -52,8 +52,13 @@ impl Watcher {
                 break;
             }
         }
-        let found = Examination::read(&self.pool).await?.findings_to_announce();
-        Ok(findings::record(&self.pool, &found).await?)
+        let mut examination = Examination::read(&self.pool).await?;
+        let old_snoozes = examination.snoozed_by_wording();
+        if !old_snoozes.is_empty() {
+            findings::store_by_identity(&self.pool, &old_snoozes).await?;
+            examination = Examination::read(&self.pool).await?;
+        }
+        Ok(findings::record(&self.pool, &examination.findings_to_announce()).await?)
     }
 
     async fn follow_expected_files(&self) -> Result<(), StoreError> {

@@ -22,6 +22,8 @@ pub struct SeenSources {
     pub lacks_period: bool,
     /// The name of a query whose database has refused its login, with that error.
     pub refused_login: Option<(String, String)>,
+    /// The name of a query whose address cannot be read or used.
+    pub unusable_address: Option<String>,
     /// The digest of the destination's version that has these queries.
     pub version: String,
 }
@@ -73,10 +75,12 @@ impl OpenQuery for WatchedSource {
         parameters: &'a [(String, String)],
     ) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>> {
         Box::pin(async move {
-            let rows = self.source.open(query, parameters).await.inspect_err(|error| {
-                if matches!(error, SourceError::Login { .. }) {
+            let rows = self.source.open(query, parameters).await.inspect_err(|error| match error {
+                SourceError::Login { .. } => {
                     self.watch.lock().refused_login = Some((query.to_owned(), error.to_string()));
                 }
+                SourceError::Address { .. } => self.watch.lock().unusable_address = Some(query.to_owned()),
+                _ => {}
             })?;
             let Some(origin) = rows.origin() else { return Ok(rows) };
             let mut seen = self.watch.lock();

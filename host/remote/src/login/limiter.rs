@@ -76,7 +76,7 @@ impl LoginLimiter {
             let failure = login.failure.clone();
             drop(latest);
             return match failure {
-                Some(error) => Err(error),
+                Some(error) => Err(self.share(destination, account, error).await),
                 None => Session::open(account, limits).await,
             };
         }
@@ -87,6 +87,18 @@ impl LoginLimiter {
             failure: result.as_ref().err().cloned(),
         });
         result
+    }
+
+    /// Records that this destination waits for the same credential as the one whose login has just failed.
+    async fn share(&self, destination: Uuid, account: &Account, failure: ConnectError) -> ConnectError {
+        // If the turn is refused, that has recorded it.
+        if matches!(failure, ConnectError::Credential { .. } | ConnectError::SecretMissing { .. })
+            && let Some(turns) = &self.turns
+            && let Ok(turn) = turns.take(destination, account).await
+        {
+            turn.end(Some(failure.clone())).await;
+        }
+        failure
     }
 
     async fn connect_in_turn(

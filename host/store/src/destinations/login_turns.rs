@@ -24,13 +24,9 @@ pub struct LoginTurn {
 /// What waiting for a turn ended with.
 pub enum LoginAdmission {
     Admitted(LoginTurn),
-    /// The server has refused this login, and nobody has resumed the destination since.
-    Refused {
-        /// What [`LoginTurn::end`] was given.
-        refusal: serde_json::Value,
-        /// The id of the destination that must be resumed first, if that is another one with the same credentials.
-        other_destination: Option<String>,
-    },
+    /// The server has refused this login, and nobody has resumed a destination that has it. This holds the document
+    /// that [`LoginTurn::end`] was given.
+    Refused(serde_json::Value),
     /// Other logins took all the time.
     TimedOut,
 }
@@ -46,7 +42,6 @@ struct Ticket {
 struct TurnAnswer {
     admitted: bool,
     refused: Option<serde_json::Value>,
-    refused_for: Option<String>,
 }
 
 impl LoginTurn {
@@ -68,9 +63,7 @@ impl LoginTurn {
                 turn.renewals = None;
             }
             match answer {
-                TurnAnswer { refused: Some(refusal), refused_for, .. } => {
-                    return Ok(LoginAdmission::Refused { refusal, other_destination: refused_for });
-                }
+                TurnAnswer { refused: Some(refusal), .. } => return Ok(LoginAdmission::Refused(refusal)),
                 TurnAnswer { admitted: true, .. } => return Ok(LoginAdmission::Admitted(turn)),
                 TurnAnswer { .. } if began.elapsed() >= within => return Ok(LoginAdmission::TimedOut),
                 TurnAnswer { .. } => tokio::time::sleep(ASK_AGAIN).await,
@@ -81,14 +74,20 @@ impl LoginTurn {
     /// Gives the turn back. After a `refusal`, others get that document in place of a turn.
     pub async fn end(mut self, refusal: Option<serde_json::Value>) {
         self.renewals = None;
-        self.ticket.clone().give_back(refusal).await;
+        self.ticket.clone().give_back(refusal, false).await;
+    }
+
+    /// Gives the turn back because the credential cannot be read. Destinations that wait for it are resumed together.
+    pub async fn end_without_credential(mut self) {
+        self.renewals = None;
+        self.ticket.clone().give_back(None, true).await;
     }
 }
 
 impl Drop for LoginTurn {
     fn drop(&mut self) {
         if self.renewals.take().is_some() {
-            self.ticket.pool.writes().spawn(self.ticket.clone().give_back(None));
+            self.ticket.pool.writes().spawn(self.ticket.clone().give_back(None, false));
         }
     }
 }
@@ -98,7 +97,7 @@ impl Ticket {
         let query = sqlx::query_as!(
             TurnAnswer,
             r#"-- store::take_login_turn
-               SELECT admitted AS "admitted!", refused, refused_for
+               SELECT admitted AS "admitted!", refused
                FROM take_login_turn($1, $2, sha256(convert_to($3, 'UTF8')), $4)"#,
             self.destination,
             self.holder,
@@ -117,14 +116,15 @@ impl Ticket {
         }
     }
 
-    async fn give_back(self, refusal: Option<serde_json::Value>) {
+    async fn give_back(self, refusal: Option<serde_json::Value>, is_unreadable: bool) {
         let query = sqlx::query!(
             "-- store::end_login_turn
-             SELECT FROM end_login_turn($1, $2, sha256(convert_to($3, 'UTF8')), $4)",
+             SELECT FROM end_login_turn($1, $2, sha256(convert_to($3, 'UTF8')), $4, $5)",
             self.destination,
             self.holder,
             self.credentials,
-            refusal.map(storable::document)
+            refusal.map(storable::document),
+            is_unreadable
         );
         if let Err(error) = async { run!(self.pool, "end_login_turn", query.execute) }.await {
             tracing::warn!(destination = %self.destination, %error, "the lock on logins to the server was not released, and will expire");

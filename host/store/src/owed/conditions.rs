@@ -18,8 +18,6 @@ pub struct StoredFacts {
     pub id: Uuid,
     pub name: String,
     pub tenant: Uuid,
-    /// `None` if the installation has only one tenant.
-    pub tenant_name: Option<String>,
     pub now: Timestamp,
     pub is_enabled: bool,
     pub is_retired: bool,

@@ -16,7 +16,7 @@ use crate::database::timestamp::Timestamp;
 pub struct RecordedFinding {
     /// The name of the doctor's check.
     pub check: String,
-    /// The finding without the figures that change while it lasts.
+    /// Identifies the finding among those of its check, for as long as it lasts.
     pub subject: String,
     pub finding: String,
     /// What to do about it.
@@ -42,7 +42,7 @@ pub async fn recorded(pool: &Pool) -> Result<Vec<RecordedFinding>, StoreError> {
         RecordedFinding,
         r#"-- store::recorded_findings
            SELECT check_name AS "check", subject, finding, advice, destinations FROM findings
-           WHERE (check_name, subject) NOT IN (SELECT check_name, subject FROM acknowledged_findings WHERE until > statement_timestamp())
+           WHERE (check_name, subject) NOT IN (SELECT check_name, subject FROM snoozes_in_force)
              AND (check_name <> 'restore' OR installation_is_held())
            ORDER BY check_name, finding"#
     );
@@ -58,13 +58,13 @@ pub struct Acknowledgment {
     pub reason: String,
 }
 
-/// The acknowledgments that have not run out.
+/// The acknowledgments that have not run out, and still cover all that their findings affect.
 pub async fn acknowledgments(pool: &Pool) -> Result<Vec<Acknowledgment>, StoreError> {
     let query = sqlx::query_as!(
         Acknowledgment,
         r#"-- store::acknowledged_findings
-           SELECT check_name AS "check", subject, until AS "until: _", acknowledged_by AS by, reason FROM acknowledged_findings
-           WHERE until > statement_timestamp()"#
+           SELECT check_name AS "check!", subject AS "subject!", until AS "until!: _", acknowledged_by AS "by!", reason AS "reason!"
+           FROM snoozes_in_force"#
     );
     run!(pool, "acknowledged_findings", query.fetch_all)
 }
@@ -80,10 +80,11 @@ pub async fn acknowledge(
 ) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::acknowledge_findings
-         INSERT INTO acknowledged_findings (check_name, subject, until, acknowledged_by, reason)
-         SELECT DISTINCT $1::text, subject, statement_timestamp() + make_interval(secs => $3), $4::text, $5::text
+         INSERT INTO acknowledged_findings (check_name, subject, until, acknowledged_by, reason, acknowledged_at)
+         SELECT DISTINCT $1::text, subject, statement_timestamp() + make_interval(secs => $3), $4::text, $5::text, statement_timestamp()
          FROM unnest($2::text[]) AS subject
-         ON CONFLICT (check_name, subject) DO UPDATE SET until = excluded.until, acknowledged_by = $4, reason = $5",
+         ON CONFLICT (check_name, subject) DO UPDATE
+         SET until = excluded.until, acknowledged_by = $4, reason = $5, acknowledged_at = excluded.acknowledged_at",
         check,
         subjects,
         time.as_secs_f64(),
@@ -91,4 +92,21 @@ pub async fn acknowledge(
         reason
     );
     run!(pool, "acknowledge_findings", query.execute).map(drop)
+}
+
+/// A finding whose snooze is stored under its wording.
+#[derive(Debug, Serialize)]
+pub struct Snoozed {
+    pub check: String,
+    pub wording: String,
+    pub identity: String,
+}
+
+pub async fn store_by_identity(pool: &Pool, all: &[Snoozed]) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::store_snoozes_by_identity
+         SELECT FROM store_snoozes_by_identity($1)",
+        Json(all) as _
+    );
+    run!(pool, "store_snoozes_by_identity", query.execute).map(drop)
 }

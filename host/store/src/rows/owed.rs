@@ -156,6 +156,7 @@ pub async fn look_up(pool: &Pool, keys: &[Uuid]) -> Result<Vec<LookedUpRow>, Sto
 /// What the doctor says about rows and sources that needs no person at once.
 pub struct RowNote {
     pub check: String,
+    pub destination: Uuid,
     pub destination_name: String,
     /// The recorded cause, or else what the note is about, such as a query.
     pub detail: String,
@@ -165,7 +166,7 @@ pub async fn notes(pool: &Pool) -> Result<Vec<RowNote>, StoreError> {
     let query = sqlx::query_as!(
         RowNote,
         r#"-- store::row_notes
-           SELECT kind AS "check!", name AS "destination_name!", coalesce(why, subject) AS "detail!"
+           SELECT kind AS "check!", id AS destination, name AS "destination_name!", coalesce(why, subject) AS "detail!"
            FROM row_findings() JOIN destinations ON id = destination WHERE NOT is_concern"#
     );
     run!(pool, "row_notes", query.fetch_all)

@@ -4,6 +4,7 @@ mod expected;
 pub(crate) mod messages;
 mod problems;
 mod silence;
+mod snoozes;
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;

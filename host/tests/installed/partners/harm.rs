@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
-use waybill_tests::api_host::backlog;
+use waybill_tests::api_host::{ApiHost, backlog};
 use waybill_tests::installation::{CSV, ROWS};
 use waybill_tests::real_servers::at;
 use waybill_tests::services::free_port;
@@ -144,7 +144,8 @@ async fn del_14_a_wrong_password_is_tried_once_for_all_jobs_hosts_and_destinatio
     let _hosts = tokio::try_join!(acme.serve(&["one", "two"]), acme.serve(&["one", "two"]))?;
     acme.until("waybill partner list --tenant main", "rejects the login").await?;
     acme.create_at("two", "other");
-    acme.until("waybill partner list --tenant main", "resumes both").await?;
+    let status = acme.until("waybill status", "one, two").await?;
+    assert_eq!(status.stdout.matches("Needs attention: ").count(), 1);
     wait::until(
         "all jobs to wait",
         async || Ok((acme.count("export_jobs WHERE status = 'Queued'") == 7).then_some(())),
@@ -309,5 +310,27 @@ async fn a_busy_session_is_replaced_at_its_greatest_age() -> anyhow::Result<()> 
     acme.becomes(&second, "Completed").await?;
     let used: Vec<u64> = uploads.try_iter().collect();
     assert!(matches!(used.as_slice(), [first, second] if first != second), "{used:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_tenant_resumes_a_login_that_it_shares_and_learns_nothing_of_the_other_tenant() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[]).await?;
+    let server = TouchyServer::start(&acme).await?;
+    acme.add("ours", &server.account("us", "wrong"), &[KEEPS]);
+    acme.add("theirs", &(server.account("us", "wrong") + " --tenant birch"), &[KEEPS]);
+    let acme = ApiHost::of(acme, "").await?;
+    let other = acme.admin.get("/v1/destinations?tenant=birch").at("/0/id");
+    let own = acme.client("own --role operator --tenant main");
+    acme.ok("waybill job create --tenant birch --destination theirs --key a");
+    acme.until("waybill partner list --tenant birch", "rejects the login").await?;
+    acme.ok("waybill job create --tenant main --destination ours --key b");
+    let status = format!("{} waybill status --json", own.environment());
+    acme.until(&status, "rejects the login").await?.omits(&[&other, "theirs"]);
+
+    acme.ok(&format!("cp right wrong; {} waybill partner resume ours", own.environment()));
+    acme.completes(1).await?;
+    assert_eq!(server.count("tried"), 1);
+    acme.run("waybill partner list --tenant birch").says(0, &["needs attention"]);
     Ok(())
 }

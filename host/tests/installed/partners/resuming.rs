@@ -1,7 +1,7 @@
 //! One cause takes one decision, and resuming checks that the cause is gone.
 
-use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
-use waybill_tests::{MysqlServer, SftpPartner};
+use waybill_tests::sftp_partner::{ANSWERS, KEEPS, login};
+use waybill_tests::{MysqlServer, Reach, SftpPartner};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn destinations_that_share_a_source_try_its_password_once_and_resume_together() -> anyhow::Result<()> {
@@ -17,6 +17,8 @@ async fn destinations_that_share_a_source_try_its_password_once_and_resume_toget
             "all_rows = true",
             "all_rows = true\nrow_key = ['id']\nsend = 'once'",
         );
+        acme.edit(&format!("partners/{name}/destinations.toml"), "queries.rows", &format!("queries.{name}_rows"));
+        acme.edit(&format!("partners/{name}/partner.toml"), "query = \"rows\"", &format!("query = '{name}_rows'"));
     }
     let _host = acme.serve(&names).await?;
     // The host's check of the queries logs in too. For three seconds after a good login, builds do not take turns.
@@ -27,6 +29,7 @@ async fn destinations_that_share_a_source_try_its_password_once_and_resume_toget
     acme.ok(send);
     acme.until("psql $DB -Atc 'SELECT count(attention_since) FROM destinations'", "4").await?;
     assert_eq!(std::fs::read_to_string(source.path("log.err"))?.matches("Access denied for user 'reader'").count(), 1);
+    assert_eq!(acme.count("destinations WHERE attention_why LIKE '%\"' || name || '_rows\"%'"), 4);
     acme.ok("waybill partner disable off --reason left");
     acme.run("waybill partner resume two").says(4, &["CheckFailed"]);
     acme.ok("sed -i s/se%40cret/rotated/ source.url; waybill partner resume two --reason rotated");
@@ -53,4 +56,29 @@ async fn resume_repeats_the_check_that_has_failed() -> anyhow::Result<()> {
     acme.server.make_directory("/acks")?;
     acme.run("waybill partner resume acme").says(0, &["passed the check"]);
     acme.becomes("a", "Completed").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_credential_file_that_was_missing_for_a_moment_takes_one_command() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[]).await?;
+    let names = ["one", "two", "three"];
+    acme.ok("umask 077; echo $DB >source.url");
+    let login = login(&Reach::in_process(&acme.server, &acme.path(""))?);
+    for name in names {
+        let source = "--from-file $PWD/source.url --all-rows --sql 'SELECT 1 AS id'";
+        acme.ok(&format!("waybill partner add {name} {login} {source} --file-name '{{key}}.csv' --no-check"));
+    }
+    let _host = acme.serve(&names).await?;
+    acme.ok("for name in one two three; do waybill partner check $name; done");
+    let key = login.split_whitespace().skip_while(|word| !word.ends_with("-file")).nth(1).unwrap();
+    for (round, file) in (1..).zip(["source.url", key]) {
+        acme.ok(&format!(
+            "mv {file} aside; for name in one two three; do waybill job create --destination $name; done"
+        ));
+        let status = acme.until("waybill status", "one, three, two").await?;
+        assert_eq!(status.stdout.matches("Needs attention: ").count(), 1, "{}", status.stdout);
+        acme.ok(&format!("mv aside {file}; waybill partner resume two"));
+        acme.completes(3 * round).await?;
+    }
+    Ok(())
 }

@@ -53,6 +53,21 @@ async fn prb_02_a_growing_backlog_rows_without_a_job_and_a_disabled_partner_need
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_snoozed_backlog_is_reported_again_when_more_rows_join_it() -> anyhow::Result<()> {
+    let acme = quiet(with_margin("once", "max_rows = 1", "").await?);
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    for (row, key) in [(3, "b"), (4, "c")] {
+        add(&acme, row);
+        acme.delivered(key).await?;
+        acme.until("waybill status", "Backlog: acme").await?;
+        acme.ok("waybill doctor snooze rows_backlog --for 30d --reason known");
+        acme.until("waybill status", GREEN).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn prb_02_a_lost_schedule_and_an_answer_that_never_comes_still_need_a_person_after_a_year() -> anyhow::Result<()>
 {
     const SCHEDULE: &str = "[[destination.schedule]]\nname = 'yearly'\ncron = '0 0 1 1 *'";

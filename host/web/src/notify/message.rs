@@ -87,28 +87,7 @@ fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (S
     if let Some(last) = paragraphs.last_mut() {
         last.link = console.page(if check == "approval" || check.starts_with("answer") { "/" } else { "/system" });
     }
-    let title = match check {
-        "needs_attention" => "Deliveries are blocked at a destination".to_owned(),
-        "bundles" => "A host could not load a bundle".to_owned(),
-        "journal_gap" => "A host's journal has a gap, so the database needs a new backup".to_owned(),
-        "disk" => "A host's disk is nearly full".to_owned(),
-        "logins" => "A host cannot log in to the database".to_owned(),
-        "reload" => "A host has not reloaded its configuration".to_owned(),
-        "oldest_queued" | "unserved" => "Jobs are due but are not starting".to_owned(),
-        "small_export" => "An empty or unusually small export needs approval".to_owned(),
-        "approval" => "A file needs approval".to_owned(),
-        "answer_needs_person" => "A partner's answer needs attention".to_owned(),
-        "answers_not_fetched" => "A partner's answers cannot be fetched".to_owned(),
-        "answer_overdue" => "A partner's answer is overdue".to_owned(),
-        "disabled_owes" => "A partner is still disabled, and work is due".to_owned(),
-        "jobs_lost" => "A restore has lost jobs that were not sent".to_owned(),
-        "rows_backlog" => "A backlog of rows is not shrinking".to_owned(),
-        "expiry" => "A token, key or certificate expires soon or has expired".to_owned(),
-        "refused_recipients" => "Some recipients are not receiving Waybill's mail".to_owned(),
-        "restore" => "All jobs are blocked by recovery mode after a database restore".to_owned(),
-        other => format!("The health check \"{}\" found a problem", other.replace('_', " ")),
-    };
-    (title, paragraphs)
+    (waybill_operations::owed::kinds::headline(check), paragraphs)
 }
 
 pub(super) fn partner(file: &IncidentFile) -> String {

@@ -1,0 +1,58 @@
+-- A snooze silences a finding for a time, but only for the jobs and rows that it affected when the person saw it.
+
+CREATE VIEW snoozes_in_force AS
+SELECT check_name, subject, until, acknowledged_by, reason
+FROM acknowledged_findings AS snooze
+-- The identity of a finding about a destination begins with that destination's id.
+LEFT JOIN destinations AS destination ON destination.id::text = left(subject, 36)
+WHERE until > statement_timestamp()
+  AND NOT CASE
+      WHEN check_name = 'needs_attention' AND attention_since > acknowledged_at THEN true
+      WHEN check_name IN (
+          'needs_attention', 'disabled_owes', 'retired_owes', 'order_blocked', 'serial_held', 'rows_held',
+          'rows_question', 'unknown_file', 'name_taken', 'unserved', 'oldest_queued', 'swept_often', 'query_changed'
+      ) THEN EXISTS (
+          SELECT FROM export_jobs
+          WHERE destination_id = destination.id
+            AND status = 'Queued'
+            AND greatest(created_at, not_before) > acknowledged_at
+            AND greatest(created_at, not_before) <= statement_timestamp()
+                - CASE WHEN check_name = 'oldest_queued' THEN interval '1 hour' ELSE interval '0' END
+      )
+      WHEN check_name = 'unknown_outcomes' THEN EXISTS (
+          SELECT FROM export_jobs
+          WHERE destination_id = destination.id
+            AND status = 'OutcomeUnknown'
+            AND greatest(created_at, publish_intended_at) > acknowledged_at
+      )
+      WHEN check_name IN ('rows_without_job', 'rows_backlog') THEN EXISTS (
+          SELECT FROM row_records AS ledger
+          JOIN row_batches AS batch ON record_id = ledger.id
+          WHERE ledger.destination_id = destination.id
+            AND retired_at IS NULL
+            AND (has_debts OR is_open OR held <> applied)
+            AND greatest(batch.began_at, batch.returned_at) > acknowledged_at
+      )
+      ELSE false
+  END;
+COMMENT ON VIEW snoozes_in_force IS
+    'The snoozes that have not run out, without those whose findings have since affected another job or other rows.';
+GRANT SELECT ON snoozes_in_force TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
+
+CREATE FUNCTION store_snoozes_by_identity(snoozed jsonb) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    WITH worded AS (
+        DELETE FROM acknowledged_findings
+        USING jsonb_to_recordset(snoozed) AS finding ("check" text, wording text, identity text)
+        WHERE check_name = finding."check" AND subject = finding.wording
+        RETURNING check_name, identity, until, acknowledged_by, reason, acknowledged_at
+    )
+    INSERT INTO acknowledged_findings (check_name, subject, until, acknowledged_by, reason, acknowledged_at)
+    TABLE worded
+    ON CONFLICT DO NOTHING
+$$;
+COMMENT ON FUNCTION store_snoozes_by_identity IS
+    'Converts the snoozes that releases up to 0.5.0 stored under the wording of a finding. A migration cannot do that, '
+    'because only a host knows the wording.';
+REVOKE ALL ON FUNCTION store_snoozes_by_identity FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION store_snoozes_by_identity TO waybill_recovery;
