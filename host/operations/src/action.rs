@@ -112,6 +112,9 @@ pub enum Action {
         job: JobRef,
         attempt: Option<Uuid>,
         to: Outcome,
+        /// The partner has refused the whole file, so the correction overrides no guard.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_refused: bool,
     },
     /// `file_removed`: with the statement that the partner removed the file that was last seen.
     Replace {

@@ -61,8 +61,9 @@ fn known_part(action: &Action) -> String {
         Action::Reconcile { job, attempt, outcome: to } => {
             format!("{}{} {}", on("settle", job), named(attempt), outcome(to))
         }
-        Action::Correct { job, attempt, to } => {
-            format!("{}{} {} --anyway", on("settle", job), named(attempt), outcome(to))
+        Action::Correct { job, attempt, to, is_refused } => {
+            let anyway = if *is_refused { "" } else { " --anyway" };
+            format!("{}{} {}{anyway}", on("settle", job), named(attempt), outcome(to))
         }
         Action::Replace { job, file_removed, is_unknown } => {
             let verb = if *is_unknown { on("resend", job) + " --anyway" } else { on("retry", job) };

@@ -89,8 +89,8 @@ pub fn verb_request(action: &Action) -> Option<VerbRequest> {
         Action::Reconcile { job, attempt, outcome } => {
             (on(job, "settle"), json!({ "outcome": outcome, "attempt": attempt }))
         }
-        Action::Correct { job, attempt, to } => {
-            (on(job, "settle"), json!({ "outcome": to, "attempt": attempt, "anyway": true }))
+        Action::Correct { job, attempt, to, is_refused } => {
+            (on(job, "settle"), json!({ "outcome": to, "attempt": attempt, "anyway": !is_refused }))
         }
         Action::GiveUp { job, .. } | Action::Dismiss(job) | Action::ReleaseTurn(job) => (on(job, "give-up"), json!({})),
         Action::AnswerQuestion { tenant, destination }

@@ -17,6 +17,7 @@ from .line import unreliable
 
 # The name of each bundle, and whether it has a ledger.
 BUNDLES = {"invoices": False, "credits": False, "customers": True, "products": True}
+RECENT_DELIVERIES = 3
 
 
 class InterruptedLife:
@@ -88,6 +89,7 @@ class InterruptedLife:
             self.waybill.wait_until_idle()
             for importer in self.importers:
                 importer.work()
+                check_states(importer)
             if not (lies := [one for one in map(why_green_is_wrong, self.importers) if one]):
                 return
             if time.monotonic() > deadline:
@@ -105,3 +107,17 @@ def why_green_is_wrong(importer: Importer) -> str | None:
         if missing and key not in importer.closed and not (importer.has_ledger and importer.closed):
             return f"{importer.folder.name} lacks {sorted(missing)} of {key}"
     return None
+
+
+def check_states(importer: Importer) -> None:
+    """The code for scripts and the state in the lists are derived apart, and each must agree with the partner's folder."""
+    for key in list(importer.keys.values())[-RECENT_DELIVERIES:]:
+        job = importer.get(f"/v1/jobs/{people.jobs_of(importer, key)[0]['job']}")
+        for_scripts, in_lists = job["delivery"]["state"], job.get("file_state")
+        names = [file.name for file in importer.files() if key in (file.stem, file.name.rpartition("-")[0])]
+        is_whole = f"{key}.csv" in names or f"{key}-manifest.csv" in names
+        is_open = in_lists in ("waiting", "sending", "replacing", "unknown")
+        if (for_scripts == "not_delivered" and (names or is_open)) or (
+            "delivered" in (for_scripts, in_lists) and not (is_whole and for_scripts == "delivered")
+        ):
+            raise Broken(f"state: {key} is {for_scripts} and {in_lists}, and the partner has {names}")

@@ -253,8 +253,8 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::Reconcile { job, attempt, outcome } => {
             decision(Form::new::<Settle>(&format!("Settle as {}", said(outcome)), json!({ "job": job.id, "attempt": attempt, "outcome": outcome })))
         }
-        Action::Correct { job, attempt, to } => {
-            decision(Form::new::<Settle>(&format!("Settle as {}", said(to)), json!({ "job": job.id, "attempt": attempt, "outcome": to, "anyway": true })))
+        Action::Correct { job, attempt, to, is_refused } => {
+            decision(Form::new::<Settle>(&format!("Settle as {}", said(to)), json!({ "job": job.id, "attempt": attempt, "outcome": to, "anyway": !is_refused })))
         }
         Action::Replace { job, file_removed, is_unknown } => if is_unknown {
             Form::new::<Resend>("Resend anyway", json!({ "job": job.id, "anyway": true }))

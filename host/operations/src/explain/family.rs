@@ -195,6 +195,11 @@ impl Family {
         self.standings.of_file(job.id)
     }
 
+    /// True if the partner has also accepted this job's file, or their answers about it disagree.
+    pub(super) fn has_answer_against_refusal(&self, job: &Job) -> bool {
+        self.standing_of_file(job).is_some_and(|one| one.is_disputed || one.was_accepted)
+    }
+
     /// The file that the newest look of any job of the key found under this job's final name.
     pub fn seen_file(&self, job: &Job) -> Option<SeenFile> {
         let mut events: Vec<&AttemptEvent> = self.events.values().flatten().collect();

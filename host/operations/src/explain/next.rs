@@ -7,7 +7,7 @@ mod unsent;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
 
-use self::offers::{Scope, correct, create, held_up, look, look_at_original, reconcile};
+use self::offers::{Scope, correct, create, held_up, look, look_at_original, reconcile, record_refusal};
 pub(crate) use self::replacement::in_the_way;
 use self::replacement::{once_more, replace};
 use self::unsent::{create_anew, with_another_scope};
@@ -189,8 +189,7 @@ fn without_trigger(job: &Job, family: &Family, answer: Option<&PartnerAnswer>, t
 
 fn completed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) -> Vec<Step> {
     if let Some(PartnerAnswer { kind: AnswerKind::Refused, .. }) = against(partner) {
-        let record = correct(job, Outcome::NotDelivered, "Change the recorded outcome to Failed/NotDelivered.")
-            .when(Condition::Refused);
+        let record = record_refusal(job, !family.has_answer_against_refusal(job)).when(Condition::Refused);
         let steps = refused(job, family, partner, record);
         return if corrected { steps.into_iter().take(1).chain([settled_outside()]).collect() } else { steps };
     }

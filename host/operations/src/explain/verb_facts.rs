@@ -112,8 +112,7 @@ impl Record {
             is_kept: self.conditions.replacement_has_file || self.conditions.upload.is_some(),
             was_not_approved: self.was_not_approved(),
             refusal,
-            is_refused_by_partner: self.is_refused()
-                && !self.family.standing_of_file(job).is_some_and(|one| one.is_disputed || one.was_accepted),
+            is_refused_by_partner: self.is_refused() && !self.family.has_answer_against_refusal(job),
             was_accepted: refusal == Some(Refusal::WholeFile) && self.was_accepted(),
             is_before_loss: refusal == Some(Refusal::WholeFile)
                 && self.rows.as_ref().is_some_and(|rows| rows.is_before_loss),

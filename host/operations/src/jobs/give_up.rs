@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::verbs::{Delivery, Obstacle, Refusal};
@@ -15,6 +13,7 @@ use waybill_store::rows::owed::WhyOwed;
 use waybill_store::{self as store, Pool};
 
 use super::cancel::{CancelRequest, cancel};
+use super::give_up_request::{GiveUpRequest, GivenUp, GivingUpAs, is_about_refusals};
 use super::give_up_text::{delivered_part, effect, question, serial_after, unexplained};
 use super::held::require_released;
 use super::read::{find, record};
@@ -27,44 +26,6 @@ use crate::verbs::wording;
 /// How long it waits for a running job to stop, or for the rest of a set to end.
 const END_WITHIN: Duration = Duration::from_secs(15);
 
-pub struct GiveUpRequest {
-    pub rows: Option<RowsDecision>,
-    pub dry_run: bool,
-    pub role: GivingUpAs,
-    pub cancel: CancelRequest,
-}
-
-/// The roles of a person who gives a delivery up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GivingUpAs {
-    /// An operator closes the delivery.
-    Operator,
-    /// An approver can only refuse a file that awaits an approval, which leaves the delivery owed.
-    Approver,
-    Both,
-}
-
-impl GivingUpAs {
-    /// True if giving up this job is an approver's refusal. A person with both roles acts as an operator by deciding about the rows.
-    pub fn refuses(self, found: &Record, rows: Option<RowsDecision>) -> bool {
-        self != Self::Operator
-            && found.job.status == Status::Queued
-            && found.conditions.file_to_approve().is_some()
-            && rows.is_none_or(|rows| rows == RowsDecision::Held)
-    }
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-pub struct GivenUp {
-    #[serde(flatten)]
-    pub job: JobRef,
-    pub dry_run: bool,
-    /// Null if the destination withholds no rows.
-    pub decision: Option<RowsDecision>,
-    /// How many rows the decision is about.
-    pub rows: u64,
-}
-
 /// Why a dismissal or a release of this job is refused, if it would send or drop rows unasked.
 pub async fn undecided_rows(pool: &Pool, job: &Job) -> Result<Option<Message>, OperationError> {
     if store::job_conditions(pool, job.id).await?.keyed.queries.is_empty() {
@@ -75,10 +36,6 @@ pub async fn undecided_rows(pool: &Pool, job: &Job) -> Result<Option<Message>, O
     Ok((found.has_undecided_rows() || is_about_refusals(&found, &facts)).then(|| {
         question(&found, &facts).text(" Decide with: ").action(Action::GiveUp { job: job.into(), has_rows: true })
     }))
-}
-
-pub(super) fn is_about_refusals(found: &Record, facts: &Delivery) -> bool {
-    (found.job.status == Status::Completed || facts.has_only_refusals_left()) && !facts.refused().is_empty()
 }
 
 /// The record of the job that giving up `found` is about. For a file of an incomplete set, that is the job of the set.

@@ -7,7 +7,7 @@ use waybill_store::order::TurnRelease;
 use waybill_store::rows::decisions::RowsDecision;
 use waybill_store::rows::owed::WhyOwed;
 
-use super::give_up::is_about_refusals;
+use super::give_up_request::is_about_refusals;
 use crate::explain::Record;
 use crate::message::Message;
 use crate::verbs::wording;

@@ -3,7 +3,7 @@
 use waybill_store::rows::decisions::{self, RowsDecision};
 use waybill_store::{Pool, kept_files};
 
-use super::give_up::{GiveUpRequest, GivenUp};
+use super::give_up_request::{GiveUpRequest, GivenUp};
 use super::give_up_text::effect;
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;

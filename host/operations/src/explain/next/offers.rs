@@ -52,8 +52,15 @@ pub(super) fn reconcile(job: &Job, outcome: Outcome, instruction: &str) -> Step 
 }
 
 pub(super) fn correct(job: &Job, to: Outcome, instruction: &str) -> Step {
-    Step::new(Action::Correct { job: job.into(), attempt: job.attempt, to }, instruction)
+    Step::new(Action::Correct { job: job.into(), attempt: job.attempt, to, is_refused: false }, instruction)
         .then(Consequence::CorrectedOnce)
+}
+
+/// The correction of a delivered file that the partner has refused.
+pub(super) fn record_refusal(job: &Job, is_undisputed: bool) -> Step {
+    let action =
+        Action::Correct { job: job.into(), attempt: job.attempt, to: Outcome::NotDelivered, is_refused: is_undisputed };
+    Step::new(action, "Change the recorded outcome to Failed/NotDelivered.").then(Consequence::CorrectedOnce)
 }
 
 pub(super) fn look_at_original(job: &Job) -> Step {
