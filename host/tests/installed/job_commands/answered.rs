@@ -62,7 +62,7 @@ async fn cor_01_a_refusal_of_what_is_completed_comes_first_and_its_steps_work_in
             "had our file",
             "waybill job create",
             "remove the file first",
-            &format!("waybill job settle {id} --attempt {} --outcome not-delivered --anyway", of.attempt),
+            &format!("waybill job settle {id} --attempt {} --outcome not-delivered --reason", of.attempt),
             &format!("waybill job retry {id} --file-removed"),
         ],
     );
@@ -76,7 +76,7 @@ async fn cor_01_a_refusal_of_what_is_completed_comes_first_and_its_steps_work_in
     assert_eq!(db.waybill(&["show", &id, "--json"])?.only_json()?["answer"]["says"], "refused");
     db.waybill(&["list", "--wide"])?.says(0, &["refused it", &format!("key-{id}")]);
 
-    db.waybill(&[&["settle", &id, "--outcome", "not-delivered", "--anyway"], &WORDS[..]].concat())?
+    db.waybill(&[&["settle", &id, "--outcome", "not-delivered"], &WORDS[..]].concat())?
         .says(0, &["can then be retried", "Failed/NotDelivered"]);
     let told = db.explain(of.job)?.says(0, &["code Failed/NotDelivered", "not delivered: you refused it"]);
     told.omits(&["which contradicts"]);

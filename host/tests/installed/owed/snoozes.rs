@@ -50,6 +50,7 @@ async fn a_snooze_of_0_5_0_still_holds_after_the_upgrade() -> anyhow::Result<()>
     installation.ok(&format!(
         "sed '/^query_fails\\t/s/2028-/2128-/' {dump} | psql -q -v ON_ERROR_STOP=1 $DB; waybill migrate --admin-url $DB"
     ));
+    installation.ok("mkdir partners");
     let _host = installation.serve(&[]).await?;
     let is_snoozed =
         async || Ok(installation.run("waybill doctor").stdout.contains("ACKNOWLEDGED query_fails").then_some(()));

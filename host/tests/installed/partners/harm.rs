@@ -320,7 +320,7 @@ async fn a_tenant_resumes_a_login_that_it_shares_and_learns_nothing_of_the_other
     acme.add("ours", &server.account("us", "wrong"), &[KEEPS]);
     acme.add("theirs", &(server.account("us", "wrong") + " --tenant birch"), &[KEEPS]);
     let acme = ApiHost::of(acme, "").await?;
-    let other = acme.admin.get("/v1/destinations?tenant=birch").at("/0/id");
+    let other = acme.admin.get("/v1/destinations?tenant=birch").at("/0/destination");
     let own = acme.client("own --role operator --tenant main");
     acme.ok("waybill job create --tenant birch --destination theirs --key a");
     acme.until("waybill partner list --tenant birch", "rejects the login").await?;

@@ -18,7 +18,7 @@ async fn destinations_that_share_a_source_try_its_password_once_and_resume_toget
             "all_rows = true\nrow_key = ['id']\nsend = 'once'",
         );
         acme.edit(&format!("partners/{name}/destinations.toml"), "queries.rows", &format!("queries.{name}_rows"));
-        acme.edit(&format!("partners/{name}/partner.toml"), "query = \"rows\"", &format!("query = '{name}_rows'"));
+        acme.edit(&format!("partners/{name}/partner.toml"), "[options]", &format!("[options]\nquery = '{name}_rows'"));
     }
     let _host = acme.serve(&names).await?;
     // The host's check of the queries logs in too. For three seconds after a good login, builds do not take turns.
@@ -29,7 +29,7 @@ async fn destinations_that_share_a_source_try_its_password_once_and_resume_toget
     acme.ok(send);
     acme.until("psql $DB -Atc 'SELECT count(attention_since) FROM destinations'", "4").await?;
     assert_eq!(std::fs::read_to_string(source.path("log.err"))?.matches("Access denied for user 'reader'").count(), 1);
-    assert_eq!(acme.count("destinations WHERE attention_why LIKE '%\"' || name || '_rows\"%'"), 4);
+    assert_eq!(acme.count("destinations WHERE attention_why LIKE '%' || name || '_rows%'"), 4);
     acme.ok("waybill partner disable off --reason left");
     acme.run("waybill partner resume two").says(4, &["CheckFailed"]);
     acme.ok("sed -i s/se%40cret/rotated/ source.url; waybill partner resume two --reason rotated");
@@ -68,10 +68,10 @@ async fn a_credential_file_that_was_missing_for_a_moment_takes_one_command() -> 
         let source = "--from-file $PWD/source.url --all-rows --sql 'SELECT 1 AS id'";
         acme.ok(&format!("waybill partner add {name} {login} {source} --file-name '{{key}}.csv' --no-check"));
     }
-    let _host = acme.serve(&names).await?;
-    acme.ok("for name in one two three; do waybill partner check $name; done");
     let key = login.split_whitespace().skip_while(|word| !word.ends_with("-file")).nth(1).unwrap();
     for (round, file) in (1..).zip(["source.url", key]) {
+        // A new host has no open session, so it needs the key.
+        let host = acme.serve(&names).await?;
         acme.ok(&format!(
             "mv {file} aside; for name in one two three; do waybill job create --destination $name; done"
         ));
@@ -79,6 +79,7 @@ async fn a_credential_file_that_was_missing_for_a_moment_takes_one_command() -> 
         assert_eq!(status.stdout.matches("Needs attention: ").count(), 1, "{}", status.stdout);
         acme.ok(&format!("mv aside {file}; waybill partner resume two"));
         acme.completes(3 * round).await?;
+        host.stop();
     }
     Ok(())
 }
