@@ -2,8 +2,25 @@
 
 SET LOCAL check_function_bodies = off;
 
+DROP FUNCTION announce_contradiction(uuid,text,boolean);
 DROP FUNCTION cancel_part(export_jobs,text,text);
 DROP FUNCTION end_login_turn(uuid,uuid,bytea,jsonb);
+
+CREATE OR REPLACE FUNCTION number_was_freed(of_job uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM quotes WHERE job_id = of_job AND kind = 'serial')
+        AND EXISTS (
+            SELECT FROM turns
+            WHERE original_job_id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = of_job)
+              AND serial IS NULL
+        );
+END $$;
+COMMENT ON FUNCTION number_was_freed IS
+    'True if a person has given the serial number of this refused file to a later one, which answers then mean.';
+REVOKE ALL ON FUNCTION number_was_freed FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION number_was_freed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION best_fits(answer answers, jobs uuid[]) RETURNS uuid[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -21,13 +38,7 @@ BEGIN
                                SELECT FROM sent AS later
                                WHERE later.delivery_key = sent.delivery_key AND later.created_at > sent.created_at
                            ),
-                                -- A person has given the number of this refused file to a later one.
-                                EXISTS (SELECT FROM public.quotes WHERE job_id = sent.id AND kind = 'serial')
-                                    AND EXISTS (
-                                        SELECT FROM public.turns
-                                        WHERE original_job_id = coalesce(member_of, replaces_job_id, sent.id)
-                                          AND serial IS NULL
-                                    ),
+                                public.number_was_freed(sent.id),
                                 -- The answer to the last job before the period may only be late.
                                 publish_intended_at < period_began
                                     AND EXISTS (SELECT FROM sent WHERE publish_intended_at >= period_began)
@@ -558,15 +569,13 @@ BEGIN
                    WHERE batch_id = batch.id AND NOT is_current AND position <@ positions
                    OFFSET 0
                ) AS entry
-        WHERE CASE
-            WHEN entry.released_by IS NOT NULL THEN was_given_up
-            ELSE batch.send = 'changes' AND (holder_of_row(entry.key)).kind = 'file'
-        END
+        WHERE (entry.released_by IS NOT NULL AND was_given_up)
+           OR (batch.send <> 'all' AND (holder_of_row(entry.key)).kind = 'file')
     );
 END $$;
 COMMENT ON FUNCTION set_is_overtaken IS
-    'True if completing a job''s set could make the partner import an outdated row, or a row that was sent again '
-    'after the set was given up.';
+    'True if completing a job''s set could make the partner import a row that a later file has too, or that is to '
+    'be sent again because the set was given up.';
 REVOKE ALL ON FUNCTION set_is_overtaken FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION set_is_overtaken TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
@@ -674,6 +683,15 @@ BEGIN
     DELETE FROM final_names AS held
     USING unnest(refused) AS original, jobs_of_set(original) AS file
     WHERE NOT held.reused AND (held.tenant_id, held.delivery_key) = ((file.job).tenant_id, (file.job).delivery_key);
+    -- What appears under those names from now on is about the later files. A refusal must have been announced first.
+    UPDATE looks SET ended_at = clock_timestamp(), owner = NULL, token = NULL, expires_at = NULL
+    FROM unnest(refused) AS original, jobs_of_set(original) AS file,
+         jobs_with_keys((file.job).tenant_id, ARRAY[(file.job).delivery_key]) AS one
+    WHERE job_id = one.id
+      AND ended_at IS NULL
+      AND (
+          one.status <> 'Completed' OR EXISTS (SELECT FROM events WHERE job_id = one.id AND type = 'job.contradicted')
+      );
     -- These deliveries take a new number with their next claim.
     RETURN QUERY
     UPDATE turns SET serial = NULL FROM numbered_deliveries(destination) AS one
@@ -939,6 +957,10 @@ WHERE until > statement_timestamp()
             AND greatest(created_at, not_before) <= statement_timestamp()
                 - CASE WHEN check_name = 'oldest_queued' THEN interval '1 hour' ELSE interval '0' END
       )
+      -- These block no job, but each new one has rows that the finding affects.
+      WHEN check_name IN ('query_fails', 'source_behind', 'rows_limited', 'answers_not_fetched') THEN EXISTS (
+          SELECT FROM export_jobs WHERE destination_id = destination.id AND created_at > acknowledged_at
+      )
       WHEN check_name = 'unknown_outcomes' THEN EXISTS (
           SELECT FROM export_jobs
           WHERE destination_id = destination.id
@@ -1012,7 +1034,7 @@ BEGIN
                                WHEN (SELECT is_disputed OR disputed_rows > 0 FROM job_answers WHERE job_id = (job).id)
                                    THEN true
                                WHEN latest_contradiction((job).id) IS NULL THEN false
-                               ELSE (file_state((job).tenant_id, owed_key(job))).state = 'contradicted'
+                               ELSE state_of_file(file_facts((job).tenant_id, owed_key(job))) = 'contradicted'
                            END
                        )
                    ) || coalesce(line_of_run(run, count(*)), '{}') AS about
@@ -1260,6 +1282,8 @@ BEGIN
                     WHERE job_id = job.id AND version = job.version
                 ),
                 'serial', turn.serial,
+                'last_serial', CASE WHEN job.status = 'Completed' AND turn.serial IS NOT NULL
+                    THEN (public.next_serial(destination.id, turn.day)).previous END,
                 'released_by', turn.released_by,
                 'order', CASE
                     WHEN destination.rules ? 'in_order' THEN jsonb_build_object(
@@ -1597,6 +1621,25 @@ COMMENT ON FUNCTION return_rest_of_set IS
     'Gives all files of a set its returned approval, and records those before a returned file as delivered.';
 REVOKE ALL ON FUNCTION return_rest_of_set FROM PUBLIC;
 
+CREATE OR REPLACE FUNCTION kept_file_is_needed(kept kept_files) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = kept.job_id);
+BEGIN
+    RETURN own.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
+        -- The partner may yet refuse it.
+        OR EXISTS (SELECT FROM looks WHERE job_id = own.id AND ended_at IS NULL)
+        OR (
+            state_of_file(file_facts(own.tenant_id, owed_key(own))) NOT IN (
+                'delivered', 'nothing_to_send', 'canceled', 'dismissed'
+            )
+            AND (delivery_state(own.tenant_id, owed_key(own))).state <> 'rows_settled'
+        );
+END $$;
+COMMENT ON FUNCTION kept_file_is_needed IS
+    'True while the delivery or the set of a kept file is under way, or needs a person.';
+REVOKE ALL ON FUNCTION kept_file_is_needed FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION files_without_value(files jsonb, job uuid, piece_value text) RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
     SELECT jsonb_agg(
         CASE
@@ -1766,6 +1809,13 @@ BEGIN
     RETURN jsonb_build_object(
         'fate', CASE WHEN is_unconfirmed_member(own) THEN 'in_doubt' ELSE fate END,
         'owed', owed_rows_of(own),
+        'has_unconfirmed_rows', CASE
+            WHEN of_set IS NULL THEN false
+            WHEN own.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped')
+                OR (own.status = 'Completed' AND own.member_of IS NULL AND partner_has_refused(own))
+                THEN EXISTS (SELECT FROM unconfirmed_entries(own))
+            ELSE false
+        END,
         'is_before_loss', was_lost_since(own.created_at),
         'has_purged_rows', EXISTS (
             SELECT FROM row_records
@@ -2133,7 +2183,16 @@ BEGIN
         RETURN false;
     END IF;
     RETURN NOT EXISTS (
-            SELECT FROM jobs_with_keys(sender.tenant_id, ARRAY[owed_key(sender)]) WHERE status = 'Completed'
+            SELECT FROM jobs_with_keys(sender.tenant_id, ARRAY[owed_key(sender)]) AS last
+            WHERE status = 'Completed'
+              -- To refuse a manifest, which has no rows of its own, can be to refuse the whole set.
+              AND (
+                  NOT partner_has_refused(last)
+                  OR EXISTS (
+                      SELECT FROM kept_files JOIN row_files USING (upload_id)
+                      WHERE job_id = last.id AND NOT isempty(positions)
+                  )
+              )
         )
         AND NOT EXISTS (
             SELECT FROM job_answers WHERE job_id = sender.id AND result IN ('accepted', 'partly_accepted', 'refused')
@@ -2145,8 +2204,8 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION is_unconfirmed_member IS
-    'True if a file has arrived, the last file of its set has not, and the partner has neither accepted nor refused '
-    'it. A partner who waits for the last file has then processed none of its rows.';
+    'True if a file has arrived that the partner has neither accepted nor refused, and the last file of its set is '
+    'missing or is a refused manifest. A partner who waits for the last file has then processed none of its rows.';
 REVOKE ALL ON FUNCTION is_unconfirmed_member FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION is_unconfirmed_member TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
@@ -2178,165 +2237,110 @@ END $$;
 COMMENT ON FUNCTION cancel_part IS
     'Cancels a member with its set, a piece with its run, or a refused file. The caller holds the job''s lock.';
 
-CREATE OR REPLACE FUNCTION file_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean)
+CREATE OR REPLACE FUNCTION announce_contradiction(job uuid, why text, is_refusal boolean, is_news boolean DEFAULT true)
+RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM announce('job.contradicted', tenant_id, destination_id, id, about)
+    FROM export_jobs,
+         jsonb_build_object(
+             'status', status, 'delivery_key', delivery_key, 'why', why, 'is_refusal', is_refusal
+         ) AS about
+    WHERE id = job
+      AND NOT was_misread(job, about)
+      AND (
+          is_news
+          OR NOT EXISTS (
+              SELECT FROM events WHERE job_id = job AND type = 'job.contradicted' AND detail @> (about - 'delivery_key')
+          )
+      );
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION announce_contradiction IS 'Announces that evidence speaks against a recorded outcome.';
+REVOKE ALL ON FUNCTION announce_contradiction FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION announce_contradiction TO waybill_reconciler;
+
+CREATE OR REPLACE FUNCTION state_of_file(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    progress text := facts ->> 'progress';
+    ending text := facts ->> 'ending';
+    is_given_up boolean := facts -> 'is_given_up';
+    is_late boolean := facts -> 'is_late';
+    is_owed boolean := facts -> 'is_owed';
+    set_has_begun boolean := facts -> 'set_has_begun';
+BEGIN
+    RETURN CASE
+        WHEN facts ->> 'objection' = 'to_rows' THEN 'rows_refused'
+        WHEN facts ->> 'objection' IS NOT NULL THEN 'contradicted'
+        WHEN progress = 'unknown' THEN 'unknown'
+        WHEN progress = 'under_way' THEN CASE
+            WHEN facts @> '{"is_manual_retry": true}' THEN 'replacing'
+            WHEN is_late AND NOT is_given_up THEN 'overdue'
+            WHEN facts @> '{"is_queued": true}' THEN 'waiting'
+            ELSE 'sending'
+        END
+        WHEN is_given_up THEN 'dismissed'
+        WHEN progress = 'delivered' THEN 'delivered'
+        WHEN facts @> '{"replaces_file_with_rows": true}' THEN 'rejected'
+        WHEN progress = 'empty' THEN 'nothing_to_send'
+        WHEN facts @> '{"is_run": true}'
+            AND ending NOT IN ('canceled', 'refused_by_approver')
+            AND (ending = 'pieces_missing' OR NOT is_owed) THEN 'dismissed'
+        WHEN NOT set_has_begun
+            AND (
+                facts @> '{"is_superseded": true}'
+                OR (ending <> 'refused_by_approver' AND (ending = 'canceled' OR NOT is_owed))
+            ) THEN 'canceled'
+        WHEN ending IN ('rejected', 'pieces_missing', 'refused_by_approver') THEN 'rejected'
+        WHEN ending = 'awaits_automatic_retry' THEN CASE WHEN is_late THEN 'overdue' ELSE 'waiting' END
+        ELSE 'failed'
+    END;
+END $$;
+COMMENT ON FUNCTION state_of_file IS 'The state of a file or set, whatever has become of its rows since.';
+
+CREATE OR REPLACE FUNCTION state_of_delivery(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    of_file text := public.state_of_file(facts);
+    of_rows text := coalesce(facts ->> 'rows', 'none_owed');
+BEGIN
+    RETURN CASE
+        WHEN of_file IN ('failed', 'rejected') THEN CASE
+            WHEN of_rows = 'made_up_for' THEN 'rows_settled'
+            WHEN of_file = 'failed' AND facts @> '{"run_sends_rows": true}' THEN 'rows_to_follow'
+            ELSE of_file
+        END
+        WHEN of_file NOT IN ('delivered', 'nothing_to_send', 'canceled', 'dismissed')
+            AND facts ->> 'objection' IS DISTINCT FROM 'to_released_file' THEN of_file
+        WHEN of_rows = 'need_person' THEN 'rows_owed'
+        WHEN of_rows = 'owed' THEN 'rows_to_follow'
+        WHEN of_file = 'contradicted' THEN 'rows_settled'
+        WHEN of_file IN ('canceled', 'dismissed') AND facts @> '{"pieces_owe_rows": true}' THEN 'rows_to_follow'
+        ELSE of_file
+    END;
+END $$;
+COMMENT ON FUNCTION state_of_delivery IS 'The state of a delivery, which also considers the rows that it owes.';
+
+CREATE OR REPLACE FUNCTION state_needs_person(state text) RETURNS boolean LANGUAGE sql IMMUTABLE
+RETURN state IN (
+    'contradicted', 'rows_refused', 'rows_owed', 'unknown', 'failed', 'rejected', 'replacing', 'overdue', 'missing'
+);
+COMMENT ON FUNCTION state_needs_person IS 'True if a delivery in this state needs attention.';
+
+CREATE OR REPLACE FUNCTION delivery_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    delivery deliveries;
-    latest problems;
-    own export_jobs;
-    missing export_jobs;
-    keys text[];
-    is_dismissed boolean;
-    is_abandoned_set boolean := false;
-    refused uuid;
+    facts jsonb := delivery_facts(tenant, key);
 BEGIN
-    SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
-    SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key AND NOT is_about_rows
-    ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
-    is_late := false;
-    keys := key || ARRAY(SELECT delivery_key FROM members_of(delivery.original_job_id));
-    SELECT one.id
-    INTO job
-    FROM jobs_with_keys(tenant, keys) AS one
-    JOIN events ON events.job_id = one.id
-    WHERE events.type = 'job.contradicted'
-      AND events.detail ->> 'status' = one.status
-      AND NOT was_misread(one.id, events.detail)
-      AND NOT EXISTS (
-          SELECT FROM problems AS dismissed
-          WHERE dismissed.tenant_id = tenant
-            AND dismissed.delivery_key = key
-            AND dismissed.closed_as = 'dismissed'
-            AND dismissed.state = 'contradicted'
-            AND dismissed.raised_at >= events.recorded_at
-      )
-    -- A refused file of a set whose rows are sent again must not hide a refusal of another file.
-    ORDER BY cardinality(keys) > 1 AND was_released_whole(one.id), events.id DESC LIMIT 1;
-    IF FOUND
-       AND NOT (
-           cardinality(keys) > 1
-           AND was_released_whole(job)
-           AND EXISTS (SELECT FROM jobs_with_keys(tenant, keys) WHERE has_open_refusals(id))
-       )
-    THEN
-        state := 'contradicted';
-        RETURN;
-    END IF;
-    SELECT * INTO own FROM export_jobs WHERE tenant_id = tenant AND delivery_key = key
-    ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1;
-    -- A set stands as its first file that has not arrived, unless the set has ended without that file having failed.
-    IF cardinality(keys) > 1 AND own.status NOT IN ('Canceled', 'Stopped') AND NOT own.delivery_forgotten THEN
-        missing := (
-            SELECT file.job
-            FROM jobs_of_set(delivery.original_job_id) AS file
-            WHERE (file.job).status <> 'Completed'
-            ORDER BY place LIMIT 1
-        );
-        IF missing.status IN ('Delivering', 'Failed', 'OutcomeUnknown')
-           OR (
-               own.status IN ('Queued', 'Completed')
-               AND (missing.status = 'Running' OR missing.replaces_job_id IS NOT NULL)
-           )
-        THEN
-            own := missing;
-        END IF;
-    END IF;
-    job := own.id;
-    -- Whatever goes wrong with the file after a dismissal opens a new problem, which is then the latest.
-    is_dismissed := coalesce(latest.closed_as = 'dismissed' AND latest.job_id = own.id, false);
-    -- Giving up an incomplete set decides nothing about the rows that were refused in its delivered files.
-    IF cardinality(keys) > 1 AND own.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped') THEN
-        is_abandoned_set := EXISTS (
-            SELECT FROM problems AS ended
-            WHERE ended.tenant_id = tenant
-              AND ended.delivery_key = key
-              AND ended.job_id = own.id
-              AND ended.closed_as = 'dismissed'
-              AND ended.state IN ('failed', 'rejected')
-        )
-        AND EXISTS (
-            SELECT FROM jobs_with_keys(tenant, keys) AS one
-            JOIN job_answers AS standing ON standing.job_id = one.id
-            WHERE standing.result = 'partly_accepted'
-        );
-        is_dismissed := is_dismissed OR is_abandoned_set;
-    END IF;
-    IF own.status = 'Completed' OR is_abandoned_set THEN
-        SELECT one.id
-        INTO refused
-        FROM jobs_with_keys(tenant, keys) AS one,
-             LATERAL (
-                 SELECT job_id, raised_at FROM job_answers WHERE job_id = one.id AND result = 'partly_accepted' OFFSET 0
-             ) AS standing
-        WHERE has_open_refusals(standing.job_id)
-        ORDER BY standing.raised_at DESC LIMIT 1;
-        IF FOUND THEN
-            SELECT 'rows_refused', refused INTO state, job;
-            RETURN;
-        END IF;
-    END IF;
-    IF own.status = 'Completed' THEN
-        state := CASE WHEN is_dismissed AND latest.state = 'contradicted' THEN 'dismissed' ELSE 'delivered' END;
-        RETURN;
-    ELSIF own.status = 'OutcomeUnknown' THEN
-        state := 'unknown';
-    ELSIF own.status IN ('Queued', 'Running', 'Delivering') THEN
-        state := CASE WHEN own.replaces_job_id IS NOT NULL AND own.standing_order_id IS NULL
-                           AND latest.id IS NOT NULL AND latest.closed_at IS NULL THEN 'replacing'
-                      WHEN delivery.deadline_missed AND NOT is_dismissed THEN 'overdue'
-                      WHEN own.status = 'Queued' THEN 'waiting'
-                      ELSE 'sending' END;
-    ELSIF own.rejection ->> 'code' = 'nothing_to_send' THEN
-        -- An empty replacement does not make up for a file that had rows.
-        state := CASE
-            WHEN is_dismissed THEN 'dismissed'
-            WHEN latest.id IS NOT NULL
-                AND latest.closed_as IS DISTINCT FROM 'nothing_to_send'
-                AND EXISTS (
-                    SELECT FROM export_jobs AS one
-                    LEFT JOIN kept_files AS kept ON kept.job_id = one.id
-                    WHERE one.tenant_id = tenant
-                      AND one.delivery_key = key
-                      AND coalesce(one.row_count, kept.row_count) > 0
-                ) THEN 'rejected'
-            ELSE 'nothing_to_send'
-        END;
-    ELSIF is_dismissed THEN
-        state := 'dismissed';
-    ELSIF delivery.last_piece IS NOT NULL AND own.status IN ('Failed', 'Rejected')
-          AND (own.rejection ->> 'code' = 'pieces_incomplete' OR NOT is_owed(delivery)) THEN
-        -- Each missing piece was given up, or is a problem of its own.
-        state := 'dismissed';
-    ELSIF (own.status IN ('Canceled', 'Stopped') OR NOT is_owed(delivery))
-       AND NOT is_refused(own)
-       AND NOT set_has_begun(delivery.original_job_id)
-    THEN
-        state := 'canceled';
-    ELSIF own.resends IS NOT NULL
-       AND own.publish_intended_at IS NULL
-       AND NOT set_has_begun(delivery.original_job_id)
-       AND EXISTS (
-           SELECT FROM export_jobs AS later,
-                  LATERAL (SELECT one FROM export_jobs AS one WHERE id = delivery.original_job_id) AS original
-           WHERE later.resends = (original.one).resends
-             AND later.status = 'Completed'
-             AND follows_resend(later, original.one)
-       )
-    THEN
-        -- A later resend has delivered the file, so this one is no longer owed.
-        state := 'canceled';
-    ELSIF own.status = 'Rejected' OR is_refused(own) THEN
-        state := 'rejected';
-    ELSIF awaits_standing_order(own) IS NOT NULL THEN
-        state := CASE WHEN delivery.deadline_missed THEN 'overdue' ELSE 'waiting' END;
-    ELSE
-        state := 'failed';
-    END IF;
-    is_late := coalesce(delivery.deadline_missed, false)
-        AND state IN ('unknown', 'replacing', 'overdue', 'rejected', 'failed');
+    state := state_of_delivery(facts);
+    job := facts ->> 'job';
+    is_late := facts @> '{"is_late": true}' AND state IN ('unknown', 'replacing', 'overdue', 'rejected', 'failed');
 END $$;
-COMMENT ON FUNCTION file_state IS 'How the file of a delivery stands, whatever has become of its rows since.';
-REVOKE ALL ON FUNCTION file_state FROM PUBLIC;
+COMMENT ON FUNCTION delivery_state IS
+    'How a delivery stands as a whole, and which of its jobs shows that. The console, the doctor, the metrics and the '
+    'messages all take their answer from here. is_late: it is still owed, and has missed its deadline.';
+REVOKE ALL ON FUNCTION delivery_state FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION delivery_state TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION is_owed(key deliveries) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -2362,6 +2366,311 @@ REVOKE ALL ON FUNCTION is_owed FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION is_owed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+CREATE OR REPLACE FUNCTION disputed_job(tenant uuid, key text, keys text[]) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    is_set boolean := cardinality(keys) > 1;
+    disputed uuid;
+BEGIN
+    SELECT one.id
+    INTO disputed
+    FROM jobs_with_keys(tenant, keys) AS one
+    JOIN events ON events.job_id = one.id
+    WHERE events.type = 'job.contradicted'
+      AND events.detail ->> 'status' = one.status
+      AND NOT was_misread(one.id, events.detail)
+      AND NOT EXISTS (
+          SELECT FROM problems AS dismissed
+          WHERE dismissed.tenant_id = tenant
+            AND dismissed.delivery_key = key
+            AND dismissed.closed_as = 'dismissed'
+            AND dismissed.state = 'contradicted'
+            AND dismissed.raised_at >= events.recorded_at
+      )
+    -- A refused file of a set whose rows are sent again must not hide a refusal in another file.
+    ORDER BY is_set AND was_released_whole(one.id), events.id DESC LIMIT 1;
+    IF FOUND
+       AND is_set
+       AND was_released_whole(disputed)
+       AND EXISTS (SELECT FROM jobs_with_keys(tenant, keys) WHERE has_open_refusals(id))
+    THEN
+        RETURN NULL;
+    END IF;
+    RETURN disputed;
+END $$;
+COMMENT ON FUNCTION disputed_job IS
+    'The job of a delivery whose recorded outcome is contradicted by evidence that no person has dismissed.';
+REVOKE ALL ON FUNCTION disputed_job FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION leading_job(delivery deliveries, is_set boolean) RETURNS export_jobs LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    own export_jobs;
+    missing export_jobs;
+BEGIN
+    SELECT * INTO own FROM export_jobs WHERE tenant_id = delivery.tenant_id AND delivery_key = delivery.delivery_key
+    ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1;
+    IF is_set AND own.status NOT IN ('Canceled', 'Stopped') AND NOT own.delivery_forgotten THEN
+        missing := (
+            SELECT file.job
+            FROM jobs_of_set(delivery.original_job_id) AS file
+            WHERE (file.job).status <> 'Completed'
+            ORDER BY place LIMIT 1
+        );
+        IF missing.status IN ('Delivering', 'Failed', 'OutcomeUnknown')
+           OR (
+               own.status IN ('Queued', 'Completed')
+               AND (missing.status = 'Running' OR missing.replaces_job_id IS NOT NULL)
+           )
+        THEN
+            RETURN missing;
+        END IF;
+    END IF;
+    RETURN own;
+END $$;
+COMMENT ON FUNCTION leading_job IS
+    'The job that shows how far a delivery has come. For a set, that is its first file that has not arrived, unless '
+    'the set has ended without that file having failed.';
+REVOKE ALL ON FUNCTION leading_job FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION progress_facts(delivery deliveries, own export_jobs, latest problems) RETURNS jsonb
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF own.status = 'Completed' THEN
+        RETURN '{"progress": "delivered"}';
+    ELSIF own.status = 'OutcomeUnknown' THEN
+        RETURN '{"progress": "unknown"}';
+    ELSIF own.status IN ('Queued', 'Running', 'Delivering') THEN
+        RETURN jsonb_build_object(
+            'progress', 'under_way',
+            'is_queued', own.status = 'Queued',
+            'is_manual_retry', own.replaces_job_id IS NOT NULL AND own.standing_order_id IS NULL
+                AND latest.id IS NOT NULL AND latest.closed_at IS NULL
+        );
+    ELSIF own.rejection ->> 'code' = 'nothing_to_send' THEN
+        RETURN jsonb_build_object(
+            'progress', 'empty',
+            'replaces_file_with_rows', latest.id IS NOT NULL
+                AND latest.closed_as IS DISTINCT FROM 'nothing_to_send'
+                AND EXISTS (
+                    SELECT FROM export_jobs AS one
+                    LEFT JOIN kept_files AS kept ON kept.job_id = one.id
+                    WHERE one.tenant_id = delivery.tenant_id
+                      AND one.delivery_key = delivery.delivery_key
+                      AND coalesce(one.row_count, kept.row_count) > 0
+                )
+        );
+    END IF;
+    RETURN jsonb_build_object(
+        'progress', 'unsent',
+        'ending', CASE
+            WHEN own.status = 'Rejected' AND own.rejection ->> 'code' = 'pieces_incomplete' THEN 'pieces_missing'
+            WHEN own.status = 'Rejected' THEN 'rejected'
+            WHEN is_refused(own) THEN 'refused_by_approver'
+            WHEN own.status IN ('Canceled', 'Stopped') THEN 'canceled'
+            WHEN awaits_standing_order(own) IS NOT NULL THEN 'awaits_automatic_retry'
+            ELSE 'failed'
+        END,
+        'is_run', delivery.last_piece IS NOT NULL,
+        'is_owed', is_owed(delivery),
+        'set_has_begun', set_has_begun(delivery.original_job_id),
+        'is_superseded', own.resends IS NOT NULL
+            AND own.publish_intended_at IS NULL
+            AND EXISTS (
+                SELECT FROM export_jobs AS later,
+                       LATERAL (SELECT one FROM export_jobs AS one WHERE id = delivery.original_job_id) AS original
+                WHERE later.resends = (original.one).resends
+                  AND later.status = 'Completed'
+                  AND follows_resend(later, original.one)
+            )
+    );
+END $$;
+COMMENT ON FUNCTION progress_facts IS 'How far the leading job of a delivery has come, given its latest problem.';
+REVOKE ALL ON FUNCTION progress_facts FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION file_facts(tenant uuid, key text) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    delivery deliveries;
+    latest problems;
+    keys text[];
+    own export_jobs;
+    disputed uuid;
+    refused uuid;
+    is_given_up boolean;
+    is_abandoned_set boolean := false;
+BEGIN
+    SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
+    SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key AND NOT is_about_rows
+    ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
+    keys := key || ARRAY(SELECT delivery_key FROM members_of(delivery.original_job_id));
+    disputed := disputed_job(tenant, key, keys);
+    own := leading_job(delivery, cardinality(keys) > 1);
+    -- Whatever goes wrong with the file after a dismissal opens a new problem, which is then the latest.
+    is_given_up := coalesce(
+        latest.closed_as = 'dismissed' AND latest.job_id = own.id
+            AND (own.status <> 'Completed' OR latest.state = 'contradicted'),
+        false
+    );
+    -- Giving up an incomplete set decides nothing about the rows that were refused in its delivered files.
+    IF cardinality(keys) > 1 AND own.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped') THEN
+        is_abandoned_set := EXISTS (
+            SELECT FROM problems AS ended
+            WHERE ended.tenant_id = tenant
+              AND ended.delivery_key = key
+              AND ended.job_id = own.id
+              AND ended.closed_as = 'dismissed'
+              AND ended.state IN ('failed', 'rejected')
+        )
+        AND EXISTS (
+            SELECT FROM jobs_with_keys(tenant, keys) AS one
+            JOIN job_answers AS standing ON standing.job_id = one.id
+            WHERE standing.result = 'partly_accepted'
+        );
+    END IF;
+    IF disputed IS NULL AND (own.status = 'Completed' OR is_abandoned_set) THEN
+        SELECT one.id
+        INTO refused
+        FROM jobs_with_keys(tenant, keys) AS one,
+             LATERAL (
+                 SELECT job_id, raised_at FROM job_answers WHERE job_id = one.id AND result = 'partly_accepted' OFFSET 0
+             ) AS standing
+        WHERE has_open_refusals(standing.job_id)
+        ORDER BY standing.raised_at DESC LIMIT 1;
+    END IF;
+    RETURN progress_facts(delivery, own, latest) || jsonb_build_object(
+        'job', coalesce(disputed, refused, own.id),
+        'objection', CASE WHEN disputed IS NOT NULL THEN 'to_outcome' WHEN refused IS NOT NULL THEN 'to_rows' END,
+        'is_given_up', is_given_up OR is_abandoned_set,
+        'is_late', coalesce(delivery.deadline_missed, false)
+    );
+END $$;
+COMMENT ON FUNCTION file_facts IS
+    'The facts about the file or set of a delivery key, without those about the rows that it owes.';
+REVOKE ALL ON FUNCTION file_facts FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION row_facts(tenant uuid, of_key text, has_failed boolean) RETURNS text
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+DECLARE
+    batch row_batches;
+    owes boolean := false;
+BEGIN
+    FOR batch IN SELECT * FROM batches_of_delivery(tenant, of_key) LOOP
+        IF NOT has_failed AND (batch.rows_dropped > 0 OR EXISTS (SELECT FROM rows_owed_by(batch) WHERE needs_person))
+        THEN
+            RETURN 'need_person';
+        END IF;
+        owes := owes OR EXISTS (SELECT FROM rows_owed_by(batch));
+    END LOOP;
+    IF owes THEN
+        RETURN 'owed';
+    ELSIF NOT has_failed OR batch.id IS NULL THEN
+        RETURN 'none_owed';
+    END IF;
+    -- A partner may wait for the file itself: for its number, for the rest of its set, or for an empty one.
+    RETURN CASE
+        WHEN (
+            SELECT bool_and(is_made_up_for(one)) AND bool_or(rows_taken > 0 OR built_at IS NULL)
+            FROM batches_of_delivery(tenant, of_key) AS one
+        )
+        AND NOT EXISTS (
+            SELECT FROM export_jobs AS job
+            WHERE tenant_id = tenant
+              AND delivery_key = of_key
+              AND (fate_of_rows(job) <> 'returned' OR set_has_begun(id) OR id = turn_holder(destination_id))
+        ) THEN 'made_up_for'
+        ELSE 'none_owed'
+    END;
+END $$;
+COMMENT ON FUNCTION row_facts IS 'What has become of the rows of a delivery that has ended.';
+REVOKE ALL ON FUNCTION row_facts FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION delivery_facts(tenant uuid, key text) RETURNS jsonb
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    facts jsonb := file_facts(tenant, key);
+    shown uuid := facts ->> 'job';
+    of_file text := state_of_file(facts);
+BEGIN
+    -- The rows are costly to read, so each fact is read only where it can change the state.
+    IF of_file = 'contradicted' THEN
+        IF NOT was_released_whole(shown) THEN
+            RETURN facts;
+        END IF;
+        facts := facts || '{"objection": "to_released_file"}';
+    ELSIF of_file NOT IN ('failed', 'rejected', 'delivered', 'nothing_to_send', 'canceled', 'dismissed') THEN
+        RETURN facts;
+    END IF;
+    facts := facts || jsonb_build_object('rows', row_facts(tenant, key, of_file IN ('failed', 'rejected')));
+    IF of_file = 'failed' THEN
+        RETURN facts || jsonb_build_object('run_sends_rows', coalesce(is_left_to_its_run(shown), false));
+    ELSIF of_file IN ('dismissed', 'canceled') THEN
+        RETURN facts || jsonb_build_object(
+            'pieces_owe_rows', EXISTS (
+                SELECT FROM deliveries
+                WHERE tenant_id = tenant
+                  AND delivery_key = key
+                  AND CASE WHEN last_piece IS NOT NULL THEN pieces_owe_rows(original_job_id) END
+            )
+        );
+    END IF;
+    RETURN facts;
+END $$;
+COMMENT ON FUNCTION delivery_facts IS 'All facts from which the state of a delivery follows.';
+REVOKE ALL ON FUNCTION delivery_facts FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION delivery_facts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION contradicted_failures(tenant uuid, key text) RETURNS uuid[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT id
+        FROM export_jobs AS job
+        WHERE tenant_id = tenant
+          AND delivery_key = key
+          AND status = 'Failed'
+          AND (
+              SELECT true FROM events
+              WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = 'Failed'
+              LIMIT 1
+          )
+    );
+END $$;
+COMMENT ON FUNCTION contradicted_failures IS
+    'The failed jobs of a key whose files have turned out to be at the partner, even if that was dismissed.';
+REVOKE ALL ON FUNCTION contradicted_failures FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION contradicted_failures TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION later_delivery_like(own export_jobs) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    original export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(own.replaces_job_id, own.id));
+BEGIN
+    RETURN (
+        SELECT delivery_key
+        FROM (
+            SELECT *
+            FROM export_jobs
+            WHERE destination_id = own.destination_id AND created_at > original.created_at
+            ORDER BY created_at LIMIT 1000
+        ) AS later
+        WHERE status = 'Completed'
+          AND scope = original.scope
+          AND delivery_key <> own.delivery_key
+          AND num_nonnulls(occurrence, member_of, piece_of, resends, own.member_of, own.piece_of, own.resends) = 0
+          AND (
+              SELECT upload_id IS NULL FROM deliveries
+              WHERE tenant_id = later.tenant_id AND delivery_key = later.delivery_key
+          )
+        ORDER BY created_at LIMIT 1
+    );
+END $$;
+COMMENT ON FUNCTION later_delivery_like IS
+    'The key of a delivered job that someone has created after this one, for the same destination and parameters. '
+    'That is how a script sends the data again. Only the next thousand jobs are searched.';
+REVOKE ALL ON FUNCTION later_delivery_like FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION later_delivery_like TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
 CREATE OR REPLACE FUNCTION open_problem() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -2372,7 +2681,7 @@ BEGIN
     END IF;
     -- Neither a deadline that passes nor the end of the rest of a set brings back what a person has dismissed.
     IF (NEW.type = 'job.deadline_missed' OR own.rejection ->> 'code' = 'set_incomplete')
-       AND (SELECT state FROM file_state(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
+       AND state_of_file(file_facts(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
         RETURN NULL;
     END IF;
     -- The update locks the row, so that the problem is not closed for the state that the delivery had before.
@@ -2438,8 +2747,29 @@ COMMENT ON FUNCTION open_attempts IS
     'publish fence (or may have, in a database that lost commits) and neither a refusal nor the removal of their '
     'temporary file is confirmed.';
 
+CREATE OR REPLACE VIEW open_problems AS
+SELECT problem.id, problem.tenant_id, coalesce(job.destination_id, problem.destination_id) AS destination_id,
+       problem.delivery_key, job.id AS job_id, job.expected_file_name AS file, problem.due_at, problem.opened_at,
+       problem.raised_at, coalesce(now.state, 'missing') AS state, coalesce(now.is_late, false) AS is_late,
+       state_needs_person(coalesce(now.state, 'missing')) AS needs_person,
+       coalesce(
+           problem.state = coalesce(now.state, 'missing') AND problem.job_id IS NOT DISTINCT FROM job.id, false
+       ) AS is_announced
+FROM problems AS problem
+CROSS JOIN LATERAL delivery_state(problem.tenant_id, problem.delivery_key) AS now
+LEFT JOIN export_jobs AS job ON job.id = now.job
+WHERE problem.closed_at IS NULL;
+COMMENT ON VIEW open_problems IS
+    'The open problems, with the present state of each. One that does not need a person is about to be closed, or '
+    'awaits a standing order.';
+GRANT SELECT ON open_problems TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
 COMMENT ON TRIGGER open_problem ON events IS NULL;
 CREATE OR REPLACE TRIGGER open_problem AFTER INSERT ON events FOR EACH ROW
 WHEN (NEW.type IN ('job.outcome_unknown', 'job.contradicted', 'job.deadline_missed')
       OR (NEW.type = 'job.ended' AND NEW.detail ->> 'status' IN ('Failed', 'Rejected', 'Canceled')))
 EXECUTE FUNCTION open_problem();
+
+DROP FUNCTION file_state(uuid,text);
+DROP FUNCTION state_with_rows(uuid,text,text,uuid);

@@ -67,6 +67,22 @@ END $$;
 COMMENT ON FUNCTION add_quotes IS 'Writes the quotes of a job that has passed cutoff 2.';
 REVOKE ALL ON FUNCTION add_quotes FROM PUBLIC;
 
+CREATE FUNCTION number_was_freed(of_job uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM quotes WHERE job_id = of_job AND kind = 'serial')
+        AND EXISTS (
+            SELECT FROM turns
+            WHERE original_job_id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = of_job)
+              AND serial IS NULL
+        );
+END $$;
+COMMENT ON FUNCTION number_was_freed IS
+    'True if a person has given the serial number of this refused file to a later one, which answers then mean.';
+REVOKE ALL ON FUNCTION number_was_freed FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION number_was_freed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
 CREATE FUNCTION add_earlier_quotes(destination uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM public.add_quotes(job)

@@ -16,13 +16,7 @@ BEGIN
                                SELECT FROM sent AS later
                                WHERE later.delivery_key = sent.delivery_key AND later.created_at > sent.created_at
                            ),
-                                -- A person has given the number of this refused file to a later one.
-                                EXISTS (SELECT FROM public.quotes WHERE job_id = sent.id AND kind = 'serial')
-                                    AND EXISTS (
-                                        SELECT FROM public.turns
-                                        WHERE original_job_id = coalesce(member_of, replaces_job_id, sent.id)
-                                          AND serial IS NULL
-                                    ),
+                                public.number_was_freed(sent.id),
                                 -- The answer to the last job before the period may only be late.
                                 publish_intended_at < period_began
                                     AND EXISTS (SELECT FROM sent WHERE publish_intended_at >= period_began)

@@ -60,15 +60,13 @@ BEGIN
                    WHERE batch_id = batch.id AND NOT is_current AND position <@ positions
                    OFFSET 0
                ) AS entry
-        WHERE CASE
-            WHEN entry.released_by IS NOT NULL THEN was_given_up
-            ELSE batch.send = 'changes' AND (holder_of_row(entry.key)).kind = 'file'
-        END
+        WHERE (entry.released_by IS NOT NULL AND was_given_up)
+           OR (batch.send <> 'all' AND (holder_of_row(entry.key)).kind = 'file')
     );
 END $$;
 COMMENT ON FUNCTION set_is_overtaken IS
-    'True if completing a job''s set could make the partner import an outdated row, or a row that was sent again '
-    'after the set was given up.';
+    'True if completing a job''s set could make the partner import a row that a later file has too, or that is to '
+    'be sent again because the set was given up.';
 REVOKE ALL ON FUNCTION set_is_overtaken FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION set_is_overtaken TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

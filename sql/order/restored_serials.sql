@@ -158,6 +158,15 @@ BEGIN
     DELETE FROM final_names AS held
     USING unnest(refused) AS original, jobs_of_set(original) AS file
     WHERE NOT held.reused AND (held.tenant_id, held.delivery_key) = ((file.job).tenant_id, (file.job).delivery_key);
+    -- What appears under those names from now on is about the later files. A refusal must have been announced first.
+    UPDATE looks SET ended_at = clock_timestamp(), owner = NULL, token = NULL, expires_at = NULL
+    FROM unnest(refused) AS original, jobs_of_set(original) AS file,
+         jobs_with_keys((file.job).tenant_id, ARRAY[(file.job).delivery_key]) AS one
+    WHERE job_id = one.id
+      AND ended_at IS NULL
+      AND (
+          one.status <> 'Completed' OR EXISTS (SELECT FROM events WHERE job_id = one.id AND type = 'job.contradicted')
+      );
     -- These deliveries take a new number with their next claim.
     RETURN QUERY
     UPDATE turns SET serial = NULL FROM numbered_deliveries(destination) AS one

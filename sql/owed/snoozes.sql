@@ -19,6 +19,10 @@ WHERE until > statement_timestamp()
             AND greatest(created_at, not_before) <= statement_timestamp()
                 - CASE WHEN check_name = 'oldest_queued' THEN interval '1 hour' ELSE interval '0' END
       )
+      -- These block no job, but each new one has rows that the finding affects.
+      WHEN check_name IN ('query_fails', 'source_behind', 'rows_limited', 'answers_not_fetched') THEN EXISTS (
+          SELECT FROM export_jobs WHERE destination_id = destination.id AND created_at > acknowledged_at
+      )
       WHEN check_name = 'unknown_outcomes' THEN EXISTS (
           SELECT FROM export_jobs
           WHERE destination_id = destination.id

@@ -184,7 +184,7 @@ BEGIN
                                WHEN (SELECT is_disputed OR disputed_rows > 0 FROM job_answers WHERE job_id = (job).id)
                                    THEN true
                                WHEN latest_contradiction((job).id) IS NULL THEN false
-                               ELSE (file_state((job).tenant_id, owed_key(job))).state = 'contradicted'
+                               ELSE state_of_file(file_facts((job).tenant_id, owed_key(job))) = 'contradicted'
                            END
                        )
                    ) || coalesce(line_of_run(run, count(*)), '{}') AS about

@@ -28,6 +28,8 @@ BEGIN
                     WHERE job_id = job.id AND version = job.version
                 ),
                 'serial', turn.serial,
+                'last_serial', CASE WHEN job.status = 'Completed' AND turn.serial IS NOT NULL
+                    THEN (public.next_serial(destination.id, turn.day)).previous END,
                 'released_by', turn.released_by,
                 'order', CASE
                     WHEN destination.rules ? 'in_order' THEN jsonb_build_object(

@@ -9,7 +9,7 @@ BEGIN
         -- The partner may yet refuse it.
         OR EXISTS (SELECT FROM looks WHERE job_id = own.id AND ended_at IS NULL)
         OR (
-            (file_state(own.tenant_id, owed_key(own))).state NOT IN (
+            state_of_file(file_facts(own.tenant_id, owed_key(own))) NOT IN (
                 'delivered', 'nothing_to_send', 'canceled', 'dismissed'
             )
             AND (delivery_state(own.tenant_id, owed_key(own))).state <> 'rows_settled'

@@ -54,6 +54,13 @@ BEGIN
     RETURN jsonb_build_object(
         'fate', CASE WHEN is_unconfirmed_member(own) THEN 'in_doubt' ELSE fate END,
         'owed', owed_rows_of(own),
+        'has_unconfirmed_rows', CASE
+            WHEN of_set IS NULL THEN false
+            WHEN own.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped')
+                OR (own.status = 'Completed' AND own.member_of IS NULL AND partner_has_refused(own))
+                THEN EXISTS (SELECT FROM unconfirmed_entries(own))
+            ELSE false
+        END,
         'is_before_loss', was_lost_since(own.created_at),
         'has_purged_rows', EXISTS (
             SELECT FROM row_records

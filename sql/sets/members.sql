@@ -180,7 +180,16 @@ BEGIN
         RETURN false;
     END IF;
     RETURN NOT EXISTS (
-            SELECT FROM jobs_with_keys(sender.tenant_id, ARRAY[owed_key(sender)]) WHERE status = 'Completed'
+            SELECT FROM jobs_with_keys(sender.tenant_id, ARRAY[owed_key(sender)]) AS last
+            WHERE status = 'Completed'
+              -- To refuse a manifest, which has no rows of its own, can be to refuse the whole set.
+              AND (
+                  NOT partner_has_refused(last)
+                  OR EXISTS (
+                      SELECT FROM kept_files JOIN row_files USING (upload_id)
+                      WHERE job_id = last.id AND NOT isempty(positions)
+                  )
+              )
         )
         AND NOT EXISTS (
             SELECT FROM job_answers WHERE job_id = sender.id AND result IN ('accepted', 'partly_accepted', 'refused')
@@ -192,8 +201,8 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION is_unconfirmed_member IS
-    'True if a file has arrived, the last file of its set has not, and the partner has neither accepted nor refused '
-    'it. A partner who waits for the last file has then processed none of its rows.';
+    'True if a file has arrived that the partner has neither accepted nor refused, and the last file of its set is '
+    'missing or is a refused manifest. A partner who waits for the last file has then processed none of its rows.';
 REVOKE ALL ON FUNCTION is_unconfirmed_member FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION is_unconfirmed_member TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

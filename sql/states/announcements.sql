@@ -15,7 +15,8 @@ END $$;
 COMMENT ON FUNCTION announce_state IS 'Writes the event for the state that a job has.';
 REVOKE ALL ON FUNCTION announce_state FROM PUBLIC;
 
-CREATE FUNCTION announce_contradiction(job uuid, why text, is_refusal boolean DEFAULT false) RETURNS boolean
+CREATE FUNCTION announce_contradiction(job uuid, why text, is_refusal boolean, is_news boolean DEFAULT true)
+RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     PERFORM announce('job.contradicted', tenant_id, destination_id, id, about)
@@ -23,7 +24,14 @@ BEGIN
          jsonb_build_object(
              'status', status, 'delivery_key', delivery_key, 'why', why, 'is_refusal', is_refusal
          ) AS about
-    WHERE id = job AND NOT was_misread(job, about);
+    WHERE id = job
+      AND NOT was_misread(job, about)
+      AND (
+          is_news
+          OR NOT EXISTS (
+              SELECT FROM events WHERE job_id = job AND type = 'job.contradicted' AND detail @> (about - 'delivery_key')
+          )
+      );
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION announce_contradiction IS 'Announces that evidence speaks against a recorded outcome.';

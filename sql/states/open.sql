@@ -4,10 +4,7 @@ CREATE VIEW open_problems AS
 SELECT problem.id, problem.tenant_id, coalesce(job.destination_id, problem.destination_id) AS destination_id,
        problem.delivery_key, job.id AS job_id, job.expected_file_name AS file, problem.due_at, problem.opened_at,
        problem.raised_at, coalesce(now.state, 'missing') AS state, coalesce(now.is_late, false) AS is_late,
-       coalesce(now.state, 'missing') IN (
-           'contradicted', 'rows_refused', 'rows_owed', 'unknown', 'failed', 'rejected', 'replacing', 'overdue',
-           'missing'
-       ) AS needs_person,
+       state_needs_person(coalesce(now.state, 'missing')) AS needs_person,
        coalesce(
            problem.state = coalesce(now.state, 'missing') AND problem.job_id IS NOT DISTINCT FROM job.id, false
        ) AS is_announced

@@ -10,7 +10,7 @@ BEGIN
     END IF;
     -- Neither a deadline that passes nor the end of the rest of a set brings back what a person has dismissed.
     IF (NEW.type = 'job.deadline_missed' OR own.rejection ->> 'code' = 'set_incomplete')
-       AND (SELECT state FROM file_state(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
+       AND state_of_file(file_facts(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
         RETURN NULL;
     END IF;
     -- The update locks the row, so that the problem is not closed for the state that the delivery had before.

@@ -172,15 +172,23 @@ pub async fn of_message(pool: &Pool, message: Uuid, pieces: PieceContent) -> Res
     Ok(Event { data, ..event })
 }
 
-pub async fn announce_contradiction(pool: &Pool, job: Uuid, why: &str, is_refusal: bool) -> Result<(), StoreError> {
+/// Returns false if nothing was announced. Unless it `is_news`, the same contradiction is announced only once.
+pub async fn announce_contradiction(
+    pool: &Pool,
+    job: Uuid,
+    why: &str,
+    is_refusal: bool,
+    is_news: bool,
+) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
-        "-- store::announce_contradiction
-        SELECT announce_contradiction($1, $2, $3)",
+        r#"-- store::announce_contradiction
+           SELECT announce_contradiction($1, $2, $3, $4) AS "is_announced!""#,
         job,
         why,
-        is_refusal
+        is_refusal,
+        is_news
     );
-    run!(pool, "announce_contradiction", query.fetch_one).map(drop)
+    run!(pool, "announce_contradiction", query.fetch_one)
 }
 
 /// Which events are kept for a channel of the outbox.

@@ -58,6 +58,13 @@ pub(super) fn against_record(
     (against(weighed, Receipt::default()) != Some(now)).then_some(now)
 }
 
+/// True if a look has found an answer against the file that the previous look did not find.
+pub(super) fn has_new_objection(attempt: &AttemptOnRecord, observation: &Receipt) -> bool {
+    let previous = attempt.evidence.iter().rev().find_map(Evidence::look);
+    let is_new = |said| !previous.is_some_and(|look| look.acknowledgments.contains(said));
+    observation.acknowledgments.iter().any(|said| !said.proves_arrival() && is_new(said))
+}
+
 fn acknowledgments(evidence: &[Evidence]) -> Vec<Acknowledged> {
     evidence.iter().filter_map(Evidence::look).flat_map(|look| look.acknowledgments.clone()).collect()
 }

@@ -26,6 +26,7 @@ use waybill_rules::job::verdict::{
 use waybill_rules::policy::growing_delay;
 use waybill_store::{self as store, DueLook, NextLook, Pool, Reconciliation, StoreError, Write};
 
+use super::against_record::has_new_objection;
 use super::ground::ground;
 use super::inspection::{Inspection, Inspector, NoInspection};
 
@@ -324,9 +325,12 @@ impl Reconciler {
     async fn check_recorded_outcome(&self, look: &DueLook, inspection: &Inspection) -> Result<LookResult, StoreError> {
         let against = inspection.against_record.map(|found| found.why);
         let new = self.append_if_new(look, inspection, &self.unique_run_name(), against).await?;
-        if let Some(found) = inspection.against_record.filter(|_| new) {
-            // The alert comes before the look is finished, so that a crash in between repeats it rather than losing it.
-            store::events::announce_contradiction(&self.pool, look.job, found.why, found.is_refusal).await?;
+        // A partner who tidies up changes what a look finds. That must not reopen a dispute that a person has dealt with.
+        let is_news = has_new_objection(&inspection.attempt, &inspection.observation);
+        // The alert comes before the look is finished, so that a crash in between repeats it rather than losing it.
+        if let Some(found) = inspection.against_record.filter(|_| new)
+            && store::events::announce_contradiction(&self.pool, look.job, found.why, found.is_refusal, is_news).await?
+        {
             metrics::counter!(waybill_telemetry::metric::CONTRADICTIONS).increment(1);
             tracing::error!(job = %look.job, attempt = %look.attempt, against = found.why, "evidence contradicts the \
                 recorded outcome; someone must review it (waybill job explain) and correct the outcome if it is wrong \

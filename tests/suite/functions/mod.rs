@@ -4,3 +4,4 @@ mod answers;
 mod files;
 pub mod fixture;
 mod rows;
+mod states;

@@ -241,7 +241,7 @@ fn too_low(tenant: Uuid, highest: &NumberedDelivery, counting: Counting) -> Oper
         ""
     };
     let text = format!(
-        "{} keeps its number, because the partner may have that file and has not refused it. Nothing was recorded. Enter {} or a higher \
+        "{} keeps its number, because the partner may have a file with that number that they have not refused. Nothing was recorded. Enter {} or a higher \
          number.{otherwise}",
         called(highest),
         highest.serial

@@ -128,14 +128,14 @@ impl Retry {
                 // In the released form of this answer, `job` is the new job, and not the original.
                 let tried = self.replacement(step.subject, only_if_settled)?.replace(context, true).await?.about;
                 if dry_run {
-                    return answer("DryRun", "", json!({ "delivery_key": tried.delivery_key }));
+                    return answer("DryRun", "", json!({ "delivery_key": tried.delivery_key, "notes": tried.notes }));
                 }
                 let made = take(context, self.replacement(step.subject, only_if_settled)?).await?.about;
                 let sentence = format!("The new job has the same delivery key, {}.", tried.delivery_key);
                 answer(
                     "Created",
                     &sentence,
-                    json!({ "job": made.get("replacement"), "delivery_key": tried.delivery_key }),
+                    json!({ "job": made.get("replacement"), "delivery_key": tried.delivery_key, "notes": tried.notes }),
                 )
             }
             (Effect::SendRowsOfRefusedFile | Effect::SendRefusedRows, _) => {
@@ -261,7 +261,7 @@ impl Operation for Resend {
             return Err(OperationError::invalid(
                 "the options for an unknown outcome need `anyway`, and a file whose outcome is unknown",
             ));
-        } else if record.delivery().state != DeliveryState::Delivered {
+        } else if record.recorded_state() != DeliveryState::Delivered {
             // The name must then leave no doubt about the job.
             context.job(&retry.job).await?;
         }

@@ -90,7 +90,8 @@ impl JobRecord {
         let mut reasons = Vec::from_iter(self.too_small.get().cloned());
         if let Some(digest) = built.given
             && let Some(earlier) = kept_files::note_content(&self.pool, self.job, self.attempt, digest).await?
-            && self.keeping.same_content_waits
+            // Someone may have sent the data of a refused file as a new delivery.
+            && (self.keeping.same_content_waits || self.conditions.refusal().is_some())
         {
             reasons.push(format!("The file has {SAME_CONTENT} {} (job {}).", earlier.delivery_key, earlier.job));
         }

@@ -7,12 +7,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
-use waybill_rules::job::status::{FailureReason, Status};
+use waybill_rules::job::status::Status;
 pub use waybill_rules::status::state::DeliveryState;
-use waybill_rules::status::state::JobFacts;
 use waybill_store::{NewerDelivery, OrderOutlook, OrderVerdict};
 
 use super::family::Family;
+use super::partner_side::AnswerKind;
 use super::step::Step;
 use crate::action::{Action, JobRef};
 
@@ -36,10 +36,9 @@ pub struct Delivery {
 impl Delivery {
     pub(crate) fn of(job: &Job, family: &Family) -> Self {
         let order = family.pending_order();
-        // If several jobs give the same state, the job that was asked about decides, and otherwise the newest.
-        let deciding = family.jobs().iter().min_by_key(|other| (state_of(other, family), other.id != job.id));
-        let deciding = deciding.unwrap_or(job);
-        let state = state_of(deciding, family);
+        let (facts, state) = (family.facts(), family.facts().recorded_state());
+        let deciding = facts.deciding_job(job.id);
+        let deciding = family.jobs().iter().find(|other| other.id == deciding).unwrap_or(job);
         let other = (deciding.id != job.id).then(|| of_another_job(deciding, state)).flatten();
         let remarks = match state {
             DeliveryState::AwaitsStandingOrder | DeliveryState::Partial | DeliveryState::NotDelivered => {
@@ -50,7 +49,12 @@ impl Delivery {
             }
         };
         let sentence = remarks.into_iter().flatten().reduce(|first, second| format!("{first} {second}"));
-        Self { state, job: deciding.id, standing_order: order.map(|order| order.standing_order), sentence }
+        Self {
+            state: facts.state(),
+            job: deciding.id,
+            standing_order: order.map(|order| order.standing_order),
+            sentence,
+        }
     }
 
     /// Adjusts a job's steps to its delivery: removes those that would send the file twice, and adds the delivery's own.
@@ -60,12 +64,8 @@ impl Delivery {
         }
         let deciding = JobRef { tenant: job.tenant, id: self.job };
         let goes_on = matches!(self.state, DeliveryState::UnderWay | DeliveryState::AwaitsStandingOrder);
-        // After a refusal, or with a file that nobody recorded, a new job is the way to send corrected data.
-        let may_need_new_job = matches!(self.state, DeliveryState::NotDelivered | DeliveryState::Found)
-            || (!goes_on
-                && self.state != DeliveryState::Partial
-                && (job.failure_reason == Some(FailureReason::OriginalDelivered) || family.answer(job).is_some()));
-        if !may_need_new_job {
+        let is_refused = family.answer(job).is_some_and(|answer| answer.kind == AnswerKind::Refused);
+        if !family.facts().allows_new_job(is_refused) {
             steps.retain(|step| !matches!(step.action, Some(Action::Create { .. })));
         }
         if goes_on {
@@ -90,16 +90,6 @@ pub(crate) fn older_over_newer(newer: &NewerDelivery) -> String {
         "{} Retry this one only if the partner should get the older file after the newer one.",
         of_a_newer_delivery(newer)
     )
-}
-
-/// The state of the delivery, judged by one of its jobs.
-fn state_of(job: &Job, family: &Family) -> DeliveryState {
-    let facts = JobFacts {
-        status: job.status,
-        has_found_the_file: family.found_the_file(job),
-        awaits_automatic_retry: family.pending_order().is_some() && family.latest() == Some(job.id),
-    };
-    DeliveryState::of(facts, family.other_files())
 }
 
 fn of_another_job(other: &Job, state: DeliveryState) -> Option<String> {

@@ -7,10 +7,13 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
+use waybill_rules::policy::Conditions;
 use waybill_rules::refusal::UnapprovedFile;
-use waybill_rules::status::state::OtherFiles;
+use waybill_rules::rows::KeyedQuery;
+use waybill_rules::status::state::{DeliveryFacts, JobFacts, OtherFiles};
 use waybill_store::adopted_files::BlockingFile;
 use waybill_store::answers::summaries::Standing;
+use waybill_store::owed::facts::StoredFacts;
 use waybill_store::{
     self as store, AttemptEvent, DeliveryOutlook, JobFilter, LARGEST_PAGE, NewerDelivery, OrderOutlook, Pool,
     StoreError,
@@ -18,6 +21,7 @@ use waybill_store::{
 
 use super::partner_side::{PartnerAnswer, SeenFile, SeenKind};
 use crate::standing::Standings;
+use crate::words::bounded;
 
 /// An original and its replacements, newest first, with what happened to each.
 #[derive(Debug, Default)]
@@ -31,10 +35,12 @@ pub struct Family {
     /// The files under a reused name on which these jobs failed, newest first.
     blocking_files: Vec<BlockingFile>,
     standings: Standings,
-    /// Read only if all jobs have ended without completing, or one of them is canceled.
-    other_files: OtherFiles,
+    /// Every state of the delivery follows from these.
+    facts: DeliveryFacts,
     /// The original is canceled, and may be replaced because its file was not approved.
     can_be_rebuilt: bool,
+    /// The key of a later delivery with the same parameters, which may have made up for this one.
+    later_delivery: Option<String>,
 }
 
 /// What the other jobs of a delivery key add to the explanation of one job.
@@ -99,7 +105,25 @@ impl Family {
             other_files = OtherFiles { set: conditions.set, pieces: conditions.pieces, has_separate_retry };
         }
         let can_be_rebuilt = unapproved.original_can_be_rebuilt;
-        Ok(Self { jobs, events, arrivals, outlook, blocking_files, standings, other_files, can_be_rebuilt })
+        let stored = store::owed::facts::read(pool, job.id).await?;
+        let facts = DeliveryFacts { jobs: Vec::new(), other_files, file: *stored.file };
+        let later_delivery = stored.later_delivery.clone();
+        let mut family =
+            Self { jobs, events, arrivals, outlook, blocking_files, standings, facts, can_be_rebuilt, later_delivery };
+        family.facts.jobs = family.jobs.iter().map(|job| family.facts_of(job, &stored)).collect();
+        Ok(family)
+    }
+
+    fn facts_of(&self, job: &Job, stored: &StoredFacts) -> JobFacts {
+        let could_be_retried = job.status == Status::Failed || job.replaces.is_some() || self.can_be_rebuilt;
+        JobFacts {
+            id: job.id,
+            status: job.status,
+            has_found_the_file: self.found_the_file(job),
+            awaits_automatic_retry: self.pending_order().is_some() && self.latest() == Some(job.id),
+            is_contradicted: stored.contradicted.contains(&job.id),
+            may_have_lost_a_retry: could_be_retried && stored.before_loss.contains(&job.id),
+        }
     }
 
     #[cfg(test)]
@@ -112,8 +136,8 @@ impl Family {
         &self.jobs
     }
 
-    pub(super) const fn other_files(&self) -> &OtherFiles {
-        &self.other_files
+    pub const fn facts(&self) -> &DeliveryFacts {
+        &self.facts
     }
 
     /// The id of the latest job. `None` unless a job of the key has failed.
@@ -140,6 +164,17 @@ impl Family {
     /// A newer delivery under the same file name. `None` unless a job of the key has failed.
     pub fn newer(&self) -> Option<&NewerDelivery> {
         self.outlook.as_ref()?.newer.as_ref()
+    }
+
+    /// The warning for a person who retries a delivery whose data may have been sent again under another key.
+    /// A ledger prevents that, and a finished file has no parameters that could tell.
+    pub(crate) fn note_on_later_delivery(&self, conditions: &Conditions) -> Option<String> {
+        let is_unguarded = !conditions.keyed.queries.values().any(KeyedQuery::withholds) && conditions.upload.is_none();
+        let key = self.later_delivery.as_ref().filter(|_| is_unguarded)?;
+        Some(format!(
+            "The later delivery “{}” had the same parameters, so the partner may already have this data.",
+            bounded(key, 200)
+        ))
     }
 
     /// True of a replacement that found an earlier job's file at the partner, unless a person has contradicted that since.
@@ -172,6 +207,14 @@ impl Family {
         original.status.is_replaceable(original.failure_reason)
             || self.can_be_rebuilt
             || self.blocking_file(original).is_some_and(|file| file.adopted_by.is_some())
+    }
+
+    /// Like [`Self::is_replaceable`], but a set can be completed only under its names, so its files are also retried once
+    /// a stranger's file is removed.
+    pub fn accepts_retry(&self, original: &Job) -> bool {
+        self.is_replaceable(original)
+            || (original.failure_reason == Some(FailureReason::FinalNameOccupied)
+                && self.facts.other_files.set.is_some())
     }
 
     pub fn events(&self, job: Uuid) -> &[AttemptEvent] {

@@ -26,6 +26,10 @@ pub(super) const CANNOT_BE_COMPLETED: &str = "Ask the partner to discard the fil
 pub(super) const REST_CAN_FOLLOW: &str = "This set cannot be completed. Ask the partner whether they process or \
      discard the files that have arrived. Then give the set up, with only the other rows owed, or with all rows owed.";
 
+/// The advice if the partner has refused the last file of a set with a ledger, and that file has no rows.
+pub(crate) const REFUSED_MANIFEST: &str = "The partner refused the last file of this set, so they may have discarded \
+     all its rows. Settle that file as not delivered. You can then retry it, or give the set up and send its rows again.";
+
 /// The story of a job. If it is the job of a set, the story tells of all files.
 pub(super) fn story(record: &Record) -> Story {
     let mut story = Story::of_own_file(record);

@@ -227,7 +227,11 @@ impl Record {
 
     /// True if all jobs of its key have ended without a delivery, but a restore may have hidden a replacement.
     pub fn key_in_doubt(&self) -> bool {
-        self.may_have_been_replaced && self.purged_at.is_none() && self.delivery().state.is_undelivered_so_far()
+        self.may_have_been_replaced && self.purged_at.is_none() && self.recorded_state().is_undelivered_so_far()
+    }
+
+    pub(crate) const fn is_purged(&self) -> bool {
+        self.purged_at.is_some()
     }
 
     /// The first thing that a queued job waits for.
@@ -245,9 +249,14 @@ impl Record {
         Delivery::of(&self.job, &self.family)
     }
 
+    /// What the outcomes of the key's jobs say. Unlike the state of [`Self::delivery`], this ignores doubts about a failure.
+    pub fn recorded_state(&self) -> DeliveryState {
+        self.family.facts().recorded_state()
+    }
+
     /// The job of the key that the delivery's state comes from.
     fn deciding_job(&self) -> &Job {
-        let deciding = self.delivery().job;
+        let deciding = self.family.facts().deciding_job(self.job.id);
         let other = self.family.jobs().iter().find(|other| other.id == deciding && other.id != self.job.id);
         other.unwrap_or(&self.job)
     }
@@ -299,6 +308,7 @@ impl Record {
             .chain(conditions::remarks(&self.job, &self.conditions))
             .chain(kept_file::comparison(&self.job, &self.family))
             .chain(adoption::remark(&self.job, &self.family))
+            .chain(self.note_on_refused_serial())
             .chain(self.key_in_doubt().then(|| held::KEY_IN_DOUBT.to_owned()))
             .fold(status, |text, remark| text + " " + &remark)
     }
@@ -318,11 +328,14 @@ impl Record {
     pub fn note_on_refused_serial(&self) -> Option<String> {
         let is_single = self.conditions.set.is_none() && self.conditions.resends.is_none();
         let is_open = self.job.status == Status::Completed && self.is_refused() && self.needs_person();
-        let serial = self.conditions.serial.filter(|serial| *serial > 0 && is_single && is_open)?;
+        let serial = self
+            .conditions
+            .serial
+            .filter(|serial| *serial > 0 && is_single && is_open && self.conditions.last_serial == Some(*serial))?;
         let tenant = self.tenant_option.as_ref().map(|name| format!(" --tenant {name}")).unwrap_or_default();
         Some(format!(
-            "The next file gets a new serial number. If the partner expects the number {serial} again, first run \
-             `waybill partner serial {}{tenant} --last {} --reason WHY`.",
+            "The next file gets a new serial number. If the partner expects the number {serial} again, first have them \
+             remove this file and their answer, which would be in the way of the new ones. Then run `waybill partner serial {}{tenant} --last {} --reason WHY`.",
             self.destination_name(),
             serial - 1
         ))

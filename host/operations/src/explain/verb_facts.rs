@@ -4,8 +4,8 @@ use serde_json::Value;
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::file_set::FileSet;
-use waybill_rules::job::status::{FailureReason, Status};
-use waybill_rules::verbs::{Arrival, Delivery, File, Refusal, Rows, Stakes, Sum};
+use waybill_rules::job::status::Status;
+use waybill_rules::verbs::{Delivery, File, Refusal, Rows, Stakes, Sum};
 use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::FateOfRows;
 use waybill_store::{self as store, Pool, RegisteredTerms, StoreError};
@@ -57,14 +57,14 @@ impl Record {
             has_refused_siblings: siblings.iter().any(|file| !file.rows.refused.is_empty()),
             is_abandoned_with_refusals: set.is_some_and(|set| !set.is_member())
                 && self.withholds_rows()
-                && self.delivery().state.has_ended_undelivered()
+                && self.recorded_state().has_ended_undelivered()
                 && self.state_with_rows() == Some(FileState::RowsRefused),
             delivered_files: set.filter(|_| self.stops_its_set()).map(FileSet::delivered_part).unwrap_or_default(),
             is_retired: !is_enabled && crate::destinations::is_retired(pool, job.destination).await?,
             has_next_run: is_enabled
                 && terms.is_some_and(|terms| terms.rules.pointer("/schedules/0").is_some())
                 && !self.depends_on_period(),
-            blocked_jobs: if self.holds_up() && self.delivery().state != DeliveryState::Found {
+            blocked_jobs: if self.holds_up() && self.recorded_state() != DeliveryState::Found {
                 Some(store::verbs::queued_beside(pool, job.id).await?)
             } else {
                 None
@@ -88,7 +88,7 @@ impl Record {
     }
 
     async fn file(&self, pool: &Pool, terms: Option<&RegisteredTerms>, reach: Reach) -> Result<File, StoreError> {
-        let (job, state, refusal) = (&self.job, self.delivery().state, self.refusal());
+        let (job, state, refusal) = (&self.job, self.recorded_state(), self.refusal());
         let with_unsent = (reach != Reach::Advice || self.was_not_approved()) && self.conditions.resends.is_none();
         let mut rows = Stakes::default();
         if let Some(known) = &self.rows {
@@ -100,12 +100,7 @@ impl Record {
         Ok(File {
             job: job.id,
             name: job.delivery_key.clone(),
-            arrival: match state {
-                DeliveryState::Delivered => Arrival::Delivered,
-                DeliveryState::UnderWay => Arrival::UnderWay,
-                state if state.is_undelivered_so_far() && !is_in_doubt => Arrival::NotDelivered,
-                _ => Arrival::Unknown,
-            },
+            arrival: self.family.facts().arrival(is_in_doubt),
             recorded_outcome: matches!(job.status, Status::Completed | Status::Failed)
                 .then_some(job.status == Status::Completed),
             replaceable: self.job_to_replace(),
@@ -143,9 +138,7 @@ impl Record {
     fn job_to_replace(&self) -> Option<Uuid> {
         let (job, family, conditions) = (&self.job, &self.family, &self.conditions);
         let original = family.original(job);
-        // A set can be completed only under its names, so its files are retried once a stranger's file is removed.
-        let waits_for_name = conditions.set.is_some() && job.failure_reason == Some(FailureReason::FinalNameOccupied);
-        let is_replaceable = (family.is_replaceable(original) || waits_for_name)
+        let is_replaceable = family.accepts_retry(original)
             && family.holder(original.id).is_none()
             && conditions.bars_replacement().is_none()
             && self.purged_at.is_none()
@@ -169,11 +162,13 @@ impl Record {
         let Some(set) = &self.conditions.set else { return false };
         let is_disputed = self.partner.alert.is_some()
             || self.partner.answer.as_ref().is_some_and(|answer| {
-                answer.contradicts_the_record || !matches!(answer.kind, AnswerKind::Received | AnswerKind::Accepted)
+                let is_settled_refusal = answer.kind == AnswerKind::Refused && self.job.status == Status::Failed;
+                answer.contradicts_the_record
+                    || !(is_settled_refusal || matches!(answer.kind, AnswerKind::Received | AnswerKind::Accepted))
             });
         let is_in_doubt = self.rows.as_ref().is_some_and(|rows| rows.fate == FateOfRows::InDoubt);
         set.place > 0
-            && set.missing().is_some_and(|missing| match self.delivery().state {
+            && set.missing().is_some_and(|missing| match self.recorded_state() {
                 DeliveryState::Delivered => set.is_member() && (missing.status == Status::Failed || set.has_ended()),
                 DeliveryState::Unknown | DeliveryState::Found => false,
                 _ => !is_in_doubt,

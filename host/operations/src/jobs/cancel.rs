@@ -15,7 +15,7 @@ use waybill_store::{self as store, Cancellation, CancellationRequest, Pool, Reco
 use super::read::{find, not_found};
 use crate::action::{Action, Input, JobRef};
 use crate::error::OperationError;
-use crate::explain::{self, Delivery, DeliveryState, Family};
+use crate::explain::{self, DeliveryState, Family};
 use crate::message::Message;
 use crate::words;
 
@@ -154,20 +154,20 @@ async fn cancel_delivery(
         audited(pool, replacement, &request, record(pool, replacement, &request), |recorded| recorded.outcome).await?;
         family = Family::read(pool, &job).await?;
     }
-    let delivery = Delivery::of(&job, &family);
-    answer.out_of_standing_orders = delivery.state != DeliveryState::Delivered
+    let (state, deciding) = (family.facts().recorded_state(), family.facts().deciding_job(job.id));
+    answer.out_of_standing_orders = state != DeliveryState::Delivered
         && (by_order.is_some() || store::standing_order(pool, job.destination).await?.is_some());
     if answer.out_of_standing_orders {
         remarks.push("The cancellation is recorded, so this delivery will not be retried automatically.".to_owned());
     }
-    let named = if delivery.job == job.id || delivery.state.has_ended_undelivered() {
+    let named = if deciding == job.id || state.has_ended_undelivered() {
         by_order.map(|replacement| replacement.id)
     } else {
-        Some(delivery.job)
+        Some(deciding)
     };
     if let Some(other) = family.jobs().iter().find(|other| Some(other.id) == named) {
         remarks.push(of_another_job(other));
-        answer.may_be_sent = !delivery.state.has_ended_undelivered() && other.stop_request.is_none();
+        answer.may_be_sent = !state.has_ended_undelivered() && other.stop_request.is_none();
         if other.replaces.is_some() {
             answer.replacement = Some(other.id);
             answer.replacement_state = Some(words::state(other.status, other.failure_reason));

@@ -247,6 +247,7 @@ pub(super) async fn key_taken(pool: &Pool, tenant: Uuid, key: &str) -> Result<Op
     let warning = match delivery.state {
         DeliveryState::NotDelivered => None,
         DeliveryState::Partial => Some("The partner may get or already have some of its files.".to_owned()),
+        DeliveryState::Unknown => delivery.sentence.or_else(|| Some("The partner may have its file.".to_owned())),
         _ => delivery.sentence,
     };
     let advice = match warning {

@@ -19,6 +19,7 @@ use super::held::require_released;
 use super::read::{find, record};
 use crate::action::{Action, Input, JobRef};
 use crate::error::{OperationError, RefusalKind};
+use crate::explain::file_set::REFUSED_MANIFEST;
 use crate::explain::{self, DeliveryState, Reach, Record};
 use crate::message::Message;
 use crate::verbs::wording;
@@ -32,6 +33,9 @@ pub async fn undecided_rows(pool: &Pool, job: &Job) -> Result<Option<Message>, O
         return Ok(None);
     }
     let found = record(pool, job.into()).await?;
+    if found.is_refused_manifest() {
+        return Ok(Some(Message::new(REFUSED_MANIFEST).see(Action::Explain(job.into()))));
+    }
     let facts = Box::pin(found.facts(pool, Reach::OwnFiles)).await?;
     Ok((found.has_undecided_rows() || is_about_refusals(&found, &facts)).then(|| {
         question(&found, &facts).text(" Decide with: ").action(Action::GiveUp { job: job.into(), has_rows: true })
@@ -52,7 +56,7 @@ pub async fn job_to_give_up(pool: &Pool, found: Record) -> Result<Record, Operat
 pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Result<(GivenUp, String), OperationError> {
     let mut found = record(pool, named).await?;
     // Among jobs that have all ended without a delivery, the latest one has the delivery's problem.
-    let has_ended = found.delivery().state.has_ended_undelivered() && found.conditions.refusal().is_some();
+    let has_ended = found.recorded_state().has_ended_undelivered() && found.conditions.refusal().is_some();
     let deciding = found.family.jobs().first().filter(|_| has_ended).map_or(found.delivery().job, |latest| latest.id);
     if deciding != named.id {
         found = record(pool, JobRef { id: deciding, ..named }).await?;
@@ -183,15 +187,25 @@ fn checked_decision(
     };
     let is_in_doubt = found.rows.as_ref().is_some_and(|rows| {
         (rows.fate == FateOfRows::InDoubt && found.job.status != Status::Completed)
-            || rows.owed.state == Some(FileState::Unknown)
+            || found.state_with_rows() == Some(FileState::Unknown)
     });
     if is_in_doubt
         || found.job.status == Status::Delivering
-        || matches!(found.delivery().state, DeliveryState::Unknown | DeliveryState::Found)
+        || matches!(found.recorded_state(), DeliveryState::Unknown | DeliveryState::Found)
     {
         return refuse(
             "OutcomeUnknown",
             "The partner may have this file, so it cannot be given up before its outcome is settled.",
+        );
+    }
+    if found.is_refused_manifest() {
+        return refuse("RowsOwed", REFUSED_MANIFEST);
+    }
+    if decision == Some(RowsDecision::AllOwed) && found.is_purged() && !facts.delivered_files.is_empty() {
+        return refuse(
+            "RowsUnknown",
+            "Nothing was changed. The set's history is purged, so Waybill cannot tell which of its files the partner \
+             has accepted. Ask them, and send the rows of each discarded file with `waybill row resend --job`.",
         );
     }
     if facts.has_refused_siblings && found.job.status == Status::Completed {
@@ -268,7 +282,7 @@ async fn end(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result<(), Op
         // The files of a set end in any order, and the rows of a file that is still queued cannot be decided.
         let set = store::job_conditions(pool, job.id).await?.set;
         let is_set_open = set.as_ref().is_some_and(|set| set.files.iter().any(|file| !file.status.is_terminal()));
-        match now.delivery().state {
+        match now.recorded_state() {
             DeliveryState::Partial | DeliveryState::NotDelivered if !is_set_open => break,
             DeliveryState::Delivered | DeliveryState::Unknown | DeliveryState::Found => {
                 let text = "It is too late to give up: the file was sent, or may have been. Its rows are unchanged.";

@@ -27,6 +27,13 @@ fn subject(found: &Record, facts: &Delivery) -> String {
 pub(super) fn question(found: &Record, facts: &Delivery) -> Message {
     let unconfirmed = &facts.named.rows.unconfirmed;
     let mut of_set = delivered_files(facts);
+    if !of_set.is_empty() && !unconfirmed.is_empty() && facts.at_stake().is_empty() {
+        return Message::new(format!(
+            "Nothing was changed.{of_set} Ask them whether they discard an incomplete set. If they do, use `all-owed`, \
+             which sends the {} in that part again. Otherwise use `owed`, which sends none of them.",
+            wording::rows(unconfirmed)
+        ));
+    }
     if !of_set.is_empty() && !unconfirmed.is_empty() {
         of_set += &format!(
             " None of these choices sends the {} in that part again. Ask the partner whether they discard an \
@@ -64,7 +71,7 @@ pub(super) fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -
         }
         RowsDecision::WrittenOff => format!(" Written off, and excluded from later files: {rows}."),
         RowsDecision::Held if found.waits_for_a_person() => {
-            format!(" On hold until an operator retries the file, or their values change: {rows}.")
+            format!(" On hold until the file is retried, or their values change: {rows}.")
         }
         RowsDecision::Held => {
             format!(" On hold until their values change, or you mark them as owed or written off: {rows}.")

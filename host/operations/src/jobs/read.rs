@@ -29,7 +29,7 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
     let own = store::circumstances_of(pool, &[job.id]).await?.iter().fold(own, |own, around| own.among(&job, around));
     let summary = JobSummary {
         reason: first_sentence(waits_of(pool, &job).await?).or(own.reason),
-        awaits_standing_order: family.pending_order().is_some() && family.latest() == Some(job.id),
+        awaits_standing_order: family.facts().jobs.iter().any(|one| one.id == job.id && one.awaits_automatic_retry),
         delivery: Some(explain::Delivery::of(&job, &family)),
         ..own
     };

@@ -21,7 +21,7 @@ pub(super) async fn refuse(
     let decision = found.withholds_rows().then_some(RowsDecision::Held);
     let refused = GivenUp { job, dry_run: request.dry_run, decision, rows: facts.at_stake().count };
     let effect = decision.map(|decision| effect(found, &facts, decision)).unwrap_or_default();
-    let attention = "The delivery needs attention until an operator retries it or gives it up.";
+    let attention = "The delivery needs attention until it is retried, or an operator gives it up.";
     if request.dry_run {
         return Ok((refused, format!("Nothing was changed. This would refuse the file. {attention}{effect}")));
     }

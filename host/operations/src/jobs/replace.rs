@@ -90,6 +90,7 @@ pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Resul
             resend.delivery_key, resend.status
         )
     }));
+    notes.extend(family.note_on_later_delivery(&conditions));
     let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
     let note = job
         .replaces
@@ -153,7 +154,7 @@ async fn create(
         consequence(id, &delivery_key, request.overwrite_agreement.as_deref(), family.adopted_file().is_some());
     if request.dry_run {
         let first = family.original(job);
-        let refused = if !family.is_replaceable(first) {
+        let refused = if !family.accepts_retry(first) {
             ReplacementRefused::NotReplaceable { status: first.status, failure_reason: first.failure_reason }
         } else if family.holder(first.id).is_some() {
             ReplacementRefused::SlotTaken

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use time::OffsetDateTime;
 use uuid::Uuid;
-use waybill_rules::status::delivery::{DeliveryFacts, DeliveryStatus};
+use waybill_rules::status::delivery::{DeliveryStatus, StatusFacts};
 use waybill_rules::zone::Zone;
 use waybill_store::Timestamp;
 use waybill_store::health::Concern;
@@ -121,7 +121,7 @@ impl About<'_> {
             Self::Hosts | Self::Check("restore") => Rank::Installation,
             Self::Concern(concern) if concern.kind == "needs_attention" => Rank::Destination,
             Self::File(_) if self.can_wait() => Rank::CanWait,
-            Self::File(problem) => Rank::File(DeliveryFacts::of(problem.state).assess().status, problem.state),
+            Self::File(problem) => Rank::File(StatusFacts::of(problem.state).assess().status, problem.state),
             Self::Concern(concern) => Rank::Concern(kinds::urgency(&concern.kind)),
             Self::Check(_) => Rank::Finding,
         }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use waybill_rules::job::status::Status;
 pub use waybill_rules::status::delivery::FileState;
-use waybill_rules::status::delivery::{Assessment, DeliveryFacts, DeliveryStatus};
+use waybill_rules::status::delivery::{Assessment, DeliveryStatus, StatusFacts};
 use waybill_rules::zone::Zone;
 
 use crate::jobs::JobSummary;
@@ -33,7 +33,7 @@ pub struct Badge {
 }
 
 impl Badge {
-    const fn of_facts(facts: DeliveryFacts) -> Self {
+    const fn of_facts(facts: StatusFacts) -> Self {
         let Assessment { status, needs_person } = facts.assess();
         let tone = match status {
             DeliveryStatus::Disputed | DeliveryStatus::Failed | DeliveryStatus::Overdue => Tone::Bad,
@@ -46,11 +46,11 @@ impl Badge {
     }
 
     pub const fn of(state: FileState) -> Self {
-        Self::of_facts(DeliveryFacts::of(state))
+        Self::of_facts(StatusFacts::of(state))
     }
 
     pub const fn of_file(state: FileState, awaits_approval: bool) -> Self {
-        Self::of_facts(DeliveryFacts { state, awaits_approval, is_replaced: false })
+        Self::of_facts(StatusFacts { state, awaits_approval, is_replaced: false })
     }
 
     /// The state of the job's delivery, unless another job has taken its place.
@@ -77,10 +77,10 @@ fn state_of_status(state: &str) -> Option<FileState> {
     })
 }
 
-fn facts_of(job: &JobSummary) -> DeliveryFacts {
+fn facts_of(job: &JobSummary) -> StatusFacts {
     let state = job.file_state.or_else(|| state_of_status(&job.status)).unwrap_or(FileState::Waiting);
     let is_replaced = job.file_state.is_none() && matches!(state, FileState::Failed | FileState::Rejected);
-    DeliveryFacts { state, awaits_approval: job.awaits_approval, is_replaced }
+    StatusFacts { state, awaits_approval: job.awaits_approval, is_replaced }
 }
 
 /// What tells a state apart from the others that have the same name.
@@ -167,7 +167,7 @@ pub enum Verdict {
 }
 
 const fn is_to_come(state: FileState) -> bool {
-    let Assessment { status, needs_person } = DeliveryFacts::of(state).assess();
+    let Assessment { status, needs_person } = StatusFacts::of(state).assess();
     !needs_person && !matches!(status, DeliveryStatus::Delivered | DeliveryStatus::Closed)
 }
 

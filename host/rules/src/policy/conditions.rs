@@ -32,6 +32,8 @@ pub struct Conditions {
     pub upload: Option<Upload>,
     pub small: Option<SmallExport>,
     pub serial: Option<i64>,
+    /// The last number that its destination has used. Present only for a delivered job with a number.
+    pub last_serial: Option<i64>,
     pub released_by: Option<String>,
     pub order: Option<Order>,
     /// The rules in force for keeping files.

@@ -69,7 +69,7 @@ impl FileState {
 
     /// True if a delivery in this state needs a person even without an approval to give.
     pub const fn needs_person(self) -> bool {
-        DeliveryFacts::of(self).assess().needs_person
+        StatusFacts::of(self).assess().needs_person
     }
 }
 
@@ -108,7 +108,7 @@ impl DeliveryStatus {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct DeliveryFacts {
+pub struct StatusFacts {
     pub state: FileState,
     pub awaits_approval: bool,
     /// The facts are those of one job, and another job of the delivery has taken its place.
@@ -121,7 +121,7 @@ pub struct Assessment {
     pub needs_person: bool,
 }
 
-impl DeliveryFacts {
+impl StatusFacts {
     pub const fn of(state: FileState) -> Self {
         Self { state, awaits_approval: false, is_replaced: false }
     }
@@ -153,7 +153,7 @@ impl DeliveryFacts {
 mod tests {
     use super::*;
 
-    fn shown(facts: DeliveryFacts) -> (String, &'static str, bool) {
+    fn shown(facts: StatusFacts) -> (String, &'static str, bool) {
         (facts.state.code(), facts.assess().status.name(), facts.assess().needs_person)
     }
 
@@ -180,7 +180,7 @@ mod tests {
             ("canceled", "Closed", false),
         ];
         assert_eq!(
-            FileState::ALL.map(DeliveryFacts::of).map(shown),
+            FileState::ALL.map(StatusFacts::of).map(shown),
             expected.map(|(code, name, needs_person)| (code.to_owned(), name, needs_person))
         );
     }
@@ -188,8 +188,8 @@ mod tests {
     #[test]
     fn an_approval_changes_only_what_waits_and_a_replacement_only_what_failed() {
         let changed = |awaits_approval, is_replaced| {
-            let all = FileState::ALL.into_iter().map(|state| DeliveryFacts { state, awaits_approval, is_replaced });
-            all.filter(|facts| facts.assess() != DeliveryFacts::of(facts.state).assess()).map(shown).collect::<Vec<_>>()
+            let all = FileState::ALL.into_iter().map(|state| StatusFacts { state, awaits_approval, is_replaced });
+            all.filter(|facts| facts.assess() != StatusFacts::of(facts.state).assess()).map(shown).collect::<Vec<_>>()
         };
         assert_eq!(
             changed(true, false),

@@ -3,6 +3,7 @@
 //! Time alone never ends a violation, and neither does disabling the destination.
 
 pub mod delivery;
+pub mod file_facts;
 pub mod state;
 #[cfg(test)]
 mod tests;

@@ -1,11 +1,16 @@
-//! The code that tells a script what has become of a delivery, and so whether it may send the data again.
+//! The facts about a delivery as one value, and what follows from them: the code for scripts, the state for people, what the
+//! verbs take the delivery for, and whether a new job may be advised.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
+use super::delivery::FileState;
+use super::file_facts::FileFacts;
 use crate::file_set::FileSet;
 use crate::job::status::Status;
 use crate::pieces::Pieces;
+use crate::verbs::Arrival;
 
 /// If several of these apply, the first one counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -15,7 +20,8 @@ pub enum DeliveryState {
     Delivered,
     /// A job of the key is Queued, Running or Delivering.
     UnderWay,
-    /// The outcome of a job of the key is unknown.
+    /// The outcome of a job of the key is unknown. Or all have ended without completing, but evidence contradicts that, or a
+    /// database restore may have erased a retry.
     Unknown,
     /// A replacement found the file at the partner, although no job is recorded as Completed.
     Found,
@@ -29,14 +35,30 @@ pub enum DeliveryState {
     NotDelivered,
 }
 
+/// All that is known of a delivery, as one of its keys sees it.
+#[derive(Debug, Default)]
+pub struct DeliveryFacts {
+    /// The original job of the key and its retries, newest first.
+    pub jobs: Vec<JobFacts>,
+    pub other_files: OtherFiles,
+    /// For a member, these are the facts of its whole set.
+    pub file: FileFacts,
+}
+
 /// One job of a delivery key.
 #[derive(Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct JobFacts {
+    pub id: Uuid,
     pub status: Status,
     /// It is a retry that found an earlier job's file at the partner.
     pub has_found_the_file: bool,
     /// An automatic retry will replace it, or may still do so.
     pub awaits_automatic_retry: bool,
+    /// It is recorded as failed, but a later check or the partner's answer shows that its file arrived.
+    pub is_contradicted: bool,
+    /// It could be retried in the time that a restore or failover has lost.
+    pub may_have_lost_a_retry: bool,
 }
 
 /// The files of a delivery that other keys send. A single file and a piece have none.
@@ -48,21 +70,64 @@ pub struct OtherFiles {
     pub has_separate_retry: bool,
 }
 
-impl DeliveryState {
-    /// The state of a delivery as far as one of its jobs shows it. The delivery has the least state among its jobs.
-    pub fn of(job: JobFacts, others: &OtherFiles) -> Self {
-        match job.status {
-            Status::Completed => Self::Delivered,
-            Status::Queued | Status::Running | Status::Delivering => Self::UnderWay,
-            Status::OutcomeUnknown => Self::Unknown,
-            Status::Failed if job.has_found_the_file => Self::Found,
-            Status::Failed if job.awaits_automatic_retry => Self::AwaitsStandingOrder,
-            Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped => {
-                if others.may_reach_the_partner() { Self::Partial } else { Self::NotDelivered }
-            }
+impl DeliveryFacts {
+    /// What the outcomes of the key's jobs say, if nothing speaks against them.
+    pub fn recorded_state(&self) -> DeliveryState {
+        self.jobs.iter().map(|job| self.state_by(job)).min().unwrap_or(DeliveryState::Unknown)
+    }
+
+    /// The code for scripts, which may send the data again after `NotDelivered`.
+    pub fn state(&self) -> DeliveryState {
+        let is_in_doubt = self.jobs.iter().any(|job| job.is_contradicted || job.may_have_lost_a_retry);
+        match self.recorded_state() {
+            DeliveryState::NotDelivered if is_in_doubt => DeliveryState::Unknown,
+            recorded => recorded,
         }
     }
 
+    /// The job that the state comes from. Among several, the named job comes first, and then the newest.
+    pub fn deciding_job(&self, named: Uuid) -> Uuid {
+        self.jobs.iter().min_by_key(|job| (self.state_by(job), job.id != named)).map_or(named, |job| job.id)
+    }
+
+    /// The state that people see.
+    pub fn file_state(&self) -> FileState {
+        self.file.state()
+    }
+
+    /// What the verbs take the key's file for. A ledger keeps rows out of other files while they are in doubt.
+    pub fn arrival(&self, has_rows_in_doubt: bool) -> Arrival {
+        match self.recorded_state() {
+            DeliveryState::Delivered => Arrival::Delivered,
+            DeliveryState::UnderWay => Arrival::UnderWay,
+            state if state.is_undelivered_so_far() && !has_rows_in_doubt => Arrival::NotDelivered,
+            _ => Arrival::Unknown,
+        }
+    }
+
+    /// True if a new job cannot give the partner the data twice. A partner keeps nothing of a file that they have refused.
+    pub fn allows_new_job(&self, is_refused_by_partner: bool) -> bool {
+        let has_ended = matches!(self.recorded_state(), DeliveryState::Found | DeliveryState::NotDelivered)
+            && !self.jobs.iter().any(|job| job.awaits_automatic_retry || job.may_have_lost_a_retry)
+            && !self.other_files.may_reach_the_partner();
+        has_ended && (is_refused_by_partner || self.state() == DeliveryState::NotDelivered)
+    }
+
+    /// The state of the delivery as far as one of its jobs shows it.
+    fn state_by(&self, job: &JobFacts) -> DeliveryState {
+        match job.status {
+            Status::Completed => DeliveryState::Delivered,
+            Status::Queued | Status::Running | Status::Delivering => DeliveryState::UnderWay,
+            Status::OutcomeUnknown => DeliveryState::Unknown,
+            Status::Failed if job.has_found_the_file => DeliveryState::Found,
+            Status::Failed if job.awaits_automatic_retry => DeliveryState::AwaitsStandingOrder,
+            _ if self.other_files.may_reach_the_partner() => DeliveryState::Partial,
+            Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped => DeliveryState::NotDelivered,
+        }
+    }
+}
+
+impl DeliveryState {
     /// True if the key's own jobs do nothing more unless a person acts.
     pub const fn is_settled(self) -> bool {
         match self {
@@ -100,15 +165,56 @@ impl OtherFiles {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use uuid::Uuid;
 
     use super::*;
     use crate::file_set::{SetFile, Turn};
 
     const MAY_HAVE_ARRIVED: [Status; 3] = [Status::Delivering, Status::OutcomeUnknown, Status::Completed];
 
-    fn state(status: Status, others: &OtherFiles) -> DeliveryState {
-        DeliveryState::of(JobFacts { status, has_found_the_file: false, awaits_automatic_retry: false }, others)
+    const fn job(status: Status) -> JobFacts {
+        JobFacts {
+            id: Uuid::nil(),
+            status,
+            has_found_the_file: false,
+            awaits_automatic_retry: false,
+            is_contradicted: false,
+            may_have_lost_a_retry: false,
+        }
+    }
+
+    fn state(status: Status, other_files: OtherFiles) -> DeliveryState {
+        let facts = DeliveryFacts { jobs: vec![job(status)], other_files, ..DeliveryFacts::default() };
+        assert_eq!(facts.allows_new_job(false), facts.state() == DeliveryState::NotDelivered);
+        assert_eq!(facts.allows_new_job(true), facts.allows_new_job(false), "a refusal covers only the key's own file");
+        facts.state()
+    }
+
+    /// Each job that can occur, with whether the partner can have its file and whether it can still send one.
+    fn jobs() -> Vec<(JobFacts, bool, bool)> {
+        let failed = job(Status::Failed);
+        let plain =
+            Status::ALL.iter().map(|status| (job(*status), MAY_HAVE_ARRIVED.contains(status), !status.is_terminal()));
+        plain
+            .chain([
+                (JobFacts { has_found_the_file: true, ..failed }, true, false),
+                (JobFacts { is_contradicted: true, ..failed }, true, false),
+                (JobFacts { may_have_lost_a_retry: true, ..failed }, true, false),
+                (JobFacts { may_have_lost_a_retry: true, ..job(Status::Canceled) }, true, false),
+                (JobFacts { awaits_automatic_retry: true, ..failed }, false, true),
+            ])
+            .collect()
+    }
+
+    #[test]
+    fn a_key_is_not_delivered_and_allows_a_new_job_exactly_if_no_job_can_have_sent_its_file_or_still_will() {
+        for (original, retry) in jobs().into_iter().flat_map(|one| jobs().into_iter().map(move |other| (one, other))) {
+            let facts = DeliveryFacts { jobs: vec![retry.0, original.0], ..DeliveryFacts::default() };
+            let (may_have_arrived, may_be_sent) = (original.1 || retry.1, original.2 || retry.2);
+            let is_safe_to_repeat = !may_have_arrived && !may_be_sent;
+            assert_eq!(facts.state() == DeliveryState::NotDelivered, is_safe_to_repeat, "{facts:?}");
+            assert_eq!(facts.allows_new_job(false), is_safe_to_repeat, "{facts:?}");
+            assert!(!(may_be_sent && facts.allows_new_job(true)), "{facts:?}");
+        }
     }
 
     fn file(status: Status) -> SetFile {
@@ -144,7 +250,7 @@ mod tests {
                     || (!status.is_terminal() && !matches!(set(statuses, place).turn(), Turn::Never(_)))
             });
             for (place, status) in (1..=3).zip(statuses) {
-                let shown = state(status, &OtherFiles { set: Some(set(statuses, place)), ..OtherFiles::default() });
+                let shown = state(status, OtherFiles { set: Some(set(statuses, place)), ..OtherFiles::default() });
                 let is_safe_to_repeat = status.is_terminal() && !can_reach_the_partner;
                 assert_eq!(shown == DeliveryState::NotDelivered, is_safe_to_repeat, "file {place} of {statuses:?}");
             }
@@ -170,9 +276,10 @@ mod tests {
             OtherFiles { pieces: Some(Box::new(pieces)), ..OtherFiles::default() }
         };
         for ended in [Status::Failed, Status::Canceled, Status::Rejected, Status::Stopped] {
-            assert_eq!(state(ended, &run(0, 0, 0)), DeliveryState::NotDelivered);
+            assert_eq!(state(ended, run(0, 0, 0)), DeliveryState::NotDelivered);
             for others in [run(1, 0, 0), run(0, 1, 0), run(0, 0, 1)] {
-                assert_eq!(state(ended, &others), DeliveryState::Partial, "{ended} with {others:?}");
+                let case = format!("{ended} with {others:?}");
+                assert_eq!(state(ended, others), DeliveryState::Partial, "{case}");
             }
         }
     }

@@ -64,11 +64,18 @@ pub(super) async fn until_delivered(
     }
     Ok(if state == DeliveryState::Delivered {
         Ended::Done
-    } else if state.is_settled() || ended == Ended::Refused {
+    } else if state.is_settled() || has_ended(&progress) || ended == Ended::Refused {
         Ended::Refused
     } else {
         Ended::TryAgain
     })
+}
+
+/// True if the delivery's state comes from this job, which has an outcome, and no automatic retry is pending.
+fn has_ended(JobProgress { job, delivery, settled, .. }: &JobProgress) -> bool {
+    *settled
+        && delivery.job == job.id
+        && !matches!(delivery.state, DeliveryState::UnderWay | DeliveryState::AwaitsStandingOrder)
 }
 
 /// Prints what is new about a delivery.
@@ -127,7 +134,7 @@ impl Follower {
     fn report(&mut self, progress: &JobProgress, is_time_up: bool) -> anyhow::Result<Option<Ended>> {
         let JobProgress { job, delivery, .. } = progress;
         let awaits_reply = progress.commit_reply == Some(CommitReply::BeingRead);
-        let is_over = progress.settled && delivery.state.is_settled() && delivery.job == job.id;
+        let is_over = has_ended(progress);
         Ok(if !awaits_reply && (!self.print_news(progress, is_over)? || is_over) {
             Some(Ended::Done)
         } else if delivery.job != job.id {

@@ -26,6 +26,8 @@ SELECT own.arrived AS "has_arrived!",
                JOIN placed AS other ON other.id = quotes.job_id
                WHERE (other.tenant_id, other.delivery_key) <> (own.tenant_id, own.delivery_key)
                  AND (other.destination_id = own.destination_id OR (other.root = own.root) IS NOT FALSE)
-                 AND other.arrived) AS "is_anothers!"
+                 AND other.arrived
+                 -- A person has given the number of this refused file to a later one.
+                 AND NOT number_was_freed(other.id)) AS "is_anothers!"
 FROM own, unnest($2::text[], $3::text[]) WITH ORDINALITY AS word (kind, quote, place)
 ORDER BY word.place

@@ -3,6 +3,7 @@
 pub mod conditions;
 pub mod days;
 pub mod expected_files;
+pub mod facts;
 pub mod findings;
 pub mod incidents;
 pub mod problems;

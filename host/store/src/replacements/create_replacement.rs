@@ -162,7 +162,8 @@ async fn refusal(pool: &Pool, tenant: Uuid, job: Uuid, has_words: bool) -> Resul
            SELECT job.status,
                   job.failure_reason,
                   job.replaces_job_id,
-                  can_be_rebuilt(job) OR EXISTS (SELECT FROM blocking_file(job) WHERE adopted_by IS NOT NULL) AS "is_exception!",
+                  can_be_rebuilt(job) OR EXISTS (SELECT FROM blocking_file(job) WHERE adopted_by IS NOT NULL)
+                      OR (job.failure_reason = 'FinalNameOccupied' AND set_of(job) IS NOT NULL) IS TRUE AS "is_exception!",
                   EXISTS (SELECT FROM export_jobs AS replacement
                           WHERE replacement.replaces_job_id = job.id
                             AND (replacement.status NOT IN ('Canceled', 'Rejected', 'Stopped', 'Failed')

@@ -18,6 +18,7 @@ use crate::piece_content::{MASK, is_amount_masked};
 
 /// The rows of a job whose destination has a `row_key`.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct RowsOfJob {
     pub fate: FateOfRows,
     /// It is empty until the job builds its file. For a file of a set, the counts are those of the whole set.
@@ -30,6 +31,10 @@ pub struct RowsOfJob {
     pub also_in: Vec<SharedRows>,
     #[serde(default)]
     pub owed: OwedByDelivery,
+    /// Its file was not delivered, or is a manifest that was refused, but other files of its set have arrived.
+    /// The partner may or may not have processed their rows.
+    #[serde(default)]
+    pub has_unconfirmed_rows: bool,
     /// A restore may have forgotten what has become of its rows since.
     #[serde(default)]
     pub is_before_loss: bool,

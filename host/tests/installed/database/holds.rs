@@ -5,6 +5,8 @@ use waybill_tests::nats::NatsServer;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 
+use crate::kept_files::set_faults::delivery_state;
+
 const DUMP: &str = "pg_dump --clean $DB >dump.sql";
 const RESTORE: &str = "psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql";
 const HELD: &str = "history_known=false";
@@ -206,6 +208,8 @@ async fn a_held_key_keeps_its_turn() -> anyhow::Result<()> {
     let _host = acme.host().await?;
     let job = acme.unsent("a").await?;
     acme.ok("waybill database restored --reason snapshot");
+    assert_eq!(delivery_state(&acme, &job), "unknown", "the restore may have erased a retry");
+    acme.run(&format!("waybill job watch {job}")).says(0, &["retry may be missing"]);
     let release = format!("waybill job release {job} --reason dropped");
     acme.run(&release).says(4, &["HistoryUnknown"]);
     acme.run(&format!("waybill partner serial acme --last 1 --renumber {job} --reason asked"))

@@ -136,3 +136,21 @@ async fn a_file_that_was_already_rebuilt_under_another_key_is_not_built_once_mor
     acme.run("waybill job retry june --reason again").says(4, &["NotReplaceable"]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn nobody_is_advised_to_repeat_data_that_a_script_has_sent_under_a_new_key() -> anyhow::Result<()> {
+    let acme = ApiHost::of(with_table(&[KEEPS], "approval = true").await?, "").await?;
+    let anna = acme.client("anna --role approver").environment();
+    acme.create("a");
+    refuse(&acme, &anna, "a").await?;
+    assert_eq!(delivery_state(&acme, "a"), "not_delivered");
+    acme.create("again");
+    approve(&acme, &anna, "again").await?;
+
+    let advice = || acme.ok("waybill job explain a --json").json()["recommended"]["command"].to_string();
+    assert!(advice().contains("job give-up"), "{}", advice());
+    acme.run("waybill job retry a --reason anyway").says(0, &["“again” had the same parameters"]);
+    acme.until("waybill job explain a", "the same content twice").await?;
+    assert!(advice().contains("job give-up"), "{}", advice());
+    Ok(())
+}

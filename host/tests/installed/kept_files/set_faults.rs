@@ -140,9 +140,8 @@ async fn a_set_whose_last_file_has_failed_does_not_tell_a_script_to_send_it_agai
     assert_eq!(delivery_state(&acme, "a"), "partial");
 
     acme.server.collect("/a-manifest.csv");
-    let retry = acme.replace("a", "--file-removed");
-    acme.becomes(&retry, "Completed").await?;
-    assert_eq!(delivery_state(&acme, &retry), "delivered");
+    acme.ok("waybill job retry a --file-removed --reason removed --wait --timeout 2min");
+    assert_eq!(delivery_state(&acme, "a"), "delivered");
     assert_eq!(publishes(&acme, "a")[..3], [1; 3]);
     Ok(())
 }

@@ -135,3 +135,32 @@ async fn a_number_that_comes_round_waits_for_its_name() -> anyhow::Result<()> {
     state("1").says(0, &["number 2."]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_acknowledgment_is_about_the_file_that_has_taken_the_number_of_a_refused_one() -> anyhow::Result<()> {
+    let answers = "acknowledgment = { name = '{final}.ack', accept = '^OK', refuse = '^NO', period_seconds = 600 }";
+    let acme = SftpPartner::new(&[KEEPS, answers]).await?;
+    acme.rule("acme", "scope = []\nserial = { first = 1 }");
+    acme.edit(MANIFEST, "name = \"{key}", "name = \"{serial}");
+    let _host = acme.host().await?;
+    for (key, name) in [("a", "/1.csv"), ("b", "/2.csv")] {
+        acme.delivered(key).await?;
+        acme.server.put(&format!("{name}.ack"), "NO")?;
+        acme.until(&format!("waybill job look {key}; waybill status"), &format!("Disputed: acme, {key}")).await?;
+    }
+    acme.explain("a").omits(&["partner serial"]);
+    acme.explain("b").says(0, &["remove this file and their answer", "partner serial acme --last 1"]);
+    acme.ok("waybill job give-up a --reason corrected; waybill job give-up b --reason corrected");
+
+    // Tidying up is no new evidence.
+    assert!(["/1.csv", "/1.csv.ack", "/2.csv", "/2.csv.ack"].iter().all(|name| acme.server.collect(name)));
+    acme.run("waybill job look a");
+    acme.ok("waybill partner serial acme --last 1 --reason gap");
+    acme.delivered("c").await?;
+    acme.server.put("/2.csv.ack", "OK")?;
+    acme.until("waybill job look c; waybill job explain c", "accepted").await?;
+    acme.ok("waybill doctor snooze database_settings --for 1d --reason tests");
+    acme.run("waybill status").says(0, &["Nothing needs attention"]);
+    assert_eq!((acme.publishes("2"), acme.count("events WHERE type = 'job.contradicted'")), (2, 2));
+    Ok(())
+}

@@ -180,3 +180,14 @@ async fn an_acceptance_that_fits_two_attempts_stops_a_third_before_or_during_its
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_retry_is_not_called_safe_after_the_same_job_was_created_again() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    let _host = acme.host().await?;
+    acme.unsent("a").await?;
+    acme.run("waybill job explain a").says(0, &["cannot arrive twice"]);
+    acme.delivered("again").await?;
+    acme.run("waybill job explain a").says(0, &["may already have this data"]).omits(&["cannot arrive twice"]);
+    Ok(())
+}

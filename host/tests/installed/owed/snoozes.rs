@@ -21,6 +21,10 @@ async fn a_snooze_clears_the_status_too_and_outlasts_a_change_of_wording() -> an
     acme.run("waybill status --tenant main").says(0, &[GREEN]);
     acme.ok("waybill doctor snooze query_fails --withdraw --reason now");
     acme.run("waybill status --tenant main").says(4, &["Query fails: acme"]);
+
+    acme.ok("waybill doctor snooze query_fails --for 30d --reason 'next week'");
+    acme.ok("waybill job create --tenant main --destination acme --key a");
+    acme.run("waybill doctor").says(4, &["PROBLEM query_fails"]);
     Ok(())
 }
 

@@ -38,7 +38,10 @@ async fn a_dismissal_returns_no_row_of_a_file_that_the_partner_says_they_have() 
     acme.ok(&format!("waybill job settle a --outcome not-delivered --anyway {DECIDED}"));
     acme.server.put("/a.csv.ack", "OK a")?;
     acme.until("waybill job look a; waybill job explain a", "Clear this up").await?;
+    acme.until("waybill status", "Disputed").await?;
+    acme.explain("a").omits(&["job create"]);
     acme.ok("waybill job dismiss a --reason seen");
+    assert_eq!(crate::kept_files::set_faults::delivery_state(&acme, "a"), "unknown", "a script would send it again");
     add(&acme, 3);
     assert_eq!(next_file(&acme, "b").await?, [3]);
     Ok(())

@@ -64,6 +64,8 @@ async fn giving_up_one_file_gives_up_the_set_and_resends_no_row_that_has_arrived
     acme.run("waybill partner balance acme").says(0, &["2 delivered", "2 unconfirmed"]);
     acme.until("waybill status", "Nothing needs attention").await?;
 
+    acme.explain("a").says(0, &["are unconfirmed", "--rows all-owed"]).omits(&["None of its rows"]);
+
     // The partner says only now that they have discarded the first file.
     acme.ok("waybill job give-up a --rows all-owed --reason discarded");
     acme.delivered("c").await?;
@@ -76,7 +78,7 @@ async fn a_set_whose_rows_were_all_sent_again_can_no_longer_be_completed() -> an
     let acme = ApiHost::of(with_manifest("once", "").await?, "").await?;
     stopped_at(&acme, "/a-manifest.csv").await?;
     acme.admin.get("/jobs/a").is(200, &["all_owed"]);
-    acme.run("waybill job give-up a --reason broken").says(4, &["RowsOwed", "a-1.csv, a-2.csv"]);
+    acme.run("waybill job give-up a --reason broken").says(4, &["RowsOwed", "a-1.csv, a-2.csv"]).omits(&["0 rows"]);
     let give_up = "waybill job give-up a --rows all-owed --reason discarded --json";
     acme.run(&format!("{} {give_up}", acme.client("otto --role operator").environment())).says(4, &["replacer"]);
     assert_eq!(acme.ok(give_up).json()["plan"]["sent"]["sums"][0]["amount"], "40");
@@ -115,4 +117,44 @@ async fn the_advice_for_a_canceled_set_asks_about_its_rows_and_unblocks_later_jo
     acme.becomes(&later, "Completed").await?;
     assert_eq!([ids(&acme, "a-1"), ids(&acme, "b-1")], [[1, 2], [3, 4]]);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_open_set_cannot_be_completed_once_a_later_set_has_one_of_its_rows() -> anyhow::Result<()> {
+    let acme = with_manifest("changes", "").await?;
+    let _host = acme.host().await?;
+    stopped_at(&acme, "/a-manifest.csv").await?;
+    acme.ok("waybill row resend acme 1 --reason urgent");
+    sql(&acme, "UPDATE source.payments SET amount = 11 WHERE id = 1");
+    acme.delivered("b").await?;
+    acme.run("waybill job retry a --reason again --file-removed").says(4, &["NotReplaceable"]);
+    acme.explain("a").says(0, &["waybill job give-up"]).omits(&["waybill job retry"]);
+
+    acme.ok("waybill job give-up a --rows all-owed --reason discarded");
+    acme.delivered("c").await?;
+    assert_eq!(lines(&acme, "b-1"), ["1,11"]);
+    assert_eq!(([ids(&acme, "c-1"), ids(&acme, "c-2")].concat(), acme.publishes("a-manifest")), (vec![2, 3, 4], 0));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_rows_of_a_set_whose_manifest_was_refused_are_not_lost() -> anyhow::Result<()> {
+    let acme = with_manifest("once", "").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.ok("waybill answer add --job a --result refused --reason malformed");
+    acme.until("waybill status", "Disputed").await?;
+    acme.run("waybill partner balance acme").says(0, &["4 unconfirmed", "0 delivered"]);
+    for verb in ["give-up", "dismiss"] {
+        acme.run(&format!("waybill job {verb} a --reason refused")).says(4, &["Settle that file"]);
+    }
+
+    let story = acme.ok("waybill job explain a --json").json();
+    let advised = story["recommended"]["command"].as_str().expect("there is advice");
+    acme.ok(&advised.replace("WHY", "advised").replace("WHERE", "mail").replace("YOU", "rosa"));
+    acme.run("waybill job give-up a --reason refused").says(4, &["a-1.csv, a-2.csv", "all-owed"]);
+    acme.ok("waybill job give-up a --rows all-owed --reason discarded");
+    acme.delivered("b").await?;
+    assert_eq!([ids(&acme, "b-1"), ids(&acme, "b-2")], [[1, 2], [3, 4]]);
+    acme.until("waybill status", "Nothing needs attention").await.map(drop)
 }

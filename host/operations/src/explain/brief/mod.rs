@@ -91,13 +91,15 @@ pub(super) fn way_out(record: &Record) -> Option<Action> {
     let (job, status) = ((&record.job).into(), record.job.status);
     let awaits_approval = status == Status::Queued && record.conditions.file_to_approve().is_some();
     let has_held_rows = record.was_not_approved() && record.has_undecided_rows();
-    ((awaits_approval || has_held_rows || record.needs_person()) && !record.held).then(|| {
-        if record.is_only_a_problem() {
-            Action::Dismiss(job)
-        } else {
-            Action::GiveUp { job, has_rows: record.withholds_rows() }
-        }
-    })
+    ((awaits_approval || has_held_rows || record.needs_person()) && !record.held && !record.is_refused_manifest()).then(
+        || {
+            if record.is_only_a_problem() {
+                Action::Dismiss(job)
+            } else {
+                Action::GiveUp { job, has_rows: record.withholds_rows() }
+            }
+        },
+    )
 }
 
 pub(super) fn dismissal(record: &Record) -> Option<String> {
@@ -155,7 +157,7 @@ fn answered(record: &Record, file: &FileName) -> Option<String> {
 }
 
 fn recorded_beside_an_answer(record: &Record) -> &'static str {
-    match record.delivery().state {
+    match record.recorded_state() {
         DeliveryState::Unknown => "The outcome stays unknown until someone settles it.",
         DeliveryState::Found => "A retry found that the partner already had the file, and sent nothing.",
         DeliveryState::Delivered
@@ -238,7 +240,7 @@ fn reasons(record: &Record) -> Vec<String> {
 
 /// What the other jobs of the key and a standing order add.
 fn other_jobs(record: &Record) -> Vec<String> {
-    let (job, deciding, delivery) = (&record.job, record.deciding_job(), record.delivery());
+    let (job, deciding, state) = (&record.job, record.deciding_job(), record.recorded_state());
     let cause_of = |job: &Job| cause(job, record.family.events(job.id)).filter(|_| record.purged_at.is_none());
     let mut notes = Vec::new();
     if deciding.id != job.id {
@@ -259,7 +261,7 @@ fn other_jobs(record: &Record) -> Vec<String> {
         });
         notes.extend(cause_of(job));
     } else if let Some(latest) = record.family.jobs().first().filter(|latest| latest.id != job.id)
-        && delivery.state.has_ended_undelivered()
+        && state.has_ended_undelivered()
     {
         let says = match cause_of(latest) {
             Some(cause) if Some(&cause) == cause_of(job).as_ref() => "ended in the same way.".to_owned(),
@@ -272,14 +274,12 @@ fn other_jobs(record: &Record) -> Vec<String> {
         notes.push("This job is a retry, and it also failed.".to_owned());
     }
     let third = |other: &&Job| other.id != job.id && other.id != deciding.id;
-    if delivery.state == DeliveryState::UnderWay
+    if state == DeliveryState::UnderWay
         && record.family.jobs().iter().filter(third).any(|other| other.status == Status::OutcomeUnknown)
     {
         notes.push("An earlier job for this delivery may have delivered the file already.".to_owned());
     }
-    if delivery.state == DeliveryState::Unknown
-        && record.family.jobs().iter().any(|other| record.family.found_the_file(other))
-    {
+    if state == DeliveryState::Unknown && record.family.jobs().iter().any(|other| record.family.found_the_file(other)) {
         notes.push("A retry found that the partner has the file.".to_owned());
     }
     let mut answers = record.family.jobs().iter().filter(|other| other.id != deciding.id);
@@ -287,8 +287,8 @@ fn other_jobs(record: &Record) -> Vec<String> {
         notes
             .push("The partner's answer contradicts the recorded outcome of another job for this delivery.".to_owned());
     }
-    if delivery.state.is_undelivered_so_far() {
-        notes.extend(delivery.sentence.as_deref().map(without_commands));
+    if state.is_undelivered_so_far() {
+        notes.extend(record.delivery().sentence.as_deref().map(without_commands));
     }
     notes
 }

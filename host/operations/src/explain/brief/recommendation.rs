@@ -124,7 +124,7 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         return Some((file_set::PARTLY_DELIVERED.to_owned(), give_up));
     }
     let see_deciding = |advice: &str| Some((advice.to_owned(), Some(Action::Explain(deciding.into()))));
-    match (record.delivery().state, deciding.id == job.id) {
+    match (record.recorded_state(), deciding.id == job.id) {
         (DeliveryState::AwaitsStandingOrder, _) => {
             return Some((
                 "Wait for the automatic retry. Do not send it another way: they could get it twice.".to_owned(),
@@ -173,6 +173,10 @@ fn after_an_answer(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         AnswerKind::Refused if record.rows.is_some() => steps.create(
             "Correct the data and mark this job's rows for resending, or they may be left out as already sent. Then \
              create a job with a new delivery key.",
+        ),
+        AnswerKind::Refused if record.conditions.set.is_some() => steps.create(
+            "Ask the partner whether they process or discard the other files of this set. A new job sends all of them \
+             again, so create one only if they discard them.",
         ),
         AnswerKind::Refused => steps.create("Correct the data, then create a job with a new delivery key."),
         AnswerKind::Duplicate | AnswerKind::OtherContent => {
@@ -231,7 +235,7 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         let advice = "See the job whose file the partner has accepted in part. Do not send the file again.";
         return Some((advice.to_owned(), Some(Action::Explain(other.into()))));
     }
-    if record.delivery().state == DeliveryState::Found {
+    if record.recorded_state() == DeliveryState::Found {
         return after_an_answer(record, steps).or_else(|| {
             let earlier = record.family.arrivals().next().unwrap_or(record.family.original(job));
             let advice = "Ask the partner whether they have the file, then settle the job that sent it.";
@@ -276,7 +280,7 @@ fn replace(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
          never be sent again."
             .to_owned()
     } else {
-        match record.risk_of_replacing {
+        match record.risk_of_replacing.map(str::to_owned).or(record.family.note_on_later_delivery(&record.conditions)) {
             None => {
                 "Fix the cause, then retry. The partner did not receive the file, so it cannot arrive twice.".to_owned()
             }
@@ -300,7 +304,10 @@ fn canceled(record: &Record) -> Option<Advice> {
         see("See the latest job of this delivery.", latest.id)
     } else if record.was_not_approved() && record.needs_person() {
         let advice = "Correct the data, then retry. The file is rebuilt, and needs a new approval.";
-        Some((advice.to_owned(), Some(Action::Retry(job.into()))))
+        Some(match record.family.note_on_later_delivery(conditions) {
+            Some(note) => (format!("{note} If they do, give this one up. Otherwise retry it."), super::way_out(record)),
+            None => (advice.to_owned(), Some(Action::Retry(job.into()))),
+        })
     } else if record.needs_person() {
         let advice = "This file cannot be rebuilt. If a corrected one is needed, send it as a new delivery. Then give \
              this one up.";

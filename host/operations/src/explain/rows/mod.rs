@@ -80,12 +80,19 @@ fn with_own_rows(rows: &RowsOfJob) -> impl Iterator<Item = &RowsOfQuery> {
 
 /// True if nothing of the delivery has arrived or is under way, and no restore may have hidden that.
 fn is_undelivered(record: &Record) -> bool {
-    record.delivery().state.is_undelivered_so_far() && !record.may_have_been_replaced
+    record.recorded_state().is_undelivered_so_far() && !record.may_have_been_replaced
 }
 
 fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
     if !record.withholds_rows() || record.held {
         return None;
+    }
+    if rows.has_unconfirmed_rows && rows.fate == FateOfRows::Returned {
+        return Some(
+            "The rows in the delivered files of this set are unconfirmed, and are not sent again. If the partner \
+             discards an incomplete set, give it up with `--rows all-owed`."
+                .to_owned(),
+        );
     }
     if let Some(later) = later_delivery(record) {
         return Some(format!(
@@ -142,7 +149,7 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
 fn later_delivery(record: &Record) -> Option<&LaterDelivery> {
     let rows = record.rows.as_ref().filter(|rows| rows.fate == FateOfRows::Returned && !rows.depends_on_period)?;
     let is_made_up_for = record.withholds_rows()
-        && rows.owed.state == Some(FileState::RowsSettled)
+        && record.state_with_rows() == Some(FileState::RowsSettled)
         && is_undelivered(record)
         && with_own_rows(rows).all(|one| one.followed_by.is_some());
     with_own_rows(rows).next()?.followed_by.as_ref().filter(|_| is_made_up_for)
@@ -151,8 +158,10 @@ fn later_delivery(record: &Record) -> Option<&LaterDelivery> {
 /// The delivery that followed a build which broke off. Without a watermark it proves nothing, because the query may select
 /// by today's date.
 pub(super) fn delivery_after_broken_build(record: &Record) -> Option<&LaterDelivery> {
-    let rows =
-        record.rows.as_ref().filter(|rows| rows.owed.state == Some(FileState::Failed) && !rows.depends_on_period)?;
+    let rows = record
+        .rows
+        .as_ref()
+        .filter(|rows| record.state_with_rows() == Some(FileState::Failed) && !rows.depends_on_period)?;
     let is_followed = is_undelivered(record)
         && !record.holds_up()
         && !rows.owed.is_known

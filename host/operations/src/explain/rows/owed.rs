@@ -6,8 +6,9 @@ use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::{FateOfRows, OwedByDelivery, RowsOfJob};
 use waybill_store::rows::owed::WhyOwed;
 
-use crate::action::Action;
+use crate::action::{Action, Outcome};
 use crate::explain::Record;
+use crate::explain::file_set::REFUSED_MANIFEST;
 use crate::explain::partly_accepted;
 use crate::explain::partner_side::AnswerKind;
 use crate::explain::step::Step;
@@ -25,12 +26,12 @@ impl Record {
     }
 
     pub(crate) fn state_with_rows(&self) -> Option<FileState> {
-        self.rows.as_ref().and_then(|rows| rows.owed.state)
+        self.rows.as_ref().map(|_| self.family.facts().file_state())
     }
 
     /// True if its file did not bring its rows, and none of them is owed any more.
     pub(crate) fn has_settled_rows(&self) -> bool {
-        self.rows.as_ref().is_some_and(|rows| match rows.owed.state {
+        self.rows.as_ref().is_some_and(|rows| match self.state_with_rows() {
             Some(FileState::Canceled | FileState::Dismissed) => {
                 rows.fate == FateOfRows::Returned
                     && rows.owed.counts.is_empty()
@@ -43,6 +44,13 @@ impl Record {
 
     pub(crate) fn is_refused(&self) -> bool {
         self.partner.answer.as_ref().is_some_and(|answer| answer.kind == AnswerKind::Refused)
+    }
+
+    /// True if the partner has refused this last file of a set, which leaves the rows in its other files unconfirmed.
+    pub(crate) fn is_refused_manifest(&self) -> bool {
+        self.job.status == Status::Completed
+            && self.withholds_rows()
+            && self.rows.as_ref().is_some_and(|rows| rows.has_unconfirmed_rows)
     }
 
     pub(crate) fn was_accepted(&self) -> bool {
@@ -155,6 +163,10 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
             "Answer the question about the ledger. The partner's details show what changed.",
         ));
     }
+    if record.is_refused_manifest() {
+        let (attempt, to) = (job.attempt, Outcome::NotDelivered);
+        return Some(Step::new(Action::Correct { job: job.into(), attempt, to, is_refused: true }, REFUSED_MANIFEST));
+    }
     if let Some(step) = step_of_piece(record) {
         return Some(step);
     }
@@ -182,7 +194,7 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
         || has(WhyOwed::Bad)
         || rows.depends_on_period
         || record.holds_up());
-    match rows.owed.state? {
+    match record.state_with_rows()? {
         FileState::RowsToFollow | FileState::Rejected
             if record.was_not_approved() && has(WhyOwed::OnItsWay) && !has(WhyOwed::Due) && !has(WhyOwed::Held) =>
         {

@@ -1,0 +1,68 @@
+-- Guards and lists need a delivery's state inside their statements, so these functions repeat the rule of
+-- host/rules/src/status/file_facts.rs. A test compares the two over all facts (tests/suite/functions/states.rs).
+
+CREATE FUNCTION state_of_file(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    progress text := facts ->> 'progress';
+    ending text := facts ->> 'ending';
+    is_given_up boolean := facts -> 'is_given_up';
+    is_late boolean := facts -> 'is_late';
+    is_owed boolean := facts -> 'is_owed';
+    set_has_begun boolean := facts -> 'set_has_begun';
+BEGIN
+    RETURN CASE
+        WHEN facts ->> 'objection' = 'to_rows' THEN 'rows_refused'
+        WHEN facts ->> 'objection' IS NOT NULL THEN 'contradicted'
+        WHEN progress = 'unknown' THEN 'unknown'
+        WHEN progress = 'under_way' THEN CASE
+            WHEN facts @> '{"is_manual_retry": true}' THEN 'replacing'
+            WHEN is_late AND NOT is_given_up THEN 'overdue'
+            WHEN facts @> '{"is_queued": true}' THEN 'waiting'
+            ELSE 'sending'
+        END
+        WHEN is_given_up THEN 'dismissed'
+        WHEN progress = 'delivered' THEN 'delivered'
+        WHEN facts @> '{"replaces_file_with_rows": true}' THEN 'rejected'
+        WHEN progress = 'empty' THEN 'nothing_to_send'
+        WHEN facts @> '{"is_run": true}'
+            AND ending NOT IN ('canceled', 'refused_by_approver')
+            AND (ending = 'pieces_missing' OR NOT is_owed) THEN 'dismissed'
+        WHEN NOT set_has_begun
+            AND (
+                facts @> '{"is_superseded": true}'
+                OR (ending <> 'refused_by_approver' AND (ending = 'canceled' OR NOT is_owed))
+            ) THEN 'canceled'
+        WHEN ending IN ('rejected', 'pieces_missing', 'refused_by_approver') THEN 'rejected'
+        WHEN ending = 'awaits_automatic_retry' THEN CASE WHEN is_late THEN 'overdue' ELSE 'waiting' END
+        ELSE 'failed'
+    END;
+END $$;
+COMMENT ON FUNCTION state_of_file IS 'The state of a file or set, whatever has become of its rows since.';
+
+CREATE FUNCTION state_of_delivery(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    of_file text := public.state_of_file(facts);
+    of_rows text := coalesce(facts ->> 'rows', 'none_owed');
+BEGIN
+    RETURN CASE
+        WHEN of_file IN ('failed', 'rejected') THEN CASE
+            WHEN of_rows = 'made_up_for' THEN 'rows_settled'
+            WHEN of_file = 'failed' AND facts @> '{"run_sends_rows": true}' THEN 'rows_to_follow'
+            ELSE of_file
+        END
+        WHEN of_file NOT IN ('delivered', 'nothing_to_send', 'canceled', 'dismissed')
+            AND facts ->> 'objection' IS DISTINCT FROM 'to_released_file' THEN of_file
+        WHEN of_rows = 'need_person' THEN 'rows_owed'
+        WHEN of_rows = 'owed' THEN 'rows_to_follow'
+        WHEN of_file = 'contradicted' THEN 'rows_settled'
+        WHEN of_file IN ('canceled', 'dismissed') AND facts @> '{"pieces_owe_rows": true}' THEN 'rows_to_follow'
+        ELSE of_file
+    END;
+END $$;
+COMMENT ON FUNCTION state_of_delivery IS 'The state of a delivery, which also considers the rows that it owes.';
+
+CREATE FUNCTION state_needs_person(state text) RETURNS boolean LANGUAGE sql IMMUTABLE
+RETURN state IN (
+    'contradicted', 'rows_refused', 'rows_owed', 'unknown', 'failed', 'rejected', 'replacing', 'overdue', 'missing'
+);
+COMMENT ON FUNCTION state_needs_person IS 'True if a delivery in this state needs attention.';
