@@ -27,7 +27,7 @@ use self::schedules::SchedulesAndVersions;
 pub use self::storage::DATABASE_DISK_ADVICE;
 use crate::error::OperationError;
 use crate::owed::snoozes::Snoozes;
-use crate::owed::{attention, conditions, kinds, open_concerns};
+use crate::owed::{attention, kinds};
 use crate::waiting;
 use crate::words::counted;
 
@@ -75,8 +75,7 @@ impl Examination {
             hosts,
             concerns: [
                 attention::as_concerns(&problems.listed),
-                open_concerns::read(pool, None, None, None).await?,
-                conditions::concerns(pool, None, None).await?,
+                attention::concerns_with_snoozed(pool, None, None, None).await?,
             ]
             .concat(),
             problems,

@@ -110,7 +110,7 @@ def why_green_is_wrong(importer: Importer) -> str | None:
 
 
 def check_states(importer: Importer) -> None:
-    """The code for scripts and the state in the lists are derived apart, and each must agree with the partner's folder."""
+    """The code for scripts and the state in the lists must each agree with the partner's folder."""
     for key in list(importer.keys.values())[-RECENT_DELIVERIES:]:
         job = importer.get(f"/v1/jobs/{people.jobs_of(importer, key)[0]['job']}")
         for_scripts, in_lists = job["delivery"]["state"], job.get("file_state")

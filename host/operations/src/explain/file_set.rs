@@ -24,7 +24,7 @@ pub(super) const CANNOT_BE_COMPLETED: &str = "Ask the partner to discard the fil
 
 /// The same for a set with a ledger, where a new job leaves out the rows that have arrived.
 pub(super) const REST_CAN_FOLLOW: &str = "This set cannot be completed. Ask the partner whether they process or \
-     discard the files that have arrived. Then give the set up, with only the other rows owed, or with all rows owed.";
+     discard the files that have arrived. Then give the set up, with only the other rows owed, or with all rows (`--rows all-owed`).";
 
 /// The advice if the partner has refused the last file of a set with a ledger, and that file has no rows.
 pub(crate) const REFUSED_MANIFEST: &str = "The partner refused the last file of this set, so they may have discarded \

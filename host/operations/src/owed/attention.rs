@@ -94,9 +94,20 @@ async fn concerns_of(
     let snoozes = Snoozes::read(pool).await?;
     // Snoozed concerns must not crowd the others out of the list.
     let most = u16::try_from(snoozes.most_of_a_check()).ok().and_then(|snoozed| snoozed.checked_add(MOST_OF_A_STATE));
-    let mut all = open_concerns::read(pool, tenants, destinations, most).await?;
-    all.extend(conditions::concerns(pool, tenants, destinations).await?);
+    let mut all = concerns_with_snoozed(pool, tenants, destinations, most).await?;
     all.retain(|one| !snoozes.covers(one));
+    Ok(all)
+}
+
+/// The status, the doctor, the metrics and the notifications all begin with this list.
+pub(crate) async fn concerns_with_snoozed(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destinations: Option<&[Uuid]>,
+    most_of_a_kind: Option<u16>,
+) -> Result<Vec<Concern>, StoreError> {
+    let mut all = open_concerns::read(pool, tenants, destinations, most_of_a_kind).await?;
+    all.extend(conditions::concerns(pool, tenants, destinations).await?);
     Ok(all)
 }
 

@@ -7,7 +7,7 @@ pub mod dismiss;
 pub mod inbox;
 pub mod kinds;
 pub mod last_days;
-pub(crate) mod open_concerns;
+mod open_concerns;
 pub(crate) mod snoozes;
 pub mod states;
 pub mod watcher;

@@ -128,7 +128,7 @@ async fn an_open_set_cannot_be_completed_once_a_later_set_has_one_of_its_rows() 
     sql(&acme, "UPDATE source.payments SET amount = 11 WHERE id = 1");
     acme.delivered("b").await?;
     acme.run("waybill job retry a --reason again --file-removed").says(4, &["NotReplaceable"]);
-    acme.explain("a").says(0, &["waybill job give-up"]).omits(&["waybill job retry"]);
+    acme.run("waybill job explain a").says(0, &["cannot be completed", "all-owed"]).omits(&["waybill job retry"]);
 
     acme.ok("waybill job give-up a --rows all-owed --reason discarded");
     acme.delivered("c").await?;

@@ -246,7 +246,12 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         let advice = "Ask the partner where the existing file came from. If it is safe to overwrite, adopt it.";
         return Some((advice.to_owned(), step.action));
     }
-    if job.failure_reason == Some(FailureReason::FinalNameOccupied) && record.family.adopted_file().is_none() {
+    let has_begun = record.conditions.set.as_ref().is_some_and(|set| set.has_begun);
+    let is_beyond_repair = has_begun && record.conditions.bars_replacement().is_some();
+    if job.failure_reason == Some(FailureReason::FinalNameOccupied)
+        && record.family.adopted_file().is_none()
+        && !is_beyond_repair
+    {
         let is_ours = cause::has_name_of_another_delivery(job, record.family.events(job.id));
         let anew = steps.advise(cause::GIVE_ANOTHER_NAME, |action| is_ours && matches!(action, Action::Create { .. }));
         return anew.or_else(|| steps.first());
@@ -264,7 +269,6 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
              return them, then retry.";
         return Some((advice.to_owned(), Some(Action::GiveUp { job: job.into(), has_rows: true })));
     }
-    let has_begun = record.conditions.set.as_ref().is_some_and(|set| set.has_begun);
     Some(replace(record, steps).unwrap_or_else(|| match (has_begun, record.withholds_rows()) {
         (true, true) => (file_set::REST_CAN_FOLLOW.to_owned(), super::way_out(record)),
         (true, false) => steps.create(file_set::CANNOT_BE_COMPLETED),

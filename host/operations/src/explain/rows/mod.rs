@@ -127,6 +127,14 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
             "This piece's rows are left out of other files. A retry, if possible, sends the identical file. To send \
              corrected rows in the next run, give the piece up and keep its rows owed."
         }
+        FateOfRows::Pending
+            if in_set.is_some()
+                && record.job.status == Status::Failed
+                && record.conditions.bars_replacement().is_some() =>
+        {
+            "This set's rows are left out of other files until it is given up, except those that were marked for \
+             resending."
+        }
         FateOfRows::Pending if has_rows && in_set.is_some() => {
             "This set's rows, and newer versions of them, are left out of other files until the set is completed or \
              given up."
