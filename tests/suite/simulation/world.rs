@@ -200,7 +200,7 @@ impl World {
         self.db.answer_by(|id| says[&id].0, Some(job), &results).await?;
         if says.contains_key(&0) {
             // The reconciler announces that after its next look.
-            self.db.ask(&format!("announce_contradiction('{job}', 'refused')")).await?;
+            self.db.ask(&format!("announce_contradiction('{job}', 'refused', false)")).await?;
         }
         Ok(())
     }
