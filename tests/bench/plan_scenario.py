@@ -249,6 +249,23 @@ def pieces(partner: Partner) -> Iterator[str]:
     partner.export(None)
 
 
+def incomplete_sets(partner: Partner) -> Iterator[str]:
+    yield "a set stops before its manifest"
+    keys = partner.add()
+    partner.occupy_next_name("-manifest")
+    first = partner.export(partner.size, "Failed")
+    partner.look_at(first, keys)
+
+    yield "half of its unconfirmed rows go into a later set"
+    decide("row", "resend", partner.name, "--keys", key_file(keys[::2]))
+    partner.export(len(keys[::2]))
+    partner.look_at(first, keys)
+
+    yield "it is given up, and the other half follows"
+    decide("job", "give-up", first, "--rows", "all-owed")
+    partner.export(len(keys[1::2]))
+
+
 def readers(name: str, terms: str = "") -> str:
     return READER.format(name=f"answers/status-{name}", terms=terms) + READER.format(
         name=f"answers/return-{name}", terms=f'{terms}\nreturns = true\nsilence = "accepted"'
@@ -259,6 +276,8 @@ BY_LABEL = WHOLE_FILE + TEMPLATE + readers("*", 'rows_by = "label"')
 UNSEEN = "limits.read_back_mib = 0\n" + WHOLE_FILE
 KEEP_FILES = 'keep_files = "1d"'
 IN_PIECES = f'[[member]]\nname = "{{key}}.csv"\nquery = "rows"\npieces = {{ rows = {PIECE_ROWS} }}\n'
+WITH_MANIFEST = """[[member]]\nname = "{key}.csv"\nquery = "rows"
+[[member]]\nname = "{key}-manifest.csv"\nlist = { line = "{name}" }\n"""
 CAMT_READER = '[answers]\nbuiltin = "camt054"\nname = "answers/*"\nperiod_seconds = 1\nevery_seconds = 86400\n'
 RETURN = """<Ntry><Amt>12.50</Amt><CdtDbtInd>CRDT</CdtDbtInd><NtryDtls><TxDtls>
 <Refs><InstrId>{other}</InstrId><EndToEndId>{key}</EndToEndId></Refs><RtrInf/></TxDtls></NtryDtls></Ntry>"""
@@ -278,4 +297,5 @@ STORIES: dict[str, tuple[Story, Terms]] = {
     "by-hand": (answers_by_hand, Terms(manifest=WHOLE_FILE + readers("{key}.*"))),
     "corrected": (corrected_reader, Terms(manifest=WHOLE_FILE + CAMT_READER)),
     "pieces": (pieces, Terms(manifest=IN_PIECES)),
+    "sets": (incomplete_sets, Terms(send="changes", manifest=WITH_MANIFEST)),
 }
