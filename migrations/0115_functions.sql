@@ -1692,6 +1692,28 @@ END $$;
 COMMENT ON FUNCTION purge_piece_value IS 'Removes a piece''s value from the rows that outlast its history.';
 REVOKE ALL ON FUNCTION purge_piece_value FROM PUBLIC;
 
+CREATE OR REPLACE FUNCTION rows_to_purge(of_record integer) RETURNS TABLE (batch bigint, chunk integer)
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+DECLARE
+    one row_batches;
+BEGIN
+    FOR one IN
+        SELECT *
+        FROM row_batches AS own
+        WHERE record_id = of_record AND (is_open OR (SELECT true FROM row_entries WHERE batch_id = own.id LIMIT 1))
+        ORDER BY id
+    LOOP
+        -- If a newer entry of a row went before an older one, the older version would count as the last one sent.
+        EXIT WHEN NOT may_purge_rows(one);
+        RETURN QUERY
+        SELECT one.id, generate_series(0, (SELECT max(position >> 14) FROM row_entries WHERE batch_id = one.id));
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION rows_to_purge IS
+    'The entries that a purge removes, oldest first, in chunks of at most 16,384. It stops at the first batch that '
+    'must stay.';
+REVOKE ALL ON FUNCTION rows_to_purge FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION standing_of_rows(keys uuid[])
 RETURNS TABLE (place bigint, standing text, digest bigint, built_at timestamptz, job uuid)
 LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' SET enable_seqscan = off AS $$
@@ -1718,14 +1740,8 @@ BEGIN
                        answers.counts_disagree OR answers.refused_groups > 0 OR answers.refused_rows = 0
                    ) AS has_unnamed_refusals,
                CASE
-                   WHEN answers.result IN ('partly_accepted', 'refused') THEN EXISTS (
-                       SELECT FROM problems
-                       WHERE tenant_id = (carrier.job).tenant_id
-                         AND delivery_key = owed_key(carrier.job)
-                         AND closed_as = 'dismissed'
-                         AND state IN ('rows_refused', 'contradicted')
-                         AND problems.raised_at >= answers.raised_at
-                   )
+                   WHEN answers.result IN ('partly_accepted', 'refused')
+                       THEN refusals_are_written_off((carrier.job).id)
                END AS is_given_up,
                CASE
                    WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
@@ -2692,6 +2708,67 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION open_problem IS 'Opens a problem for the delivery that an event is about, unless one is open.';
+
+CREATE OR REPLACE FUNCTION refusals_are_written_off(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM job_answers AS answers
+        JOIN export_jobs AS job ON job.id = answers.job_id,
+            LATERAL (
+                SELECT * FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) OFFSET 0
+            ) AS problem
+        WHERE answers.job_id = of_job
+          AND problem.closed_as = 'dismissed'
+          AND problem.raised_at >= answers.raised_at
+          AND CASE answers.result
+              WHEN 'partly_accepted' THEN problem.state = 'rows_refused'
+              WHEN 'refused' THEN problem.state = 'contradicted' AND job.status = 'Completed' AND EXISTS (
+                  SELECT FROM events
+                  WHERE job_id = of_job
+                    AND type = 'job.contradicted'
+                    AND detail ->> 'status' = 'Completed'
+                    AND recorded_at <= problem.raised_at
+              )
+          END
+    );
+END $$;
+COMMENT ON FUNCTION refusals_are_written_off IS
+    'True if a person has written off everything that the partner''s answers have refused of a job''s file.';
+REVOKE ALL ON FUNCTION refusals_are_written_off FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION has_open_refusals(of_job uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM job_answers AS standing
+        JOIN export_jobs AS job ON job.id = standing.job_id
+        WHERE standing.job_id = of_job
+          AND standing.result = 'partly_accepted'
+          AND NOT refusals_are_written_off(standing.job_id)
+          AND (
+              standing.is_disputed
+              OR standing.disputed_rows > 0
+              -- Any row may be among those that the partner has not named.
+              OR (
+                  (standing.refused_groups > 0 OR standing.refused_rows = 0 OR standing.counts_disagree)
+                  AND (
+                      SELECT bool_or(is_current OR NOT withholds_rows(batch.record_id))
+                      FROM rows_carried_by(job) AS one
+                      JOIN row_batches AS batch ON batch.id = one.batch_id
+                      JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
+                  ) IS NOT FALSE
+              )
+              OR has_unreleased_returns(job)
+              OR EXISTS (SELECT FROM refused_rows_on_record(of_job) WHERE coalesce(is_current, true))
+          )
+    );
+END $$;
+COMMENT ON FUNCTION has_open_refusals IS
+    'True of a partly accepted job until a person has dismissed the problem, or nothing is disputed and each refused '
+    'row was released or has left again.';
+REVOKE ALL ON FUNCTION has_open_refusals FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION open_attempts(tenant uuid, key text)
     RETURNS TABLE (job_id uuid, attempt_id uuid, status text, publish_intended_at timestamptz) LANGUAGE sql STABLE

@@ -35,8 +35,9 @@ COMMENT ON FUNCTION may_purge_rows IS
     'True if a batch is settled and older than keep_rows, and no file with its rows is kept.';
 REVOKE ALL ON FUNCTION may_purge_rows FROM PUBLIC;
 
+-- A plan that was made for a few large batches would read the whole ledger again for each batch.
 CREATE FUNCTION rows_to_purge(of_record integer) RETURNS TABLE (batch bigint, chunk integer)
-LANGUAGE plpgsql STABLE AS $$
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     one row_batches;
 BEGIN

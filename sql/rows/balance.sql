@@ -27,14 +27,8 @@ BEGIN
                        answers.counts_disagree OR answers.refused_groups > 0 OR answers.refused_rows = 0
                    ) AS has_unnamed_refusals,
                CASE
-                   WHEN answers.result IN ('partly_accepted', 'refused') THEN EXISTS (
-                       SELECT FROM problems
-                       WHERE tenant_id = (carrier.job).tenant_id
-                         AND delivery_key = owed_key(carrier.job)
-                         AND closed_as = 'dismissed'
-                         AND state IN ('rows_refused', 'contradicted')
-                         AND problems.raised_at >= answers.raised_at
-                   )
+                   WHEN answers.result IN ('partly_accepted', 'refused')
+                       THEN refusals_are_written_off((carrier.job).id)
                END AS is_given_up,
                CASE
                    WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END

@@ -37,6 +37,36 @@ COMMENT ON FUNCTION refusals_given_up_at IS
     'A person has written off the rows of a job that were refused by this time.';
 REVOKE ALL ON FUNCTION refusals_given_up_at FROM PUBLIC;
 
+-- The files of a set share one problem. Its dismissal decides only about the refusals that it listed at that time, and
+-- a refused file is not listed until it is recorded as delivered. Otherwise rows that no plan has named would show as
+-- written off, and someone could pay them by hand before a retry sends them too.
+CREATE FUNCTION refusals_are_written_off(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM job_answers AS answers
+        JOIN export_jobs AS job ON job.id = answers.job_id,
+            LATERAL (
+                SELECT * FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) OFFSET 0
+            ) AS problem
+        WHERE answers.job_id = of_job
+          AND problem.closed_as = 'dismissed'
+          AND problem.raised_at >= answers.raised_at
+          AND CASE answers.result
+              WHEN 'partly_accepted' THEN problem.state = 'rows_refused'
+              WHEN 'refused' THEN problem.state = 'contradicted' AND job.status = 'Completed' AND EXISTS (
+                  SELECT FROM events
+                  WHERE job_id = of_job
+                    AND type = 'job.contradicted'
+                    AND detail ->> 'status' = 'Completed'
+                    AND recorded_at <= problem.raised_at
+              )
+          END
+    );
+END $$;
+COMMENT ON FUNCTION refusals_are_written_off IS
+    'True if a person has written off everything that the partner''s answers have refused of a job''s file.';
+REVOKE ALL ON FUNCTION refusals_are_written_off FROM PUBLIC;
+
 CREATE FUNCTION written_off_parts(of_job uuid) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
     given_up timestamptz := refusals_given_up_at(of_job);
@@ -141,14 +171,7 @@ BEGIN
         JOIN export_jobs AS job ON job.id = standing.job_id
         WHERE standing.job_id = of_job
           AND standing.result = 'partly_accepted'
-          AND NOT EXISTS (
-              SELECT FROM problems
-              WHERE tenant_id = job.tenant_id
-                AND delivery_key = owed_key(job)
-                AND closed_as = 'dismissed'
-                AND state = 'rows_refused'
-                AND problems.raised_at >= standing.raised_at
-          )
+          AND NOT refusals_are_written_off(standing.job_id)
           AND (
               standing.is_disputed
               OR standing.disputed_rows > 0

@@ -37,6 +37,9 @@ pub async fn undecided_rows(pool: &Pool, job: &Job) -> Result<Option<Message>, O
         return Ok(Some(Message::new(REFUSED_MANIFEST).see(Action::Explain(job.into()))));
     }
     let facts = Box::pin(found.facts(pool, Reach::OwnFiles)).await?;
+    if facts.has_refused_siblings && job.status == Status::Completed {
+        return Ok(Some(Message::new(wording::obstacle(Obstacle::RefusedSiblings)).see(Action::Explain(job.into()))));
+    }
     Ok((found.has_undecided_rows() || is_about_refusals(&found, &facts)).then(|| {
         question(&found, &facts).text(" Decide with: ").action(Action::GiveUp { job: job.into(), has_rows: true })
     }))
@@ -155,7 +158,10 @@ async fn write_off_refusals(
     facts: &Delivery,
     (by, reason): (&str, &str),
 ) -> Result<(), OperationError> {
-    if !matches!(found.state_with_rows(), Some(FileState::Contradicted | FileState::RowsRefused)) {
+    let has_refused_file =
+        facts.files().any(|file| file.refusal == Some(Refusal::WholeFile) && !file.rows.refused.is_empty());
+    let state = found.state_with_rows();
+    if !(state == Some(FileState::Contradicted) || (state == Some(FileState::RowsRefused) && !has_refused_file)) {
         let text = "Nothing was changed, because the partner's refusal is not yet listed as this delivery's problem. Try \
              again in a moment, or once the rest of the set has arrived.";
         return Err(OperationError::try_again("Busy", Message::new(text)));
@@ -165,8 +171,8 @@ async fn write_off_refusals(
             .await?;
     }
     // A refused file hides the refused rows of another, whose problem opens when its own is closed.
-    let has_both = found.state_with_rows() == Some(FileState::Contradicted)
-        && facts.files().any(|file| file.refusal == Some(Refusal::SomeRows));
+    let has_both =
+        state == Some(FileState::Contradicted) && facts.files().any(|file| file.refusal == Some(Refusal::SomeRows));
     for _ in 0..=usize::from(has_both) {
         let done = problems::dismiss(pool, problem.tenant, problem.id, by, reason).await?;
         if let (DismissalOutcome::AnotherJob, Some(other)) = (done.outcome, done.found_job) {

@@ -1,7 +1,7 @@
 //! A verb says what it will send, and sends nothing else.
 
 use serde_json::json;
-use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::{ApiHost, SftpPartner};
 
 use super::{DESTINATIONS, MANIFEST, dump_while_stopped, ids, payments, sql};
@@ -209,5 +209,46 @@ async fn a_recovery_knows_that_a_row_of_an_incomplete_set_was_sent_again() -> an
     let _host = restore(&acme).await?;
     recover(&acme).says(0, &["1 delivery record"]);
     acme.run("waybill row find 1").says(0, &["before the restore"]).omits(&["twice"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn row_03_giving_up_a_refused_file_writes_off_no_row_of_a_file_with_an_unknown_outcome() -> anyhow::Result<()> {
+    let acme = payments_in_sets().await?;
+    acme.edit(MANIFEST, "publishes_whole = true", "publishes_whole = false");
+    acme.edit(MANIFEST, "[options]", "[limits]\nread_back_mib = 0\n[options]");
+    let _host = acme.host().await?;
+    let settle = |job: &str| acme.ok(&format!("waybill job settle {job} --outcome delivered {DECIDED}"));
+    acme.create("a");
+    acme.until("waybill job show a/1 --json", "OutcomeUnknown").await?;
+    settle("a/1");
+    acme.becomes("a/2", "OutcomeUnknown").await?;
+    let refusals = [5, 6, 7, 8].map(|id| format!("a-2.csv,{id},refused,closed\n")).concat();
+    answer(&acme, "second", format!("file,row,result,reason\n{refusals}")).await?;
+    acme.ok("waybill answer add --job a/1 --result refused --reason phoned");
+    acme.until("waybill job give-up a/1 --rows written-off --reason 'paid by hand'", "4 refused rows").await?;
+    acme.run("waybill partner balance acme").says(0, &["4 refused", "4 skipped"]);
+
+    settle("a/2");
+    acme.run("waybill partner balance acme").says(0, &["4 refused", "4 skipped"]);
+    acme.until("waybill job give-up a/2 --rows written-off --reason 'paid by hand'", "4 refused rows").await?;
+    acme.run("waybill partner balance acme").says(0, &["8 skipped"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn dismissing_the_dispute_about_one_file_of_a_set_writes_off_no_row_of_another() -> anyhow::Result<()> {
+    let acme = payments_in_sets().await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.ok("waybill row resend acme 1 2 3 4 --reason phoned");
+    acme.delivered("b").await?;
+    for (job, count) in [("a/2", 1), ("a/1", 2)] {
+        acme.ok(&format!("waybill answer add --job {job} --result refused --reason phoned"));
+        let disputes = "psql $DB -Atc \"SELECT 'disputes', count(*) FROM events WHERE type = 'job.contradicted'\"";
+        acme.until(disputes, &format!("disputes|{count}")).await?;
+    }
+    acme.run("waybill job dismiss a/1 --reason 'sent again'").says(4, &["whole set"]);
+    acme.run("waybill partner balance acme").says(0, &["4 refused", "0 skipped"]);
     Ok(())
 }
