@@ -17,6 +17,17 @@ pub fn rows(query: &str, parameters: &[Setting]) -> Result<Rows, Failure> {
     Ok(Rows { columns: handle.columns(), handle: Some(handle), unpacked: Vec::new().into_iter() })
 }
 
+/// Fails if several columns have the name, because a join can add a second one whose values mean something else.
+pub(crate) fn find_column<'a>(columns: &'a [Column], name: &str) -> Result<Option<(usize, &'a Column)>, Failure> {
+    let mut found = columns.iter().enumerate().filter(|(_, column)| column.name == name);
+    match (found.next(), found.next()) {
+        (only, None) => Ok(only),
+        _ => Err(Failure::Invalid(format!(
+            "the query returns several columns named {name:?}; rename the others with AS"
+        ))),
+    }
+}
+
 /// The rows of one query, in its order. After a failure or the end there is nothing more.
 pub struct Rows {
     columns: Vec<Column>,
@@ -30,14 +41,15 @@ impl Rows {
         &self.columns
     }
 
-    /// The values of these columns in each row, wherever the query has them. It fails if the query lacks one.
+    /// The values of these columns in each row, wherever the query has them. It fails if the query lacks one, or
+    /// has two of that name.
     pub fn named<const N: usize>(
         self,
         names: [&str; N],
     ) -> Result<impl Iterator<Item = Result<[Value; N], Failure>> + use<N>, Failure> {
         let mut places = [0; N];
         for (place, name) in places.iter_mut().zip(names) {
-            let found = self.columns.iter().position(|column| column.name == name);
+            let found = find_column(&self.columns, name)?.map(|(place, _)| place);
             *place = found.ok_or_else(|| Failure::Invalid(format!("the query has no column {name}")))?;
         }
         Ok(self.map(move |row| row.map(|row| places.map(|place| row.get(place).cloned().unwrap_or(Value::Null)))))

@@ -96,6 +96,11 @@ impl Builder for TemplateBuilder {
         let labeled = LabeledOutput { labels: source.contains("label").then_some(&labels), output };
         let mut lines = Lines::new(job, charset(job)?, &format, labeled)?;
         let rendered = compile(&source)?.render(&environment, values, &mut lines);
+        if let Some(name) = row::AMBIGUOUS_COLUMN.take() {
+            return Err(Failure::Invalid(format!(
+                "the template uses {name:?}, but the query returns several columns named so; rename the others with AS"
+            )));
+        }
         // A query that failed looks to the template like one that ended.
         let rows = queries.rows_read()?;
         rendered.map_err(|error| {

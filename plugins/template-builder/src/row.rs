@@ -11,15 +11,20 @@ use waybill_guest::Column;
 thread_local! {
     /// True once the template has asked a row for a column that it does not have.
     pub static HAS_MISSED_A_COLUMN: Cell<bool> = const { Cell::new(false) };
+    /// A name that the template has asked for, and that several columns have. It fails the build even if the template has a default.
+    pub static AMBIGUOUS_COLUMN: Cell<Option<String>> = const { Cell::new(None) };
 }
 
-/// The place of each name in a row. Of two columns with one name, the later one counts.
+/// The place of each name in a row. A name that several columns have has none.
 #[derive(Debug, Clone)]
-pub struct Places(Arc<[(String, usize)]>);
+pub struct Places(Arc<[(String, Option<usize>)]>);
 
 impl Places {
     pub fn of(columns: &[Column]) -> Self {
-        let sorted: BTreeMap<_, _> = columns.iter().map(|column| column.name.clone()).zip(0..).collect();
+        let mut sorted = BTreeMap::new();
+        for (place, column) in columns.iter().enumerate() {
+            sorted.entry(column.name.clone()).and_modify(|place| *place = None).or_insert(Some(place));
+        }
         Self(sorted.into_iter().collect())
     }
 
@@ -58,10 +63,12 @@ impl Object for Row {
         // Length and first letter rule out most names, without the call that a whole comparison takes.
         let is_alike = |name: &str| name.len() == key.len() && name.bytes().next() == key.bytes().next();
         let place = self.places.0.iter().find(|(name, _)| is_alike(name) && name == key).map(|(_, place)| place);
-        if place.is_none() {
-            HAS_MISSED_A_COLUMN.set(true);
+        match place {
+            Some(Some(place)) => return self.values.get(*place).cloned(),
+            Some(None) => AMBIGUOUS_COLUMN.set(Some(key.to_owned())),
+            None => HAS_MISSED_A_COLUMN.set(true),
         }
-        self.values.get(*place?).cloned()
+        None
     }
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {

@@ -88,8 +88,7 @@ pub fn pick(wanted: &[Wanted], present: &[Column], query: &str) -> Result<Vec<Pi
     wanted
         .iter()
         .map(|Wanted { column, header }| {
-            let found = present.iter().enumerate().find(|(_, found)| found.name == *column);
-            let (index, found) = found.ok_or_else(|| {
+            let (index, found) = crate::rows::find_column(present, column)?.ok_or_else(|| {
                 let names: Vec<&str> = present.iter().map(|found| found.name.as_str()).collect();
                 Failure::Invalid(format!(
                     "the setting \"columns\" names {column:?}, which the query {query:?} does not return; it returns: {}",
