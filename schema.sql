@@ -532,6 +532,20 @@ GRANT INSERT (tenant_id, id, job_id, requested_by, reason, outcome, found_status
     found_delivery_authorized_at, is_refusal) ON cancellation_requests TO waybill_api;
 GRANT SELECT ON cancellation_requests TO waybill_api, waybill_corrector, waybill_reader;
 
+-- Rows that will not be sent again, although a balance has found another amount or a later creation time.
+CREATE TABLE changed_rows (
+    -- The digest of the row's key.
+    key uuid NOT NULL,
+    -- The ledger.
+    record_id integer NOT NULL,
+    -- A hash of the new amount or time, by which a further change is noticed.
+    digest bigint NOT NULL,
+    -- When a balance first found that amount or time.
+    found_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
+ALTER TABLE changed_rows ADD CONSTRAINT changed_rows_pkey PRIMARY KEY (key);
+CREATE INDEX ix_changed_rows_record ON changed_rows USING btree (record_id, found_at);
+
 -- What the builder of each job was given, where same_content is set.
 CREATE TABLE content_digests (
     -- The job.
@@ -1813,6 +1827,15 @@ ALTER TABLE reply_fields ADD CONSTRAINT reply_fields_job_id_fkey FOREIGN KEY (jo
 GRANT SELECT ON reply_fields TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- Under keep_rows: the sent rows that the query has returned again. A purge keeps their keys.
+CREATE TABLE reread_rows (
+    -- The digest of the row's key.
+    key uuid NOT NULL,
+    -- When a build read the row. It is renewed only after a quarter of keep_rows.
+    read_at timestamp with time zone NOT NULL
+);
+ALTER TABLE reread_rows ADD CONSTRAINT reread_rows_pkey PRIMARY KEY (key);
+
 -- Restores that the database could not notice itself: declared by a person, or shown by a host's witness. Append-only.
 CREATE TABLE restores (
     -- Their order.
@@ -1881,10 +1904,6 @@ CREATE TABLE row_balances (
     has_failed boolean DEFAULT false NOT NULL,
     -- Why the last balance did not run all queries to their end.
     why_incomplete text,
-    -- When a balance first found delivered rows with other values, or last found more changed amounts.
-    keys_doubted_at timestamp with time zone,
-    -- How many sent rows had another amount in the last balance that ran.
-    changed_amounts bigint DEFAULT 0 NOT NULL,
     -- The counts and sums of the sentence, for each query. It has no key of a row.
     figures jsonb
 );
@@ -1967,6 +1986,13 @@ CREATE TABLE row_batches (
     rows_gone integer DEFAULT 0 NOT NULL,
     -- A reader of returns has found one of its rows.
     has_returns boolean DEFAULT false NOT NULL,
+    -- When a row that it had found was last withdrawn. Null if none is withdrawn now.
+    withdrawn_at timestamp with time zone,
+    -- The latest creation time among its rows, as the source wrote it, if the query names such a column.
+    latest_creation text COLLATE pg_catalog."C",
+    -- Under keep_rows: each sent row that this build has read was taken, or recorded in reread_rows, at or after this
+    -- time.
+    reads_since timestamp with time zone,
     CONSTRAINT ck_row_batches_kind CHECK (
 CASE kind
     WHEN 'file'::text THEN ((num_nonnulls(job_id, attempt_id) = 2) AND (num_nonnulls(decided_by, reason) = 0))
@@ -1985,6 +2011,7 @@ CREATE INDEX ix_row_batches_returns ON row_batches USING btree (record_id) WHERE
 CREATE INDEX ix_row_batches_revived ON row_batches USING btree (record_id, revived_at) WHERE (revived_at IS NOT NULL);
 CREATE INDEX ix_row_batches_skips ON row_batches USING btree (record_id, built_at) WHERE (kind = 'skip'::text);
 CREATE INDEX ix_row_batches_unsettled ON row_batches USING btree (record_id) WHERE (is_open OR (held <> applied));
+CREATE INDEX ix_row_batches_withdrawn ON row_batches USING btree (record_id, withdrawn_at) WHERE (withdrawn_at IS NOT NULL);
 ALTER TABLE row_batches ADD CONSTRAINT row_batches_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 ALTER TABLE row_batches ADD CONSTRAINT row_batches_record_id_fkey FOREIGN KEY (record_id) REFERENCES row_records(id);
 GRANT SELECT ON row_batches TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
@@ -2022,6 +2049,8 @@ CREATE TABLE row_debts (
     amount numeric,
     -- The currency of that amount.
     currency text,
+    -- The latest balance that found the row. Null once a build could have taken it.
+    balanced_by bigint,
     CONSTRAINT ck_row_debts_why CHECK ((why = ANY (ARRAY['due'::text, 'bad'::text, 'held'::text, 'late'::text, 'unsure'::text])))
 );
 ALTER TABLE row_debts ADD CONSTRAINT row_debts_pkey PRIMARY KEY (key);
@@ -2123,6 +2152,8 @@ CREATE TABLE row_records (
     checked_since timestamp with time zone DEFAULT '-infinity'::timestamp with time zone NOT NULL,
     -- The last batch before the latest restore was confirmed.
     restored_after bigint,
+    -- True if the last question about the destination's ledgers was answered with yes.
+    last_answer boolean,
     CONSTRAINT ck_row_records_send CHECK ((send = ANY (ARRAY['once'::text, 'changes'::text, 'all'::text])))
 );
 ALTER TABLE row_records ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
@@ -2471,6 +2502,16 @@ ALTER TABLE webhooks ADD CONSTRAINT webhooks_pkey PRIMARY KEY (name);
 GRANT INSERT (name, types, tenant_id, kind) ON webhooks TO waybill_dispatcher;
 GRANT SELECT ON webhooks TO waybill_api, waybill_dispatcher, waybill_reader;
 GRANT UPDATE (types, tenant_id, kind, refused_recipients) ON webhooks TO waybill_dispatcher;
+
+-- Rows that were due and left their query before they were sent. They are not owed, but are sent if they return.
+CREATE TABLE withdrawn_rows (
+    -- The digest of the row's key.
+    key uuid NOT NULL,
+    -- The batch that found the row first.
+    batch_id bigint NOT NULL
+);
+ALTER TABLE withdrawn_rows ADD CONSTRAINT withdrawn_rows_pkey PRIMARY KEY (key);
+CREATE INDEX ix_withdrawn_rows_batch ON withdrawn_rows USING btree (batch_id);
 
 -- Requests to the API that need a bundle or a partner's secrets, on their way to a worker and back. A row is deleted
 -- when its answer is read.

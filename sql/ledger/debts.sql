@@ -1,4 +1,5 @@
 -- A row that a build or a balance has found is owed until it has arrived, in whichever file, or a person writes it off.
+-- A row that leaves its query can also be withdrawn (withdrawn.sql).
 -- Whoever changes a debt holds the lock of its record.
 
 CREATE FUNCTION span_of(batch row_batches) RETURNS int8multirange LANGUAGE plpgsql STABLE AS $$
@@ -11,6 +12,14 @@ END $$;
 COMMENT ON FUNCTION span_of IS
     'The ids that stand for a batch in owed_by. Those of consecutive batches touch, so a long outage makes one range.';
 REVOKE ALL ON FUNCTION span_of FROM PUBLIC;
+
+CREATE FUNCTION sees_all_of(own row_batches, other row_batches) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+    SELECT (own).scope_digest = (other).scope_digest AND coalesce((own).period_end >= (other).period_end, true)
+           AND coalesce((own).source_time >= (other).source_time, true)
+$$;
+COMMENT ON FUNCTION sees_all_of IS
+    'False if a batch may lack rows of another just because of its scope, its period or the lag of its source.';
+REVOKE ALL ON FUNCTION sees_all_of FROM PUBLIC;
 
 CREATE FUNCTION add_debts(batch row_batches, keys uuid[], digests bigint[], reason text, surplus boolean DEFAULT false)
 RETURNS void
@@ -33,7 +42,7 @@ DECLARE
     span int8multirange := span_of(batch);
 BEGIN
     UPDATE row_debts
-    SET owed_by = owed_by + span, batch_id = least(batch_id, batch.id),
+    SET owed_by = owed_by + span, batch_id = least(batch_id, batch.id), balanced_by = NULL,
         why = CASE WHEN batch.holds_returned THEN 'held' ELSE why END
     WHERE key = ANY (keys);
     UPDATE row_batches SET has_debts = true WHERE id = batch.id AND FOUND;
@@ -79,6 +88,7 @@ BEGIN
     ON CONFLICT (key) DO UPDATE
     SET seen_by = own.id, is_missing = false, digest = excluded.digest, carried_by = excluded.carried_by,
         position = excluded.position,
+        balanced_by = CASE WHEN own.kind = 'skip' OR is_withheld(debt, excluded.digest) THEN debt.balanced_by END,
         why = CASE WHEN own.kind = 'skip' OR is_withheld(debt, excluded.digest) THEN debt.why ELSE 'due' END;
 END $$;
 COMMENT ON FUNCTION see_debts IS 'Notes that a batch was offered these rows. The offered version takes over a debt.';

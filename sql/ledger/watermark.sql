@@ -36,6 +36,7 @@ CREATE FUNCTION delivered_until(of_record integer, scope bytea) RETURNS timestam
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     owed_since timestamptz;
+    withdrawn timestamptz := withdrawn_since(of_record, scope);
 BEGIN
     SELECT min(since)
     INTO owed_since
@@ -46,6 +47,13 @@ BEGIN
       AND EXISTS (
           SELECT FROM debts_in(of_record) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
       );
+    -- Where no daily balance looks for withdrawn rows, each build does.
+    IF withdrawn IS NOT NULL THEN
+        SELECT least(owed_since, CASE WHEN NOT rules -> 'rows' ? 'balance_seconds' THEN withdrawn END)
+        INTO owed_since
+        FROM destinations
+        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_record);
+    END IF;
     RETURN least(
         watermark(of_record, scope),
         (
@@ -67,6 +75,17 @@ END $$;
 COMMENT ON FUNCTION reach_back_to IS
     'Sets :delivered_until back to before a batch that did not arrive, and whose rows do not become debts.';
 REVOKE ALL ON FUNCTION reach_back_to FROM PUBLIC;
+
+CREATE FUNCTION keep_rows(of_record integer) RETURNS interval LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT make_interval(secs => (rules #>> '{rows,keep_seconds}')::float8)
+        FROM destinations
+        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_record)
+    );
+END $$;
+COMMENT ON FUNCTION keep_rows IS 'How long a ledger keeps its rows. Null if it keeps them forever.';
+REVOKE ALL ON FUNCTION keep_rows FROM PUBLIC;
 
 CREATE FUNCTION clear_of_purge(known row_records) RETURNS timestamptz LANGUAGE sql STABLE
     RETURN (known).purged_until + (statement_timestamp() - (known).purged_until) / 2;

@@ -37,6 +37,8 @@ WHERE until > statement_timestamp()
             AND (has_debts OR is_open OR held <> applied)
             AND greatest(batch.began_at, batch.returned_at) > acknowledged_at
       )
+      WHEN check_name = 'balance_failed' AND subject = destination.id || '/changed_rows'
+          THEN coalesce(rows_changed_at(destination.id) > acknowledged_at, false)
       ELSE false
   END;
 COMMENT ON VIEW snoozes_in_force IS

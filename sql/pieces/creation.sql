@@ -182,12 +182,12 @@ BEGIN
         WHERE destination_id = own.destination_id AND piece.serial IS NOT NULL;
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, send, began_at, built_at, scope_digest, since, counts_debts,
-            period_end, source_time, rows_read, rows_taken, rows_dropped, has_debts
+            period_end, source_time, rows_read, rows_taken, rows_dropped, has_debts, latest_creation
         )
         VALUES (
             whole.record_id, 'file', piece.job, attempt, whole.send, whole.began_at, whole.built_at, whole.scope_digest,
             whole.since, true, whole.period_end, whole.source_time, piece."end" - piece.start, piece.taken,
-            piece.dropped, piece.dropped > 0
+            piece.dropped, piece.dropped > 0, whole.latest_creation
         )
         RETURNING id
         INTO part;

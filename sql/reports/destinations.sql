@@ -104,7 +104,7 @@ BEGIN
         'balance', (
             SELECT jsonb_build_object(
                 'why_incomplete', why_incomplete,
-                'keys_doubted_at', keys_doubted_at,
+                'rows_changed_at', rows_changed_at(one.id),
                 'can_start', can_balance AND why_rows_wait(one.id) IS NULL,
                 'awaited_since', coalesce(
                     ended_at,
@@ -125,7 +125,9 @@ BEGIN
               AND rules -> 'rows' ? 'balance_seconds'
             ORDER BY first.began_at LIMIT 1
         ),
-        'settings_since', (SELECT max(in_force_since) FROM destination_versions WHERE destination_id = one.id),
+        'query_digest', (
+            SELECT query_digest FROM destination_versions WHERE destination_id = one.id AND in_force_since IS NOT NULL
+        ),
         'lost_jobs', ARRAY(
             SELECT target
             FROM audit AS lost

@@ -83,6 +83,7 @@ BEGIN
            ('x' || substr(hex, 49, 8))::bit(32)::integer, ('x' || right(hex, 8))::bit(32)::integer
     FROM generate_series(1, length(labels), 32) AS start, encode(substr(labels, start, 32), 'hex') AS hex
     ON CONFLICT DO NOTHING;
+    PERFORM end_withdrawals(own.record_id, keys);
     UPDATE row_debts SET why = 'due' WHERE key = ANY (keys);
     PERFORM see_debts(own, keys, digests) WHERE FOUND;
 END $$;
@@ -160,10 +161,11 @@ BEGIN
         UPDATE row_batches
         SET (
             covers_until, built_at, rows_read, rows_taken, rows_deferred, rows_left, rows_dropped, has_debts,
-            source_time, is_whole
+            source_time, is_whole, latest_creation
         ) = (
             NULL, taken.built_at, taken.rows_read, taken.rows_taken, taken.rows_deferred, taken.rows_left,
-            taken.rows_dropped, has_debts OR taken.rows_dropped > 0, taken.source_time, taken.is_whole
+            taken.rows_dropped, has_debts OR taken.rows_dropped > 0, taken.source_time, taken.is_whole,
+            taken.latest_creation
         )
         WHERE id = own.id
         RETURNING * INTO own;

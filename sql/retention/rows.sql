@@ -1,13 +1,45 @@
--- Rows are forgotten only under `keep_rows`, and only once their file is settled.
+-- Rows are forgotten only under `keep_rows`, and only once their file is settled. A purge cannot read the source, so
+-- builds record which sent rows the query still returns. Their keys stay, or the next build would send them again.
+
+CREATE FUNCTION note_rereads(named bigint, keys uuid[]) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+BEGIN
+    PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+    -- A recent time is left as it is, so that most builds write nothing.
+    INSERT INTO reread_rows (key, read_at)
+    SELECT DISTINCT one, own.began_at
+    FROM unnest(keys) AS one
+    WHERE coalesce(
+        (SELECT read_at FROM reread_rows WHERE key = one),
+        (SELECT began_at FROM row_batches WHERE id = (SELECT batch_id FROM row_entries WHERE key = one AND is_current))
+    ) < own.reads_since
+    ON CONFLICT (key) DO UPDATE SET read_at = excluded.read_at;
+END $$;
+COMMENT ON FUNCTION note_rereads IS 'Records that a build has read these rows within its usual lookback.';
+REVOKE ALL ON FUNCTION note_rereads FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION note_rereads TO waybill_worker;
+
+-- This counts back from the last builds, and not from now, because a pause says nothing about what the query returns.
+-- A build without reads_since has recorded nothing, so it may have read any row.
+CREATE FUNCTION keys_needed_since(of_record integer) RETURNS timestamptz LANGUAGE sql STABLE AS $$
+    SELECT coalesce(min(coalesce(reads_since, '-infinity')), '-infinity')
+    FROM (
+        SELECT DISTINCT ON (scope_digest) began_at, reads_since, max(began_at) OVER () AS latest
+        FROM row_batches
+        WHERE record_id = of_record AND is_whole
+        ORDER BY scope_digest, id DESC
+    ) AS last_build
+    WHERE began_at >= latest - (SELECT keep_rows(of_record))
+$$;
+COMMENT ON FUNCTION keys_needed_since IS
+    'A row that was last read before this time is no longer returned by the query, with any parameters in use.';
+REVOKE ALL ON FUNCTION keys_needed_since FROM PUBLIC;
 
 CREATE FUNCTION may_purge_rows(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    before timestamptz := (
-        SELECT statement_timestamp() - make_interval(secs => (rules #>> '{rows,keep_seconds}')::float8)
-        FROM row_records AS known
-        JOIN destinations ON destinations.id = destination_id
-        WHERE known.id = batch.record_id
-    );
+    before timestamptz := statement_timestamp() - keep_rows(batch.record_id);
 BEGIN
     RETURN coalesce(coalesce(batch.built_at, batch.began_at) < before, false)
         AND NOT installation_is_held()
@@ -36,10 +68,12 @@ COMMENT ON FUNCTION may_purge_rows IS
 REVOKE ALL ON FUNCTION may_purge_rows FROM PUBLIC;
 
 -- A plan that was made for a few large batches would read the whole ledger again for each batch.
-CREATE FUNCTION rows_to_purge(of_record integer) RETURNS TABLE (batch bigint, chunk integer)
+CREATE FUNCTION rows_to_purge(of_record integer) RETURNS TABLE (batch bigint, chunk integer, read_before timestamptz)
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     one row_batches;
+    expired bigint[];
+    cutoff timestamptz := least(statement_timestamp() - keep_rows(of_record), keys_needed_since(of_record));
 BEGIN
     FOR one IN
         SELECT *
@@ -48,38 +82,60 @@ BEGIN
         ORDER BY id
     LOOP
         -- If a newer entry of a row went before an older one, the older version would count as the last one sent.
-        EXIT WHEN NOT may_purge_rows(one);
-        RETURN QUERY
-        SELECT one.id, generate_series(0, (SELECT max(position >> 14) FROM row_entries WHERE batch_id = one.id));
+        IF NOT may_purge_rows(one) THEN
+            -- Statements take each batch before purged_until for purged, so that time must not pass this one.
+            cutoff := least(cutoff, one.began_at);
+            EXIT;
+        END IF;
+        expired := expired || one.id;
     END LOOP;
+    RETURN QUERY
+    SELECT id, generate_series(0, (SELECT max(position >> 14) FROM row_entries WHERE batch_id = id)),
+           CASE WHEN withholds_rows(of_record) THEN cutoff ELSE 'infinity' END
+    FROM unnest(expired) AS id;
 END $$;
 COMMENT ON FUNCTION rows_to_purge IS
-    'The entries that a purge removes, oldest first, in chunks of at most 16,384. It stops at the first batch that '
-    'must stay.';
+    'The entries that a purge examines, oldest first, in chunks of at most 16,384. It stops at the first batch that '
+    'must stay. A key is removed only if it was last read before read_before.';
 REVOKE ALL ON FUNCTION rows_to_purge FROM PUBLIC;
 
-CREATE FUNCTION purge_rows(named bigint, chunk integer, is_dry_run boolean) RETURNS bigint LANGUAGE plpgsql AS $$
+CREATE FUNCTION purge_rows(
+    named bigint, chunk integer, read_before timestamptz, is_dry_run boolean, OUT removed bigint, OUT kept bigint
+)
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
-    removed bigint;
+    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    entries tid[];
+    keys uuid[];
+    last_read timestamptz;
 BEGIN
+    IF NOT is_dry_run THEN
+        PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+        IF NOT (SELECT may_purge_rows(batch) FROM row_batches AS batch WHERE id = named) THEN
+            RETURN;
+        END IF;
+        PERFORM review_row_batch(id, true) FROM row_batches WHERE id = named AND is_open;
+    END IF;
+    SELECT count(*) FILTER (WHERE NOT stays), count(*) FILTER (WHERE stays),
+           array_agg(entry.ctid) FILTER (WHERE NOT stays), array_agg(key) FILTER (WHERE is_current AND NOT stays),
+           max(read_at) FILTER (WHERE NOT stays)
+    INTO removed, kept, entries, keys, last_read
+    FROM row_entries AS entry
+    LEFT JOIN LATERAL (SELECT read_at FROM reread_rows WHERE key = entry.key AND is_current LIMIT 1) AS again ON true
+    CROSS JOIN LATERAL (SELECT is_current AND greatest(read_at, own.began_at) >= read_before AS stays) AS judged
+    WHERE batch_id = named AND position >> 14 = chunk;
     IF is_dry_run THEN
-        RETURN (SELECT count(*) FROM row_entries WHERE batch_id = named AND position >> 14 = chunk);
+        RETURN;
     END IF;
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
-    IF NOT (SELECT may_purge_rows(batch) FROM row_batches AS batch WHERE id = named) THEN
-        RETURN NULL;
-    END IF;
-    PERFORM review_row_batch(id, true) FROM row_batches WHERE id = named AND is_open;
-    DELETE FROM row_entries WHERE batch_id = named AND position >> 14 = chunk;
-    GET DIAGNOSTICS removed = ROW_COUNT;
+    DELETE FROM row_entries WHERE ctid = ANY (entries);
+    DELETE FROM reread_rows WHERE key = ANY (keys);
     DELETE FROM row_labels WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     DELETE FROM row_amounts WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
-    UPDATE row_records AS known SET purged_until = greatest(purged_until, batch.began_at)
-    FROM row_batches AS batch WHERE batch.id = named AND known.id = batch.record_id;
-    RETURN removed;
+    UPDATE row_records SET purged_until = greatest(purged_until, own.began_at, last_read) WHERE id = own.record_id;
 END $$;
 COMMENT ON FUNCTION purge_rows IS
-    'Removes or counts one chunk that rows_to_purge has named. Null if its batch must stay after all.';
+    'Purges or counts one chunk that rows_to_purge has named. Amounts and labels go even where the key is kept. The '
+    'counts are null if the batch must stay after all.';
 REVOKE ALL ON FUNCTION purge_rows FROM PUBLIC;
 
 CREATE FUNCTION is_needed_for_returns(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$

@@ -1,101 +1,5 @@
 -- A balance compares the record with what the source has now. It finds owed rows, and takes none.
 
--- A plan that was made while the tables were small would read one of them again for each row.
-CREATE FUNCTION standing_of_rows(keys uuid[])
-RETURNS TABLE (place bigint, standing text, digest bigint, built_at timestamptz, job uuid)
-LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' SET enable_seqscan = off AS $$
-BEGIN
-    RETURN QUERY
-    WITH found AS MATERIALIZED (
-        SELECT one.place, one.key, entry.*
-        FROM unnest(keys) WITH ORDINALITY AS one (key, place)
-        LEFT JOIN LATERAL (
-            SELECT own.batch_id, own.position, own.digest
-            FROM row_entries AS own
-            WHERE own.key = one.key AND is_current
-            LIMIT 1
-        ) AS entry ON true
-    ),
-    file AS (
-        SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at,
-               coalesce(carrier.positions, '{[0,)}') AS positions, answers.refused_rows > 0 AS has_refusals,
-               CASE WHEN answers.refused_rows > 0 THEN written_off_parts((carrier.job).id) END AS written_off,
-               -- Any row that the partner has not named may be among those that they lack.
-               answers.result = 'partly_accepted'
-                   AND NOT answers.accepts_the_rest
-                   AND (
-                       answers.counts_disagree OR answers.refused_groups > 0 OR answers.refused_rows = 0
-                   ) AS has_unnamed_refusals,
-               CASE
-                   WHEN answers.result IN ('partly_accepted', 'refused')
-                       THEN refusals_are_written_off((carrier.job).id)
-               END AS is_given_up,
-               CASE
-                   WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
-                   WHEN fate = 'pending' THEN 'on_its_way'
-                   WHEN fate = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
-                   WHEN fate IS DISTINCT FROM 'arrived' THEN 'owed'
-                   WHEN answers.result = 'refused' THEN 'refused'
-                   WHEN is_unconfirmed_member(carrier.job) THEN 'in_doubt'
-                   WHEN EXISTS (
-                       SELECT FROM events
-                       WHERE job_id = (carrier.job).id
-                         AND type = 'job.contradicted'
-                         AND detail ->> 'status' = 'Completed'
-                         AND NOT was_misread(job_id, detail)
-                   ) THEN 'in_doubt'
-                   ELSE 'delivered'
-               END AS standing
-        FROM row_batches AS batch
-        LEFT JOIN LATERAL (
-            SELECT one.*, fate_of_rows(one.job) AS fate FROM carriers_of(batch) AS one OFFSET 0
-        ) AS carrier ON true
-        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS answers ON true
-        WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM found))
-    ),
-    -- Of several files with the same row, the one that got furthest counts.
-    part AS MATERIALIZED (
-        SELECT file.*,
-               positions - coalesce(
-                   range_agg(positions) OVER (
-                       PARTITION BY id
-                       ORDER BY array_position('{delivered,refused,in_doubt,on_its_way}', file.standing),
-                                created_at ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING
-                   ),
-                   '{}'
-               ) AS own_positions
-        FROM file
-    )
-    SELECT found.place,
-           CASE
-               WHEN has_refusals
-                   AND EXISTS (SELECT FROM findings_about(found.key) WHERE result = 'refused' OFFSET 0)
-                   AND (verdict_of_row(part.job, found.key)).result = 'refused'
-               THEN CASE
-                   WHEN (verdict_of_row(part.job, found.key)).is_disputed THEN 'in_doubt'
-                   WHEN is_given_up OR is_refused_in(written_off, found.key) THEN 'written_off'
-                   ELSE 'refused'
-               END
-               WHEN part.standing = 'refused' AND is_given_up THEN 'written_off'
-               WHEN part.standing = 'delivered'
-                   AND has_unnamed_refusals
-                   AND NOT EXISTS (
-                       SELECT FROM findings_about(found.key) AS said
-                       JOIN answer_parts AS tied ON tied.id = said.part_id
-                       WHERE said.result = 'accepted' AND tied.job_id = part.job
-                       OFFSET 0
-                   ) THEN 'in_doubt'
-               WHEN found.batch_id IS NOT NULL THEN coalesce(part.standing, 'owed')
-           END,
-           found.digest, part.built_at, part.job
-    FROM found
-    LEFT JOIN part ON part.id = found.batch_id AND found.position <@ own_positions;
-END $$;
-COMMENT ON FUNCTION standing_of_rows IS
-    'How the latest recorded version of each row stands, and in which job. The standing is null if no file has the '
-    'row.';
-REVOKE ALL ON FUNCTION standing_of_rows FROM PUBLIC;
-
 CREATE FUNCTION begin_balance(of_record integer, asked jsonb, reach interval) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -111,8 +15,9 @@ BEGIN
     END IF;
     INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon)
     SELECT of_record, 'balance', known.send, false, scope, (asked ->> 'period_end')::timestamptz,
-           watermark(of_record, scope), least(next, greatest(clock_timestamp() - reach, clear_of_purge(known)))
-    FROM delivered_until(of_record, scope) AS next
+           watermark(of_record, scope), least(next, greatest(wanted, clear_of_purge(known)))
+    FROM delivered_until(of_record, scope) AS next,
+         least(clock_timestamp() - reach, withdrawn_since(of_record, scope)) AS wanted
     RETURNING * INTO own;
     RETURN jsonb_build_object('batch', own.id, 'delivered_until', own.since, 'horizon', own.horizon,
                               'stops_at_purge', coalesce(clear_of_purge(known) > clock_timestamp() - reach, false));
@@ -124,7 +29,8 @@ GRANT EXECUTE ON FUNCTION begin_balance TO waybill_worker;
 
 CREATE FUNCTION balance_rows(
     named bigint, is_ordinary boolean, keys uuid[], digests bigint[], amounts numeric[], currencies text[],
-    OUT tallies jsonb, OUT found_places integer[], OUT changed_amounts jsonb
+    creations text[], OUT tallies jsonb, OUT found_places integer[], OUT changed_amounts jsonb,
+    OUT reused_places integer[]
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET work_mem = '32MB' AS $$
 DECLARE
@@ -134,12 +40,17 @@ DECLARE
         WHEN own.horizon < (SELECT checked_since FROM row_records WHERE id = own.record_id) THEN 'unsure'
         ELSE 'late'
     END;
-    owed_places integer[];
     owed uuid[];
     versions bigint[];
+    owed_amounts numeric[];
+    owed_currencies text[];
+    changed uuid[];
+    changes bigint[];
+    come_back uuid[];
 BEGIN
     WITH judged AS MATERIALIZED (
         SELECT place, standing, digest <> digests[place] AS differs,
+               CASE WHEN digest <> digests[place] AND own.send = 'once' THEN created_by END AS created_by,
                -- A row whose values are unchanged has the amount with which it was sent.
                job IS NOT NULL
                    AND standing <> 'owed'
@@ -163,7 +74,10 @@ BEGIN
         FROM standing_of_rows(keys)
     ),
     priced AS MATERIALIZED (
-        SELECT one.*,
+        SELECT place, standing, differs, needs_ledger, is_new, amount, currency,
+               CASE
+                   WHEN standing IN ('delivered', 'written_off') AND created > created_by COLLATE "C" THEN created
+               END AS reused_at,
                CASE
                    WHEN needs_ledger THEN (
                        SELECT (
@@ -177,14 +91,25 @@ BEGIN
                END AS sent
         FROM (
             SELECT array_agg(CASE WHEN is_new THEN 'owed' ELSE standing END) AS standings,
-                   array_agg(differs) AS differences, array_agg(needs_ledger) AS needs
+                   array_agg(differs) AS differences, array_agg(needs_ledger) AS needs, array_agg(is_new) AS news,
+                   array_agg(created_by) AS limits
             FROM (SELECT * FROM judged ORDER BY place) AS sorted
         ) AS listed,
-             unnest(standings, differences, needs, amounts, currencies) WITH ORDINALITY AS one (
-                 standing, differs, needs_ledger, amount, currency, place
-             )
+             unnest(standings, differences, needs, news, limits, amounts, currencies, creations)
+                 WITH ORDINALITY AS one (
+                     standing, differs, needs_ledger, is_new, created_by, amount, currency, created, place
+                 )
+    ),
+    edited AS MATERIALIZED (
+        SELECT *
+        FROM priced,
+             LATERAL (
+                 SELECT (sent).amount IS NOT NULL
+                     AND ((sent).amount, (sent).currency) IS DISTINCT FROM (amount, currency) AS has_other_amount
+             ) AS compared
+        WHERE standing <> 'on_its_way' AND (has_other_amount OR reused_at IS NOT NULL)
     )
-    SELECT ARRAY(SELECT place FROM judged WHERE is_new),
+    SELECT unsent.*, suspect.*, ARRAY(SELECT place FROM edited WHERE reused_at IS NOT NULL),
            ARRAY(
                SELECT place
                FROM judged
@@ -215,28 +140,53 @@ BEGIN
            ),
            (
                SELECT coalesce(jsonb_object_agg(place, ARRAY[(sent).amount::text, (sent).currency]), '{}')
-               FROM priced
-               WHERE standing <> 'on_its_way'
-                 AND (sent).amount IS NOT NULL
-                 AND ((sent).amount, (sent).currency) IS DISTINCT FROM (amount, currency)
+               FROM edited
+               WHERE has_other_amount
            )
-    INTO owed_places, found_places, tallies, changed_amounts;
-    IF owed_places = '{}' THEN
+    INTO owed, versions, owed_amounts, owed_currencies, changed, changes, reused_places, found_places, tallies,
+        changed_amounts
+    FROM (
+        SELECT array_agg(keys[place]), array_agg(digests[place]), array_agg(amount), array_agg(currency)
+        FROM priced
+        WHERE is_new
+    ) AS unsent, (
+        SELECT array_agg(keys[place]),
+               array_agg(hashtextextended(
+                   concat(reused_at, CASE WHEN has_other_amount THEN concat(trim_scale(amount), currency) END), 0
+               ))
+        FROM edited
+        WHERE reused_at IS NOT NULL OR (own.send = 'once' AND standing = 'delivered')
+    ) AS suspect;
+    PERFORM note_changed_rows(own.record_id, keys, changed, changes);
+    IF owed IS NULL THEN
         RETURN;
     END IF;
     -- Builds wait only for this part.
     PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
-    SELECT array_agg(keys[place]), array_agg(digests[place]) INTO owed, versions FROM unnest(owed_places) AS place;
     UPDATE row_debts
     SET seen_by = named, is_missing = false,
         why = CASE WHEN why <> 'due' THEN why WHEN is_ordinary THEN 'due' ELSE 'late' END
     WHERE key = ANY (owed) AND (why IN ('late', 'unsure') OR (why = 'due' AND is_missing));
-    PERFORM add_debts(own, owed, versions, reason);
+    INSERT INTO row_debts AS debt (key, batch_id, owed_by, digest, why, seen_by, balanced_by, amount, currency)
+    SELECT DISTINCT ON (key) key, named, (SELECT span_of(own)), digest, reason, named, named, amount,
+           CASE WHEN amount IS NOT NULL THEN currency END
+    FROM unnest(owed, versions, owed_amounts, owed_currencies) AS one (key, digest, amount, currency)
+    ON CONFLICT (key) DO UPDATE
+    SET balanced_by = CASE WHEN debt.balanced_by IS NOT NULL THEN greatest(debt.balanced_by, named) END,
+        amount = excluded.amount, currency = excluded.currency
+    WHERE debt.balanced_by < named OR debt.amount IS NULL AND excluded.amount IS NOT NULL;
+    UPDATE row_batches
+    SET has_debts = true
+    WHERE id = named AND NOT has_debts AND (SELECT true FROM row_debts WHERE batch_id = named LIMIT 1);
+    -- If the ledger may have forgotten that it sent a row, a person decides even about one that was withdrawn.
+    come_back := end_withdrawals(own.record_id, owed);
+    PERFORM make_due(come_back) WHERE come_back IS NOT NULL AND reason = 'late';
     PERFORM follow_debts(own.record_id, owed);
 END $$;
 COMMENT ON FUNCTION balance_rows IS
     'Counts rows by how they stand, and records those as owed that no file has. is_ordinary says that the next run '
-    'would return them. found_places are the owed and the refused rows.';
+    'would return them. found_places are the owed and the refused rows, and reused_places the new '
+    'rows under old keys.';
 REVOKE ALL ON FUNCTION balance_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION balance_rows TO waybill_worker;
 
@@ -258,7 +208,12 @@ BEGIN
     SELECT array_agg(key), array_agg(digests[place])
     INTO unsent, versions
     FROM verdicts_on_offer(own, keys, digests) AS one
-    WHERE verdict IN ('take', 'defer') AND coalesce((SELECT why = 'late' FROM row_debts WHERE key = one.key), true);
+    WHERE verdict IN ('take', 'defer')
+      AND coalesce(
+          (SELECT why = 'late' FROM row_debts WHERE key = one.key),
+          (SELECT reason = 'unsure' FROM withdrawn_rows WHERE key = one.key),
+          true
+      );
     IF unsent IS NULL THEN
         RETURN '{}';
     END IF;
@@ -270,8 +225,8 @@ BEGIN
         clock_timestamp(), true
     )
     RETURNING * INTO report;
-    INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by)
-    SELECT DISTINCT ON (key) key, report.id, (SELECT span_of(report)), digest, reason, report.id
+    INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by, balanced_by)
+    SELECT DISTINCT ON (key) key, report.id, (SELECT span_of(report)), digest, reason, report.id, report.id
     FROM unnest(unsent, versions) AS one (key, digest)
     ON CONFLICT (key) DO UPDATE
     SET digest = excluded.digest;
@@ -298,11 +253,25 @@ COMMENT ON FUNCTION name_rows IS
 REVOKE ALL ON FUNCTION name_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION name_rows TO waybill_worker;
 
-CREATE FUNCTION finish_balance(named bigint) RETURNS void
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE row_batches SET built_at = clock_timestamp() WHERE id = named AND kind = 'balance'
-$$;
-COMMENT ON FUNCTION finish_balance IS 'Ends a balance that has read all its rows.';
+CREATE FUNCTION finish_balance(named bigint) RETURNS bigint
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own row_batches;
+BEGIN
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    UPDATE row_batches SET built_at = clock_timestamp() WHERE id = named AND kind = 'balance' RETURNING * INTO own;
+    PERFORM withdraw_unseen_rows(own);
+    RETURN (
+        SELECT count(*)
+        FROM withdrawn_rows
+        WHERE batch_id = ANY (ARRAY(
+            SELECT id
+            FROM row_batches
+            WHERE record_id = own.record_id AND scope_digest = own.scope_digest AND withdrawn_at IS NOT NULL
+        ))
+    );
+END $$;
+COMMENT ON FUNCTION finish_balance IS 'Ends a balance that has read all its rows, and returns how many are withdrawn.';
 REVOKE ALL ON FUNCTION finish_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION finish_balance TO waybill_worker;
 
@@ -373,17 +342,3 @@ END $$;
 COMMENT ON FUNCTION record_balance IS 'Keeps the result of a destination''s balance.';
 REVOKE ALL ON FUNCTION record_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_balance TO waybill_worker;
-
-CREATE FUNCTION record_changed_rows(destination uuid, has_any boolean, amounts bigint, is_by_person boolean)
-RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE row_balances
-    SET changed_amounts = amounts,
-        keys_doubted_at = CASE
-            WHEN has_any AND (keys_doubted_at IS NULL OR amounts > changed_amounts) THEN clock_timestamp()
-            WHEN has_any OR NOT is_by_person THEN keys_doubted_at
-        END
-    WHERE destination_id = destination
-$$;
-COMMENT ON FUNCTION record_changed_rows IS 'Keeps whether a balance has found delivered rows with other values.';
-REVOKE ALL ON FUNCTION record_changed_rows FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION record_changed_rows TO waybill_worker;

@@ -1,4 +1,4 @@
--- Only a person ends a debt whose row has not arrived.
+-- A person decides about the rows that a delivery owes.
 -- Each function does one short step, and is called until it returns 0.
 
 CREATE FUNCTION note_write_off(
@@ -120,40 +120,26 @@ COMMENT ON FUNCTION make_due IS
     'Lets late and held rows go into the next file, whose query then reaches back as far as the balance did.';
 REVOKE ALL ON FUNCTION make_due FROM PUBLIC;
 
-CREATE FUNCTION decide_balanced_rows(of_record integer, sends boolean, person text, words_of_person text)
-RETURNS integer
+CREATE FUNCTION withdraw_missing_rows(named uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    has_no_next_file boolean := (SELECT is_retired(destination_id) FROM row_records WHERE id = of_record);
-    keys uuid[];
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
 BEGIN
-    PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
-    keys := ARRAY(
+    PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM withdraw_rows(array_agg(key))
+    FROM (
         SELECT key
-        FROM debts_in(of_record) AS debt
-        WHERE (needs_person OR (has_no_next_file AND carried_by IS NULL))
-          AND (
-              why = 'late'
-              OR (
-                  NOT sends
-                  AND (is_missing OR why = 'unsure' OR has_no_next_file)
-                  AND (SELECT job_id IS NULL FROM row_batches WHERE id = debt.batch_id)
-              )
-              OR (NOT sends AND has_no_next_file AND is_surplus)
-          )
+        FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, rows_owed_by(batch)
+        WHERE why = 'missing' AND needs_person
         LIMIT 16384
-    );
-    IF sends THEN
-        PERFORM make_due(keys);
-    ELSE
-        PERFORM write_off(of_record, keys, person, words_of_person);
-    END IF;
-    RETURN cardinality(keys);
+    ) AS missing
+    HAVING count(*) > 0;
+    RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION decide_balanced_rows IS
-    'Sends or writes off the rows that balances have found and that no run would take.';
-REVOKE ALL ON FUNCTION decide_balanced_rows FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION decide_balanced_rows TO waybill_api;
+COMMENT ON FUNCTION withdraw_missing_rows IS
+    'Withdraws some rows that a delivery owes and its query no longer returns. True if the call must be repeated.';
+REVOKE ALL ON FUNCTION withdraw_missing_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION withdraw_missing_rows TO waybill_api;
 
 CREATE FUNCTION owed_among(keys uuid[], is_due boolean) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -165,6 +151,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
               WHEN is_due THEN why NOT IN ('late', 'unsure')
               ELSE needs_person AND why IN ('late', 'unsure', 'held')
           END
+        UNION ALL
+        SELECT key FROM withdrawn_rows WHERE is_due AND key = ANY (keys)
     )
 $$;
 COMMENT ON FUNCTION owed_among IS

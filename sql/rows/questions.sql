@@ -274,6 +274,7 @@ BEGIN
             PERFORM begin_record_anew(known, asked);
         END IF;
     END LOOP;
+    UPDATE row_records SET last_answer = is_yes WHERE destination_id = destination;
     PERFORM wake_job(id)
     FROM (
         SELECT id
@@ -289,13 +290,26 @@ COMMENT ON FUNCTION answer_question IS
 REVOKE ALL ON FUNCTION answer_question FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION answer_question TO waybill_api;
 
+CREATE FUNCTION recorded_answer(destination uuid) RETURNS boolean
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT bool_or(last_answer)
+    FROM row_records
+    WHERE destination_id = destination AND retired_at IS NULL AND why_rows_wait(destination) IS NULL
+$$;
+COMMENT ON FUNCTION recorded_answer IS
+    'The last answer about a destination''s ledgers. Null while its jobs wait again.';
+REVOKE ALL ON FUNCTION recorded_answer FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION recorded_answer TO waybill_api;
+
 CREATE FUNCTION what_has_changed(destination uuid) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT CASE wait_of_record(known)
         WHEN 'other_receiver' THEN jsonb_build_object('was', receiver, 'now', receiver_in_force(destination))
         WHEN 'other_source' THEN jsonb_build_object('was', sources[cardinality(sources)], 'now', question_about)
         WHEN 'other_key_type' THEN jsonb_build_object('was', key_type, 'now', question_about)
-        WHEN 'earlier_files' THEN jsonb_build_object('write_offs', nullif(forgotten_write_offs(destination), 0))
+        WHEN 'earlier_files' THEN jsonb_build_object(
+            'write_offs', nullif(forgotten_write_offs(destination), 0), 'is_new', has_new_ledger(destination)
+        )
         WHEN 'takeover'
             THEN (
                 SELECT jsonb_build_object('other_destination', name) FROM destinations WHERE id::text = question_about
@@ -330,6 +344,13 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
       AND its.retired_at IS NULL
       AND its.destination_id <> own.destination_id
       AND own.question = why_rows_wait(own.destination_id)
+      -- One table can keep its keys in a new database while another starts again at 1.
+      AND (its.query, its.row_key) = (own.query, own.row_key)
+      AND (
+          SELECT count(DISTINCT query_digest) = 1 AND count(*) = 2
+          FROM destination_versions
+          WHERE destination_id IN (own.destination_id, its.destination_id) AND in_force_since IS NOT NULL
+      )
       AND former_record(own, own.question_about) IS NULL
       AND former_record(its, own.question_about) IS NULL
       AND CASE own.question
@@ -338,19 +359,26 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                   AND own.question_about <> ALL (its.sources)
                   AND own.sources[1] <> 'renamed_query'
           WHEN 'other_key_type'
-              THEN (its.row_key, its.key_type) = (own.row_key, own.key_type)
+              THEN its.key_type = own.key_type
                   AND (its.question, its.question_about) = (own.question, own.question_about)
       END
       AND its.send <> 'all'
       AND coalesce(why_rows_wait(its.destination_id) = own.question, true)
       AND NOT EXISTS (
-          SELECT FROM row_records
-          WHERE destination_id = its.destination_id AND question IS NOT NULL AND question_about <> own.question_about
+          SELECT FROM row_records AS asking
+          WHERE destination_id = its.destination_id
+            AND question IS NOT NULL
+            AND NOT EXISTS (
+                SELECT FROM row_records AS alike
+                WHERE alike.destination_id = own.destination_id
+                  AND (alike.query, alike.question, alike.question_about)
+                      = (asking.query, asking.question, asking.question_about)
+            )
       )
 $$;
 COMMENT ON FUNCTION same_question IS
-    'The ledgers of other destinations that ask this one''s question about the same source, or will with their next '
-    'build.';
+    'The ledgers of other destinations that ask this one''s question about the same query and source, or will with '
+    'their next build.';
 REVOKE ALL ON FUNCTION same_question FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION same_question TO waybill_api;
 

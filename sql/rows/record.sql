@@ -35,6 +35,17 @@ BEGIN
     WHERE destination_id = NEW.id
       AND retired_at IS NULL
       AND queries #> ARRAY[query, 'row_key'] IS DISTINCT FROM to_jsonb(row_key);
+    -- The times of one column say nothing about those of another.
+    UPDATE row_batches
+    SET latest_creation = NULL
+    WHERE latest_creation IS NOT NULL
+      AND record_id IN (
+          SELECT id
+          FROM row_records
+          WHERE destination_id = NEW.id
+            AND queries #> ARRAY[query, 'created']
+                IS DISTINCT FROM OLD.rules #> ARRAY['rows', 'queries', query, 'created']
+      );
     -- A running job may pass cutoff 2 before this commits.
     -- The backup may be older than a rule that appears during a hold.
     INSERT INTO row_records AS known (

@@ -19,6 +19,7 @@ BEGIN
     -- A debt whose row has arrived is over. The release begins a new one.
     DELETE FROM row_debts AS debt USING paying_batches(of_record)
     WHERE key = ANY (keys) AND carried_by + 0 = payer AND debt.position <@ arrived;
+    DELETE FROM changed_rows WHERE key = ANY (keys);
     PERFORM make_due(keys);
     PERFORM CASE
         WHEN withholds_rows(of_record) THEN owe_again(batch, latest.owed, latest.digests)

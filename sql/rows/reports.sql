@@ -293,8 +293,9 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         FROM unnest(keys) AS one
         WHERE (SELECT true FROM row_entries WHERE key = one AND is_current) IS NULL
           AND (SELECT true FROM row_debts WHERE key = one) IS NULL
+          AND (SELECT true FROM withdrawn_rows WHERE key = one) IS NULL
     )
 $$;
-COMMENT ON FUNCTION unknown_rows IS 'Those of these rows that are neither in the ledger nor owed.';
+COMMENT ON FUNCTION unknown_rows IS 'Those of these rows that are neither in the ledger, nor owed or withdrawn.';
 REVOKE ALL ON FUNCTION unknown_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION unknown_rows TO waybill_api, waybill_worker;

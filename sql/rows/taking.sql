@@ -77,7 +77,7 @@ BEGIN
         scope := sha256(known.secret || convert_to(asked #>> ARRAY[known.query, 'scope'], 'UTF8'));
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, decided_by, reason, send, repeats, expires_at, scope_digest, since,
-            covers_until, counts_debts, period_end, max_rows
+            covers_until, counts_debts, period_end, max_rows, reads_since
         )
         SELECT known.id, CASE WHEN named IS NULL THEN 'skip' ELSE 'file' END, named, attempt, person, why, known.send,
                array_agg(one.id), clock_timestamp() + within, scope,
@@ -92,7 +92,8 @@ BEGIN
                named IS NOT NULL AND known.send <> 'all', (asked #>> ARRAY[known.query, 'period_end'])::timestamptz,
                CASE
                    WHEN count(*) = 0 AND named IS NOT NULL THEN (own_rules #>> ARRAY[known.query, 'max_rows'])::integer
-               END
+               END,
+               CASE WHEN named IS NOT NULL AND known.send <> 'all' THEN clock_timestamp() - keep_rows(known.id) / 4 END
         FROM unnest(earlier) AS one
         RETURNING * INTO batch;
         begun := begun || jsonb_build_object(
@@ -103,10 +104,14 @@ BEGIN
                 'delivered_until', batch.since,
                 'watermark', (
                     SELECT watermark(known.id, scope)
-                    FROM row_batches
-                    WHERE record_id = known.id AND has_debts AND batch.counts_debts AND batch.repeats IS NULL
-                    LIMIT 1
+                    WHERE batch.counts_debts
+                      AND batch.repeats IS NULL
+                      AND (
+                          EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND has_debts)
+                          OR withdrawn_since(known.id, scope) IS NOT NULL
+                      )
                 ),
+                'notes_rereads', batch.reads_since IS NOT NULL,
                 'bad_rows', (SELECT count(*) FROM debts_in(known.id) AS debt WHERE needs_person AND debt.why = 'bad'),
                 'must_repeat', (SELECT max(rows_taken) FROM unnest(earlier))
             )
@@ -218,14 +223,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION files_within IS 'The unsettled batches whose rows the query of this one should return too.';
 REVOKE ALL ON FUNCTION files_within FROM PUBLIC;
-
-CREATE FUNCTION sees_all_of(own row_batches, other row_batches) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
-    SELECT (own).scope_digest = (other).scope_digest AND coalesce((own).period_end >= (other).period_end, true)
-           AND coalesce((own).source_time >= (other).source_time, true)
-$$;
-COMMENT ON FUNCTION sees_all_of IS
-    'False if a batch may lack rows of another just because of its scope, its period or the lag of its source.';
-REVOKE ALL ON FUNCTION sees_all_of FROM PUBLIC;
 
 CREATE FUNCTION compare_with_earlier_files(own row_batches, keys uuid[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -343,6 +340,7 @@ BEGIN
         FROM entry;
     END IF;
     PERFORM see_debts(own, keys, digests) WHERE is_in_debt;
+    PERFORM end_withdrawals(own.record_id, keys) WHERE own.repeats IS NULL;
     UPDATE row_batches
     SET rows_read = rows_read + cardinality(keys), rows_taken = rows_taken + coalesce(cardinality(taken), 0),
         rows_deferred = rows_deferred + deferred, rows_left = rows_left + coalesce(cardinality(owed), 0) - deferred
@@ -399,6 +397,7 @@ BEGIN
     RETURNING * INTO own;
     IF own.is_whole THEN
         UPDATE row_batches SET rows_gone = greatest(0, rows_taken - rows_seen) WHERE id = ANY (files_within(own));
+        PERFORM withdraw_unseen_rows(own);
         -- The limit keeps this statement short. The next build marks further rows.
         UPDATE row_debts
         SET is_missing = true

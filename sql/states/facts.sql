@@ -48,7 +48,8 @@ BEGIN
             SELECT file.job
             FROM jobs_of_set(delivery.original_job_id) AS file
             WHERE (file.job).status <> 'Completed'
-            ORDER BY place LIMIT 1
+            -- As in FileSet::missing, an unknown outcome comes before the failure of an earlier file.
+            ORDER BY (file.job).status <> 'OutcomeUnknown', place LIMIT 1
         );
         IF missing.status IN ('Delivering', 'Failed', 'OutcomeUnknown')
            OR (

@@ -207,8 +207,12 @@ BEGIN
     RETURN (
         SELECT coalesce(
             NOT bool_or(is_current AND is_refused_in((SELECT written_off_parts(of_job)), entry.key) IS NOT TRUE)
-                AND bool_and(
-                    (SELECT counts_debts AND built_at > disputed_at FROM row_batches WHERE id = entry.released_by)
+                AND coalesce(
+                    bool_and(
+                        (SELECT counts_debts AND built_at > disputed_at FROM row_batches WHERE id = entry.released_by)
+                    ),
+                    bool_and(batch.send = 'changes')
+                        AND (SELECT partner_has_refused(own) FROM export_jobs AS own WHERE id = of_job)
                 ),
             false
         )
@@ -228,5 +232,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION was_released_whole IS
-    'True if a person has released all rows of a delivered file since the partner last spoke against it.';
+    'True if a person has released all rows of a delivered file since the partner last spoke against it, or if '
+    'the partner has refused it and each row has a newer version.';
 REVOKE ALL ON FUNCTION was_released_whole FROM PUBLIC;

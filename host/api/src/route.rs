@@ -113,6 +113,11 @@ impl Route {
         self.name.starts_with("action.")
     }
 
+    /// True if its dry run returns a `plan_code`, which a later request can confirm.
+    pub fn has_plan(&self) -> bool {
+        self.is_verb() || self.name == "row.decide"
+    }
+
     pub fn has_json_body(&self) -> bool {
         self.method != "GET" && !self.takes_file
     }

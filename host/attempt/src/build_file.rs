@@ -10,7 +10,7 @@ use waybill_spool::SpoolFile;
 use super::context::AttemptContext;
 use super::early_end::{call_failed, failed, stopped};
 use super::record::{AttemptEnd, AttemptRecord, FilePlan, SetMember};
-use super::{file_names, leftovers};
+use super::{earlier_files, file_names, leftovers};
 
 /// The file that this attempt sends.
 pub(super) struct ReadyFile {
@@ -38,6 +38,7 @@ pub(super) async fn prepare(
             ReadyFile { file, name: Some(name), rows, handed: Arc::default() }
         }
         FilePlan::Build { compares_content, may_keep } => {
+            unless_stopped(&context, Box::pin(earlier_files::check(&context, record))).await?;
             let wanted = Wanted { digest: compares_content, row_tables: may_keep, clear_text: may_keep };
             let built = build(&context, record, wanted).await?;
             admit_and_keep(&context, record, built, may_keep).await?

@@ -32,6 +32,21 @@ pub trait AttemptRecord: Fence + Journal {
         Box::pin(async { Ok(FilePlan::Build { compares_content: false, may_keep: false }) })
     }
 
+    /// True if the destination has never sent a file, and nobody has skipped rows for it or vouched for its ledger.
+    fn has_new_ledger(&self) -> BoxFuture<'_, Result<bool, AttemptEnd>> {
+        Box::pin(async { Ok(false) })
+    }
+
+    /// Takes the case-folded names of files on the server that look like the bundle's own. It ends the attempt unless this
+    /// installation has sent them all.
+    fn note_earlier_files<'a>(
+        &'a self,
+        _directory: &'a str,
+        _names: &'a [String],
+    ) -> BoxFuture<'a, Result<(), AttemptEnd>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Returns the filter that withholds rows from the builder, if a query of the destination has a `row_key`.
     fn begin_rows<'a>(
         &'a self,

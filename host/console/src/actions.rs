@@ -159,7 +159,10 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
     } else if route.is_verb() {
         verb(visit, &serde_json::from_value(answer.clone())?)
     } else if visit.parameter("dry_run").is_some() {
-        html! { p.note.idle { b { "Dry run. " } (prose(visit, field("sentence"))) } }
+        html! {
+            p.note.idle { b { "Dry run. " } (prose(visit, field("sentence"))) }
+            @if route.has_plan() { input type="hidden" name="confirm" value=(field("plan_code")); }
+        }
     } else if route.name == RecoverDatabase::ROUTE.name {
         crate::pages::recovery::plan(visit, &serde_json::from_value(answer.clone())?)
     } else if route.name == access::CreateToken::ROUTE.name {

@@ -133,6 +133,18 @@ impl AttemptRecord for JobRecord {
         Box::pin(self.plan_file(spool))
     }
 
+    fn has_new_ledger(&self) -> BoxFuture<'_, Result<bool, AttemptEnd>> {
+        Box::pin(self.is_ledger_new())
+    }
+
+    fn note_earlier_files<'a>(
+        &'a self,
+        directory: &'a str,
+        names: &'a [String],
+    ) -> BoxFuture<'a, Result<(), AttemptEnd>> {
+        Box::pin(self.record_earlier_files(directory, names))
+    }
+
     fn begin_rows<'a>(
         &'a self,
         destination: &'a Destination,

@@ -17,6 +17,12 @@ pub(crate) fn sentence(change: &LedgerChange) -> Option<String> {
         RowsWait::OtherReceiver => format!("The address was {was}, and is now {now}."),
         RowsWait::OtherSource => format!("The query {query} used to read {was}, and now reads {now}."),
         RowsWait::OtherKeyType => format!("The key of the query {query} was {was}, and is now {now}."),
+        RowsWait::EarlierFiles if change.is_new => {
+            "This installation has sent nothing here, but the partner's server has files that are named like this \
+             bundle's. If another Waybill installation sent them, move its database here instead. If they contain none \
+             of the query's rows, only resume."
+                .to_owned()
+        }
         RowsWait::EarlierFiles => format!(
             "Rows that were skipped or written off under the previous row key ({} in total) must be skipped again.",
             change.write_offs?

@@ -26,7 +26,10 @@ pub fn in_words(owed: &StillOwed, tenant: Uuid, destination: Uuid) -> String {
         (
             owed.rows,
             "owed row",
-            format!("See `waybill row owed {own}`, and give their files up with `--rows written-off`."),
+            format!(
+                "See `waybill row owed {own}`. Write off the rows that were in no file with `waybill partner balance \
+                 {own} --write-off --reason WHY`, and give up the deliveries of the others with `--rows written-off`."
+            ),
         ),
         (owed.open_periods, "open period", format!("See `waybill partner show {own}`.")),
     ];

@@ -17,7 +17,7 @@ use waybill_rules::zone::Zone;
 use waybill_source::{Origin, RowSecret};
 use waybill_spool::Spool;
 use waybill_store::rows::Opening;
-use waybill_store::rows::balance::{self, RowTally};
+use waybill_store::rows::balance::{self, ComparedRows, RowTally};
 use waybill_store::rows::records::Record;
 use waybill_store::{Pool, StoreError, Timestamp};
 use waybill_telemetry::log::error_chain;
@@ -27,8 +27,9 @@ use crate::notes::lag_in_words;
 use crate::skip::SkipError;
 use crate::taken::{RowsError, open, wait_after};
 
+const DESCRIBE_WITHIN: Duration = Duration::from_secs(20);
 const MOST_SCOPES: usize = 100;
-const MOST_CHANGED_AMOUNTS: usize = 1000;
+const MOST_LISTED_ROWS: usize = 1000;
 
 /// A row that was sent with another amount or currency than the source has now.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -48,6 +49,14 @@ pub struct ChangedAmounts {
     pub rows: Vec<ChangedAmount>,
 }
 
+/// New rows that will not be sent, because the ledger has their keys from older rows.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ReusedKeys {
+    pub count: u64,
+    /// The first 1,000.
+    pub keys: Vec<Vec<String>>,
+}
+
 /// The balance of one query with one set of parameters.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct BalancedQuery {
@@ -58,6 +67,14 @@ pub struct BalancedQuery {
     pub tallies: Vec<RowTally>,
     #[serde(default)]
     pub changed_amounts: ChangedAmounts,
+    #[serde(default)]
+    pub reused_keys: ReusedKeys,
+    /// How many rows left the query before they were sent. They are sent if they come back.
+    #[serde(default)]
+    pub withdrawn: u64,
+    /// A sentence, if row-level security may hide rows from the query.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub row_security: Option<String>,
     /// Sentences about what the balance cannot tell.
     pub not_checked: Vec<String>,
     /// `None` if the query was not run.
@@ -109,7 +126,11 @@ impl Balance<'_> {
             }
             balanced.push(self.with_scope(used, own).await?);
         }
-        if balanced.is_empty() {
+        if let Some(first) = balanced.first_mut() {
+            let examined = self.destination.examine_queries(DESCRIBE_WITHIN).await;
+            let own = examined.into_iter().find(|(described, _)| described.query == *query);
+            first.row_security = own.and_then(|(_, origin)| origin?.row_security);
+        } else {
             let nothing_yet = unchecked("No delivered job has a value for each of the query's parameters.");
             balanced.push(BalancedQuery { why_incomplete: None, ..nothing_yet });
         }
@@ -133,7 +154,7 @@ impl Balance<'_> {
             self.pass(&snapshot, begun.batch, begun.horizon, false, &mut balanced).await?;
         }
         if balanced.not_checked.is_empty() {
-            balance::finish(self.pool, begun.batch).await?;
+            balanced.withdrawn = balance::finish(self.pool, begun.batch).await?;
         }
         if horizon.is_none() {
             balanced.not_checked.push(
@@ -165,6 +186,7 @@ impl Balance<'_> {
             is_ordinary,
             tallies: Mutex::default(),
             changed: Mutex::default(),
+            reused: Mutex::default(),
             origin: OnceLock::new(),
         });
         let query = FilteredQuery {
@@ -186,6 +208,7 @@ impl Balance<'_> {
         while !rows.next_batch().await?.cells.is_empty() {}
         balanced.tallies = balance::add_up(self.pool, &counter.tallies.lock().await).await?;
         balanced.changed_amounts = std::mem::take(&mut *counter.changed.lock().await);
+        balanced.reused_keys = std::mem::take(&mut *counter.reused.lock().await);
         if filter.progress(name).is_cut_short() {
             let why = "The query's LIMIT truncated the result. Use max_rows instead.";
             balanced.not_checked.push(why.to_owned());
@@ -202,23 +225,29 @@ struct Counter {
     is_ordinary: bool,
     tallies: Mutex<Vec<RowTally>>,
     changed: Mutex<ChangedAmounts>,
+    reused: Mutex<ReusedKeys>,
     origin: OnceLock<(Origin, Opening)>,
 }
 
 impl Counter {
     async fn count(&self, offer: &RowOffer) -> Result<(), StoreError> {
         let amounts = offer.amounts();
-        let mut chunk = balance::compare(
-            &self.pool,
-            self.batch,
-            self.is_ordinary,
-            &offer.keys,
-            &offer.digests,
-            &amounts.values,
-            &amounts.currencies,
-        )
-        .await?;
+        let rows = ComparedRows {
+            keys: &offer.keys,
+            digests: &offer.digests,
+            amounts: &amounts.values,
+            currencies: &amounts.currencies,
+            creation_times: &offer.creation_times(),
+        };
+        let mut chunk = balance::compare(&self.pool, self.batch, self.is_ordinary, &rows).await?;
         self.tallies.lock().await.extend(chunk.tallies);
+        if !chunk.reused_places.is_empty() {
+            let mut reused = self.reused.lock().await;
+            reused.count += chunk.reused_places.len() as u64;
+            let keys = offer.words().zip(1..).filter(|(_, place)| chunk.reused_places.contains(place));
+            reused.keys.extend(keys.map(|(words, _)| storable(&words)));
+            reused.keys.truncate(MOST_LISTED_ROWS);
+        }
         if !chunk.changed_amounts.is_empty() {
             let mut changed = self.changed.lock().await;
             changed.count += chunk.changed_amounts.len() as u64;
@@ -226,16 +255,15 @@ impl Counter {
                 offer.words().zip(amounts.values.iter().zip(&amounts.currencies)).zip(1..)
             {
                 let Some((sent, sent_currency)) = chunk.changed_amounts.remove(&place) else { continue };
-                let key = words.iter().map(|word| word.replace('\0', " ")).collect();
                 changed.rows.push(ChangedAmount {
-                    key,
+                    key: storable(&words),
                     sent,
                     sent_currency,
                     now: now.map(str::to_owned),
                     currency: (*currency).to_owned(),
                 });
             }
-            changed.rows.truncate(MOST_CHANGED_AMOUNTS);
+            changed.rows.truncate(MOST_LISTED_ROWS);
         }
         if chunk.found_places.is_empty() {
             return Ok(());
@@ -248,6 +276,11 @@ impl Counter {
         }
         balance::name_rows(&self.pool, self.batch, &names).await
     }
+}
+
+/// A result may be relayed through PostgreSQL, whose texts cannot have a NUL.
+fn storable(key: &[&str]) -> Vec<String> {
+    key.iter().map(|word| word.replace('\0', " ")).collect()
 }
 
 impl RowTaker for Counter {

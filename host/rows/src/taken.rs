@@ -97,6 +97,7 @@ impl TakenRows {
                     pool: pool.clone(),
                     id: begun.batch,
                     bad_rows: begun.bad_rows,
+                    notes_rereads: begun.notes_rereads,
                     watermark: begun
                         .watermark
                         .and_then(|at| passed_watermark(used.get(name)?, begun.delivered_until, at)),
@@ -212,6 +213,7 @@ struct StoredBatch {
     pool: Pool,
     id: i64,
     bad_rows: u64,
+    notes_rereads: bool,
     watermark: Option<String>,
     refusal: Arc<OnceLock<Opening>>,
 }
@@ -234,10 +236,26 @@ impl StoredBatch {
         balance::name_rows(&self.pool, self.id, &names).await
     }
 
+    /// Rows beyond the usual lookback do not count, because the query stops reaching back to them once they are purged.
+    async fn note_rereads(&self, offer: &RowOffer, taken: &[u32]) -> Result<(), StoreError> {
+        if !self.notes_rereads || taken.len() == offer.keys.len() {
+            return Ok(());
+        }
+        let old: HashSet<_> = offer.old.0.iter().collect();
+        let keys: Vec<_> = offer.keys.iter().copied().filter(|key| !old.contains(key)).collect();
+        rows::note_rereads(&self.pool, self.id, &keys).await
+    }
+
     async fn store(&self, offer: &RowOffer) -> Result<Vec<u32>, RowsError> {
         self.report_old_rows(offer).await?;
         let taken =
             rows::take(&self.pool, self.id, offer.first, &offer.keys, &offer.digests).await?.ok_or(RowsError::Lost)?;
+        self.note_rereads(offer, &taken).await?;
+        let times = offer.creation_times();
+        let latest = taken.iter().filter_map(|position| times.get((position - offer.first) as usize)).max();
+        if let Some(latest) = latest.filter(|time| !time.is_empty()) {
+            rows::note_latest_creation(&self.pool, self.id, latest).await?;
+        }
         let mut amounts = offer.amounts();
         if !amounts.values.is_empty() && !taken.is_empty() {
             let positions: HashSet<_> = taken.iter().collect();

@@ -70,9 +70,11 @@ impl FileSet {
         delivered.map(|file| file.kept.name.clone()).collect()
     }
 
-    /// The first file that is not delivered.
+    /// The file that the set waits for: the first that is not delivered. After a restore or a correction, a later one
+    /// can have an unknown outcome. It then comes first, because the set cannot be given up before that is settled.
     pub fn missing(&self) -> Option<&SetFile> {
-        self.files.iter().find(|file| file.status != Status::Completed)
+        let open = self.files.iter().filter(|file| file.status != Status::Completed);
+        open.min_by_key(|file| file.status != Status::OutcomeUnknown)
     }
 
     /// True if a file will never leave, so that the set cannot be completed.

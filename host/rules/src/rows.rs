@@ -52,6 +52,9 @@ pub struct KeyedQuery {
     /// The column that has each row's currency, or one currency for all, such as `EUR`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub currency: Option<String>,
+    /// The column with the time at which a row was created. A later time under an old key shows that the key was reused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created: Option<String>,
 }
 
 impl KeyedQuery {
@@ -151,8 +154,8 @@ impl RowsWait {
                  `waybill row skip --keys`, then run `waybill partner resume NAME --rows-complete`."
             }
             Self::EarlierFiles => {
-                "The ledger may be missing rows that were sent or written off, because the row_key is new or a skip \
-                 had misspelled keys. Jobs are paused, because those rows would be sent. Add them with `waybill row \
+                "The ledger may be missing rows that were sent or written off, because it is new or a skip had \
+                 misspelled keys. Jobs are paused, because those rows would be sent. Add them with `waybill row \
                  skip --keys`, then run `waybill partner resume NAME --rows-complete`."
             }
             Self::OtherReceiver => {

@@ -26,12 +26,12 @@ pub struct LayoutColumn {
     pub kind: ColumnKind,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ColumnKind {
     TimeWithZone,
     TimeWithoutZone,
-    /// A type of PostgreSQL that can be read only with `::text`, such as an array.
-    NeedsCast,
+    /// A type of PostgreSQL that can be read only through this expression, such as an array.
+    NeedsCast(String),
     Other,
 }
 

@@ -56,6 +56,12 @@ pub struct Column {
     pub of: String,
 }
 
+/// A name that several of these columns have.
+pub fn repeated_name(columns: &[Column]) -> Option<&str> {
+    let mut seen = BTreeSet::new();
+    columns.iter().map(|column| column.name.as_str()).find(|name| !seen.insert(*name))
+}
+
 /// A value as plugins see it. Exact numerics, dates, times and JSON are text; timestamps are RFC 3339 text.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
@@ -150,7 +156,7 @@ pub enum SourceError {
     MissingParameter { query: String, parameter: String },
     #[error("the parameter :tenant of the query {query:?} is set by the host; a plugin cannot set it")]
     TenantIsBound { query: String },
-    #[error("the database address for the query {query:?} could not be determined: {why}")]
+    #[error("the database address for the query {query:?} cannot be used: {why}")]
     Address { query: String, why: String },
     #[error(
         "the database of the query {query:?} at {at} cannot be reached ({why}); check that it is running there and \
@@ -174,7 +180,9 @@ pub enum SourceError {
     #[error("{QUERY_REFUSED} {query:?}: {why}")]
     Refused { query: String, why: String },
     #[error(
-        "the column {column:?} of the query {query:?} has the type {of}, which is not supported; cast it to text in the query"
+        "the column {column:?} of the query {query:?} has the type {of}, which is not supported; {}",
+        postgres::conversion(&Dialect::Postgres.quote(column), of)
+            .map_or_else(|| "cast it to text in the query".to_owned(), |converted| format!("select {converted} instead"))
     )]
     UnsupportedType { query: String, column: String, of: String },
     #[error("row {row}, column {column:?} of the query {query:?} cannot be read: {why}")]
@@ -206,11 +214,16 @@ impl SourceError {
         }
     }
 
-    /// The error for a connection that failed because the database at `at` has only TLS that we do not speak.
-    fn of_unsupported_tls(query: &str, at: &str, cause: &std::io::Error) -> Option<Self> {
-        let what = waybill_tls::unsupported(cause.get_ref()?.downcast_ref()?)?;
-        let why =
-            format!("no TLS can be set up with the database at {at}, because {what}. Or reach it through a tunnel");
+    /// The error for a connection that failed because the database at `at` has TLS that we do not speak, or a certificate
+    /// that we do not trust. `authorities` is the parameter of the url that names the trusted ones.
+    fn of_tls(query: &str, at: &str, cause: &std::io::Error, authorities: &str) -> Option<Self> {
+        let error = cause.get_ref()?.downcast_ref()?;
+        let why = if let Some(what) = waybill_tls::unsupported(error) {
+            format!("no TLS can be set up with the database at {at}, because {what}. Or reach it through a tunnel")
+        } else {
+            let what = waybill_tls::untrusted(error, authorities)?;
+            format!("Waybill does not trust the certificate of the database at {at}, because {what}")
+        };
         Some(Self::Address { query: query.to_owned(), why })
     }
 }

@@ -15,6 +15,8 @@ pub struct Origin {
     pub stalled: Option<String>,
     /// Sentences about what may lose rows, each with its remedy.
     pub doubts: Vec<String>,
+    /// A sentence, if row-level security applies to a table of the query. Only a description of the query checks this.
+    pub row_security: Option<String>,
     /// The type of each column, as far as it decides how a value is spelt. These are stored too.
     pub spellings: Vec<String>,
     /// The number after a `LIMIT` of the query that may cut its result short.
@@ -30,6 +32,7 @@ impl Origin {
             replayed_until: None,
             stalled: None,
             doubts: Vec::new(),
+            row_security: None,
             spellings: Vec::new(),
             limit: None,
         }

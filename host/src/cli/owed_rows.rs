@@ -9,8 +9,10 @@ use waybill_operations::row_words::{OWED_COLUMNS, owed_cells};
 use super::arguments::{By, Tenant, duration, words};
 use super::backend::Backend;
 use super::output::{Ended, Output, table};
+use super::verbs;
 
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("intent").args(["reason", "dry_run"]).multiple(true))]
 pub(super) struct Balance {
     /// The destination's name or id.
     destination: String,
@@ -18,14 +20,19 @@ pub(super) struct Balance {
     #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "decision")]
     back: Option<Duration>,
     /// Add the missed rows that the last balance found to the next file. No regular run would select these rows.
-    #[arg(long, group = "decision", requires = "reason")]
+    #[arg(long, group = "decision", requires = "intent")]
     send: bool,
     /// Write off the missed rows that the last balance found, so that they are not sent.
-    #[arg(long, group = "decision", requires = "reason")]
+    #[arg(long, group = "decision", requires = "intent")]
     write_off: bool,
     /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words, requires = "decision")]
     reason: Option<String>,
+    /// Only show how many rows --send or --write-off would cover, and their total.
+    #[arg(long, requires = "decision")]
+    dry_run: bool,
+    #[command(flatten)]
+    confirm: verbs::Confirm,
     #[command(flatten)]
     tenant: Tenant,
     #[command(flatten)]
@@ -34,14 +41,13 @@ pub(super) struct Balance {
 
 impl Balance {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let Self { destination, back, send, reason, tenant, by, .. } = self;
-        if let Some(reason) = reason {
-            return output.done(
-                &backend
-                    .ask(&tenant, Some(&by), DecideBalancedRows { destination, send, reason: Words(reason) })
-                    .await?,
-                "",
-            );
+        let Self { destination, back, send, write_off, reason, dry_run, confirm, tenant, by } = self;
+        if send || write_off {
+            let request =
+                DecideBalancedRows { destination, send, reason: reason.map(Words), dry_run, confirm: confirm.code };
+            let done = backend.ask(&tenant, (!dry_run).then_some(&by), request).await?;
+            let next = (dry_run && done.about.rows > 0).then(|| verbs::how_to_confirm(&done.about.plan_code));
+            return output.done(&done, &next.unwrap_or_default());
         }
         let back_seconds = back.map(|back| u32::try_from(back.as_secs()).unwrap_or(u32::MAX));
         let spinner = output.spinner("Comparing the source's rows with the ledger");

@@ -82,16 +82,17 @@ impl Purge {
             Some(age) => self.history(&mut session, age, export.as_deref()).await?,
             None => 0,
         };
-        let mut rows = 0;
+        let (mut rows, mut kept) = (0, 0);
         for record in records {
-            rows += purge_rows(&mut session, record, self.dry_run).await?;
+            let purged = purge_rows(&mut session, record, self.dry_run).await?;
+            (rows, kept) = (rows + purged.removed, kept + purged.kept);
         }
-        let forgotten = forgotten(rows, if self.dry_run { "would be" } else { "was" });
+        let forgotten = forgotten(rows, kept, if self.dry_run { "would be" } else { "was" });
         if self.dry_run {
             output.outcome(
                 "DryRun",
                 &format!("the history of {} would be removed.{forgotten}", counted(jobs, "job")),
-                json!({ "jobs": jobs, "rows": rows }),
+                json!({ "jobs": jobs, "rows": rows, "kept_keys": kept }),
             )?;
             return Ok(Ended::Done);
         }
@@ -112,7 +113,7 @@ impl Purge {
         output.outcome(
             "Purged",
             &sentence,
-            json!({ "jobs": jobs, "events": events, "idempotency_keys": keys, "rows": rows, "export": export }),
+            json!({ "jobs": jobs, "events": events, "idempotency_keys": keys, "rows": rows, "kept_keys": kept, "export": export }),
         )?;
         Ok(Ended::Done)
     }
@@ -142,16 +143,20 @@ fn nothing_to_do(output: Output, of_rows: &str) -> anyhow::Result<Ended> {
     Ok(Ended::Done)
 }
 
-/// What the purge of the record of rows risks. It begins with a space, or is empty.
-fn forgotten(rows: u64, verb: &str) -> String {
-    if rows == 0 {
-        return String::new();
+/// What the purge does to the ledgers. It begins with a space, or is empty.
+fn forgotten(rows: u64, kept: u64, verb: &str) -> String {
+    let mut text = String::new();
+    if rows > 0 {
+        text += &format!(
+            " The ledger history of {} {verb} removed, as `keep_rows` says. If such a row comes back into its query, \
+             it is sent again.",
+            counted(rows, "row")
+        );
     }
-    format!(
-        " The ledger history of {} {verb} removed, as `keep_rows` says. If a query still returns such a row, \
-         it is sent again.",
-        counted(rows, "row")
-    )
+    if kept > 0 {
+        text += &format!(" The ledger keeps {} that a query may still return.", counted(kept, "older key"));
+    }
+    text
 }
 
 async fn expired(session: &mut OwnerSession, what: Expiring, age: Option<Duration>) -> anyhow::Result<u64> {

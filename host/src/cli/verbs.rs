@@ -16,10 +16,12 @@ pub(super) fn text(done: &Done<Performed>) -> String {
     if done.outcome != "DryRun" {
         return done.sentence.clone();
     }
-    format!(
-        "{}\nTo carry out exactly this plan, replace --dry-run with --confirm {}",
-        done.sentence, done.about.plan_code
-    )
+    done.sentence.clone() + &how_to_confirm(&done.about.plan_code)
+}
+
+/// The last line of a dry run.
+pub(super) fn how_to_confirm(plan_code: &str) -> String {
+    format!("\nTo carry out exactly this plan, replace --dry-run with --confirm {plan_code}")
 }
 
 pub(super) fn print(output: Output, done: &Done<Performed>) -> anyhow::Result<Ended> {

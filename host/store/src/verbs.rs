@@ -64,6 +64,19 @@ pub async fn ledgers(pool: &Pool, destination: Uuid) -> Result<[Rows; 2], StoreE
     Ok(["sent", "written_off"].map(|kind| of_kind(&all, kind)))
 }
 
+/// What a decision after a balance covers: the rows that it sends or writes off, and those that are sent if they come back.
+pub async fn missed_rows(pool: &Pool, destination: Uuid, sends: bool) -> Result<[Rows; 2], StoreError> {
+    let query = sqlx::query_as!(
+        Tally,
+        r#"-- store::count_missed_rows
+           SELECT kind AS "kind!", query AS "query!", currency, count AS "count!", total, digest AS "digest!" FROM count_missed_rows($1, $2)"#,
+        destination,
+        sends
+    );
+    let all = run!(pool, "count_missed_rows", query.fetch_all)?;
+    Ok(["present", "absent"].map(|kind| of_kind(&all, kind)))
+}
+
 /// The pieces of a run that need a person, and then, if asked for, those that have not been sent yet or whose rows are to follow.
 pub async fn pieces(pool: &Pool, run: Uuid, with_unsent: bool, most: u16) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(

@@ -106,3 +106,23 @@ pub fn unsupported(error: &Error) -> Option<&'static str> {
         _ => return None,
     })
 }
+
+/// Says why a server's certificate is not trusted, and what fixes that. `setting` names the file of trusted authorities.
+pub fn untrusted(error: &Error, setting: &str) -> Option<String> {
+    let Error::InvalidCertificate(why) = error else { return None };
+    Some(match why {
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
+            "no trusted authority has issued it; add {setting}=FILE to the url, with the certificate of its authority"
+        ),
+        CertificateError::Other(cause) if matches!(cause.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) => {
+            format!(
+                "it is marked as an authority's own; have one issued with basicConstraints=CA:FALSE and a subjectAltName, \
+             and give it or its authority as {setting}=FILE in the url"
+            )
+        }
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+            format!("it is for another name ({why}); use that name in the url")
+        }
+        _ => format!("it is not valid ({why}); have a new one issued"),
+    })
+}

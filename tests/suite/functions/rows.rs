@@ -93,7 +93,8 @@ async fn row_03_a_refusal_needs_a_person_again_if_the_corrected_row_does_not_arr
 
 #[tokio::test]
 async fn a_purge_stops_at_the_first_file_that_is_young_unsettled_or_kept() -> Result<()> {
-    const PURGED: &str = "coalesce(sum(purge_rows(batch, chunk, false)), 0) FROM rows_to_purge(1)";
+    const PURGED: &str =
+        "coalesce(sum(removed), 0) FROM rows_to_purge(1), purge_rows(batch, chunk, read_before, false)";
     let acme = KeyedDestination::new("once").await?;
     acme.deliver(&[1, 2]).await?;
     let unknown = acme.send(&[3], OutcomeUnknown).await?.of.job;
@@ -103,6 +104,7 @@ async fn a_purge_stops_at_the_first_file_that_is_young_unsettled_or_kept() -> Re
     acme.deliver(&[5]).await?;
     assert_eq!(acme.ask(PURGED).await?, 0);
     acme.database.pass("2 days").await?;
+    acme.deliver(&[7]).await?;
     assert_eq!(acme.ask(PURGED).await?, 2);
     acme.decide("settle", unknown, "--outcome delivered --evidence ticket")?.says(0, &[]);
     assert_eq!(acme.ask(PURGED).await?, 1);

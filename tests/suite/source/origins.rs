@@ -43,6 +43,7 @@ async fn a_replica_of_mariadb_names_the_missing_right_and_is_behind_while_it_is_
     assert!(origin_at(&server.url()).await?.doubts.concat().contains("GRANT REPLICA MONITOR"));
     server.sql("GRANT REPLICA MONITOR ON *.* TO reader@'%'").await?;
     assert_eq!(origin_at(&server.url()).await?.replayed_until, Some(time::OffsetDateTime::UNIX_EPOCH));
+    assert!(origin_at(&server.url()).await?.doubts.concat().contains("whether it has received everything"));
 
     server.sql("SET GLOBAL read_only = 0").await?;
     let advice = origin_at(&server.url()).await?.stalled.context("no advice for a promoted replica")?;

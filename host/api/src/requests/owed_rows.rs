@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use waybill_operations::rows::{self, BalancedRows};
-use waybill_operations::words::counted;
+use waybill_operations::rows::{self, BalancedRows, MissedRows};
 use waybill_operations::{destinations, row_words};
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
+use waybill_rules::verbs::Sum;
 use waybill_store::rows::owed::{self, LookedUpRow, OwedRow};
 
 use super::fields::{Done, Words};
 use super::rows::{MOST_BODY_BYTES, time_for_query, with_queries};
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
+use crate::verbs::execution;
 
 const MOST_LISTED: u16 = 10_000;
 
@@ -65,12 +66,22 @@ pub struct DecideBalancedRows {
     pub destination: String,
     /// True lets them go into the next file, and false writes them off.
     pub send: bool,
-    pub reason: Words,
+    /// Only a dry run needs none.
+    pub reason: Option<Words>,
+    /// Only count and sum the rows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
+    /// The `plan_code` of a dry run. If the rows have changed since, the request is refused with `PlanChanged`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirm: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DecidedRows {
     pub rows: u64,
+    /// Their amounts when a balance last found them, by query and currency.
+    pub sums: Vec<Sum>,
+    pub plan_code: String,
 }
 
 impl Operation for DecideBalancedRows {
@@ -79,24 +90,26 @@ impl Operation for DecideBalancedRows {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
-        let rows =
-            rows::decide_balanced(&context.pool, context.tenant, destination, self.send, &context.by(), &self.reason.0)
-                .await?;
-        let (outcome, sentence) = match (rows, self.send) {
-            (0, _) => ("NothingToDecide", "No rows found by a balance are waiting for this decision.".to_owned()),
-            (_, true) => (
-                "Due",
-                format!(
-                    "The next job will look back far enough to include {}. Wait for it, or create one now.",
-                    counted(rows, "row")
-                ),
-            ),
-            (_, false) => (
-                "WrittenOff",
-                format!("Wrote off {}.{}", counted(rows, "row"), rows::await_journal(&context.pool).await?),
-            ),
-        };
-        Ok(Done::new(outcome, sentence, DecidedRows { rows }))
+        let (pool, reason) = (&context.pool, execution::reason(self.reason.as_ref(), self.dry_run)?);
+        let missed = MissedRows::read(pool, context.tenant, destination, self.send).await?;
+        let (planned, mut sentence) = (missed.all(), missed.in_words());
+        let facts = serde_json::json!([self.send, planned, planned.digest]);
+        let plan_code = execution::confirmed_code(&facts, self.confirm.as_deref(), &sentence)?;
+        let mut decided = DecidedRows { rows: planned.count, sums: planned.sums, plan_code };
+        if self.dry_run {
+            return Ok(Done::new("DryRun", format!("Nothing was changed. This is the plan:\n{sentence}"), decided));
+        } else if decided.rows == 0 {
+            return Ok(Done::new("NothingToDecide", sentence, decided));
+        }
+        decided.rows =
+            rows::decide_balanced(pool, context.tenant, destination, self.send, &context.by(), &reason.0).await?;
+        if decided.rows != planned.count {
+            sentence += &format!(" The owed rows changed meanwhile, so the number decided is {}.", decided.rows);
+        }
+        if !self.send {
+            sentence += rows::await_journal(pool).await?;
+        }
+        Ok(Done::new(if self.send { "Due" } else { "WrittenOff" }, sentence, decided))
     }
 }
 

@@ -298,7 +298,9 @@ impl Operation for ConfirmRows {
         };
         let (outcome, sentence) = match rows::confirm(&context.pool, context.tenant, destination, &request).await? {
             Some(sentence) => ("Confirmed", sentence),
-            None => ("NotWaiting", "No job was waiting for the ledger to be confirmed.".to_owned()),
+            None => {
+                ("NotWaiting", "No job was waiting for the ledger to be confirmed, so nothing was recorded.".to_owned())
+            }
         };
         Ok(Done::new(outcome, sentence, ConfirmedRows { destination }))
     }

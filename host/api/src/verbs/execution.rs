@@ -43,19 +43,9 @@ impl Execution {
     /// Refuses a plan that is not the confirmed one.
     pub fn begin(plan: Plan, confirm: Option<&str>, dry_run: bool) -> Result<Self> {
         let rows: Vec<_> = plan.steps.iter().map(|step| step.rows.digest).collect();
-        let digest = Sha256::digest(json!([plan.steps, rows, plan.earlier_copies]).to_string());
-        let plan_code: String = data_encoding::HEXLOWER.encode(&digest).chars().take(8).collect();
         let lines = wording::lines(&plan);
-        if confirm.is_some_and(|code| !code.trim().eq_ignore_ascii_case(&plan_code)) {
-            let text = format!(
-                "Nothing was changed, because the plan differs from the one that you confirmed. The new plan is \
-                 {plan_code}:\n{}",
-                lines.join("\n")
-            );
-            return Err(OperationError::conflict("PlanChanged", Message::new(text))
-                .with("plan_code", plan_code)
-                .with("plan", json!(plan)));
-        }
+        let plan_code = confirmed_code(&json!([plan.steps, rows, plan.earlier_copies]), confirm, &lines.join("\n"))
+            .map_err(|refusal| refusal.with("plan", json!(plan)))?;
         let about = Performed { plan, plan_code, created_jobs: Vec::new(), more: Fields::new() };
         Ok(Self { about, lines, has_heading: false, outcome: "DryRun".to_owned(), dry_run, steps_taken: 0 })
     }
@@ -122,6 +112,18 @@ impl Execution {
     }
 }
 
+/// The code of the plan that has these facts and these words. It refuses a request that has confirmed another plan.
+pub(crate) fn confirmed_code(facts: &Value, confirm: Option<&str>, in_words: &str) -> Result<String> {
+    let code: String = data_encoding::HEXLOWER.encode(&Sha256::digest(facts.to_string())).chars().take(8).collect();
+    if confirm.is_none_or(|confirmed| confirmed.trim().eq_ignore_ascii_case(&code)) {
+        return Ok(code);
+    }
+    let text = format!(
+        "Nothing was changed, because the plan differs from the one that you confirmed. The new plan is {code}:\n{in_words}"
+    );
+    Err(OperationError::conflict("PlanChanged", Message::new(text)).with("plan_code", code))
+}
+
 /// Runs a request as a step of a plan. Unless it is a dry run, the audit has it as if the caller had sent it.
 pub(super) async fn take<O: Operation>(context: &Context, request: O) -> Result<Done<Fields>> {
     let input: Fields = serde_json::from_value(serde_json::to_value(&request)?)?;
@@ -143,7 +145,7 @@ pub(super) fn answer(outcome: &str, sentence: &str, fields: Value) -> Result<Don
 }
 
 /// Only a dry run needs no reason.
-pub(super) fn reason(given: Option<&Words>, dry_run: bool) -> Result<Words> {
+pub(crate) fn reason(given: Option<&Words>, dry_run: bool) -> Result<Words> {
     let words = given.cloned().or_else(|| dry_run.then(|| Words("a dry run".to_owned())));
     words.ok_or_else(|| OperationError::invalid("give a reason, or ask for a dry run"))
 }

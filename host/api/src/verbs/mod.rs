@@ -2,7 +2,7 @@
 //!
 //! A step of a plan is one of the narrower requests, with its own guards and its own entry in the audit.
 
-mod execution;
+pub(crate) mod execution;
 mod give_up;
 mod resume;
 mod send;

@@ -73,6 +73,9 @@ impl Operation for Resume {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let (pool, statement) = (&context.pool, self.statement()?);
         let id = destinations::existing(pool, context.tenant, &self.destination).await?;
+        if let Statement::Answer { is_yes } = statement {
+            waybill_operations::rows::check_answer(pool, id, is_yes).await?;
+        }
         let mut around = shared_waits::around(pool, id).await?;
         around.retain(|one| {
             context.caller.grants.allow(Self::ROUTE.role, Some(one.tenant)) && context.sees(one.destination)

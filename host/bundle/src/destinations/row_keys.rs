@@ -99,6 +99,7 @@ fn keyed(query: &WrittenQuery) -> Result<Option<KeyedQuery>, (&'static str, &'st
                 in_pieces: false,
                 amount: query.amount.clone(),
                 currency: query.currency.clone(),
+                created: query.created.clone(),
             }))
         }
     }
@@ -124,6 +125,9 @@ fn check_options(query: &WrittenQuery, queries: usize) -> Result<(), (&'static s
     }
     if query.max_rows.is_some_and(|most| !(1..=1_000_000_000).contains(&most)) {
         return Err(("max_rows", "`max_rows` must be between 1 and 1000000000"));
+    }
+    if query.created.is_some() && query.row_key.is_none() {
+        return Err(("created", "`created` needs a `row_key`, because it only serves to detect a reused key"));
     }
     match (&query.amount, &query.currency, &query.row_key) {
         (Some(_), _, None) => {

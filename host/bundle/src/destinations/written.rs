@@ -69,6 +69,7 @@ pub(crate) struct WrittenQuery {
     pub bad_rows: Option<BadRows>,
     pub amount: Option<String>,
     pub currency: Option<String>,
+    pub created: Option<String>,
     /// `false` states that nothing in its result counts or sums rows that another query withholds.
     pub counts_withheld_rows: Option<bool>,
     pub url: Option<String>,

@@ -8,6 +8,7 @@ use waybill_api::requests::rows::{FindRow, ReleaseRows, SkipRows};
 use waybill_api::verbs::{GiveUp, Resume};
 use waybill_operations::OperationError;
 use waybill_operations::destination_profile::DestinationProfile;
+use waybill_operations::destinations::RETIRED;
 use waybill_operations::rows::{FoundRow, RowEvent, RowState};
 use waybill_operations::titles::DEFAULT_QUERY;
 use waybill_rules::answers::AnswerResult;
@@ -139,7 +140,8 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
             @if profile.withholds_rows { (balance.button(visit)) }
             @if !counts.is_empty() { (owed(profile.summary.destination).button(visit)) }
             @if counts.contains_key(&WhyOwed::Late) { (decide("Send the older rows", true, "go into the next file").button(visit)) }
-            @if [WhyOwed::Late, WhyOwed::Unsure, WhyOwed::Missing].iter().any(|why| counts.contains_key(why)) { (decide("Write rows off", false, "will not be sent").button(visit)) }
+            @else if counts.contains_key(&WhyOwed::Missing) { (decide("Send rows if they return", true, "are sent if the query returns them again").button(visit)) }
+            @if [WhyOwed::Late, WhyOwed::Unsure, WhyOwed::Missing].iter().any(|why| counts.contains_key(why)) || (profile.summary.status == RETIRED && !counts.is_empty()) { (decide("Write rows off", false, "will not be sent").button(visit)) }
             (look_up.button(visit))
             (skip.button(visit)) (release.button(visit))
             @if profile.rows_wait.is_some() { (confirm.button(visit)) }
@@ -155,7 +157,7 @@ pub(super) fn owed(destination: Uuid) -> Form {
 /// `is_partial_set` says that some files of the job's set have arrived, and others have not.
 pub(super) fn give_up(job: Uuid, has_rows: bool, is_partial_set: bool) -> Form {
     let mut decisions = vec![
-        ("owed", "are still owed, and go into the next file"),
+        ("owed", "go into the next file whose query returns them"),
         ("written_off", "are written off, and will not be sent"),
         ("held", "are put on hold until their values change"),
     ];

@@ -8,12 +8,21 @@ use waybill_rows::{RowsError, TakenRows, source_notes};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::FailureReason;
 use waybill_spool::Spool;
-use waybill_store::rows::Taker;
+use waybill_store::rows::{Taker, first_file};
 use waybill_telemetry::log::error_chain;
 
 use super::JobRecord;
 
 impl JobRecord {
+    pub(super) async fn is_ledger_new(&self) -> Result<bool, AttemptEnd> {
+        first_file::has_new_ledger(&self.pool, self.destination).await.map_err(|error| end(&error.into()))
+    }
+
+    pub(super) async fn record_earlier_files(&self, directory: &str, names: &[String]) -> Result<(), AttemptEnd> {
+        let must_wait = first_file::note_earlier_files(&self.pool, self.destination, directory, names).await;
+        if must_wait.map_err(|error| end(&error.into()))? { Err(end(&RowsError::Waits)) } else { Ok(()) }
+    }
+
     pub(super) async fn begin_batches(
         &self,
         destination: &Destination,

@@ -17,7 +17,7 @@ const LASTING: [&str; 6] =
 #[derive(Debug)]
 pub struct Acknowledging<'a> {
     pub check: &'a str,
-    /// Only the findings that contain this text.
+    /// Only the findings that contain this text, or have it as their identity.
     pub matching: Option<&'a str>,
     /// No time at all withdraws an acknowledgment.
     pub time: Duration,
@@ -45,8 +45,9 @@ pub async fn acknowledge(
         return Err(OperationError::conflict("DismissInstead", Message::new(text)));
     }
     let all = diagnosis.findings.iter().chain(diagnosis.acknowledged.iter().map(|one| &one.finding));
+    let text = request.matching.unwrap_or_default();
     let chosen: Vec<_> =
-        all.filter(|finding| finding.contains(request.matching.unwrap_or_default())).cloned().collect();
+        all.filter(|finding| finding.contains(text) || diagnosis.identity(finding) == text).cloned().collect();
     if chosen.is_empty() {
         let text = format!("The check {check} has no such finding now, so nothing was snoozed.");
         return Err(OperationError::conflict("NothingFound", Message::new(text)));

@@ -136,6 +136,8 @@ async fn close(pool: &Pool, found: &Record, request: &GiveUpRequest) -> Result<(
     if let Some(decision) = if resends_rows { Some(RowsDecision::Owed) } else { decision } {
         let only_stuck = found.state_with_rows() == Some(FileState::RowsOwed);
         while decisions::decide_rows_of(pool, job.id, decision, only_stuck, by, reason).await? {}
+        let withdraws = decision == RowsDecision::Owed && found.rows_that_may_return() > 0;
+        while withdraws && decisions::withdraw_missing_rows(pool, job.id).await? {}
     }
     decisions::hold_rows_of(pool, job.id, false).await?;
     let own = store::job_conditions(pool, job.id).await?.set.and_then(|set| set.files.last().map(|file| file.job));

@@ -67,7 +67,14 @@ pub(super) fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -
     let mut text = match decision {
         _ if facts.at_stake().is_empty() && !facts.delivered_files.is_empty() => return String::new(),
         RowsDecision::Owed | RowsDecision::AllOwed => {
-            return format!(" Still owed, for the next file whose query returns them: {rows}.");
+            return match found.rows_that_may_return() {
+                0 => format!(" Still owed, for the next file whose query returns them: {rows}."),
+                absent => format!(
+                    " Left for the next file whose query returns them: {rows}. The query no longer returns {}, for \
+                     which you get no further reminder.",
+                    counted(absent, "row")
+                ),
+            };
         }
         RowsDecision::WrittenOff => format!(" Written off, and excluded from later files: {rows}."),
         RowsDecision::Held if found.waits_for_a_person() => {

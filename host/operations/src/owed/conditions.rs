@@ -35,11 +35,11 @@ pub(crate) async fn concerns(
     Ok(all)
 }
 
-/// True if the status lists delivered rows of this destination whose keys may have been reused.
+/// True if the status lists sent rows of this destination whose amounts have changed, or whose keys were reused.
 pub async fn has_keys_in_doubt(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
     let Some(stored) = conditions::read(pool, None, Some(&[destination])).await?.pop() else { return Ok(false) };
     let snoozes = Snoozes::read(pool).await?;
-    let doubt = facts(&stored, &[]).violations().into_iter().find(|one| matches!(one, Violation::KeysInDoubt(_)));
+    let doubt = facts(&stored, &[]).violations().into_iter().find(|one| matches!(one, Violation::RowsChanged(_)));
     Ok(doubt.is_some_and(|one| !snoozes.covers(&in_words(&stored, one))))
 }
 
@@ -74,7 +74,7 @@ fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFa
         now: stored.now.0,
         is_enabled: stored.is_enabled,
         is_retired: stored.is_retired,
-        keys_doubted_at: stored.balance.as_ref().and_then(|last| Some(last.keys_doubted_at?.0)),
+        rows_changed_at: stored.balance.as_ref().and_then(|last| Some(last.rows_changed_at?.0)),
         lost_jobs: stored.lost_jobs.clone(),
         unanswered: stored.unanswered.clone(),
         unclear_answers: stored.unclear_answers.clone(),
@@ -94,7 +94,6 @@ fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFa
 /// Tells the violations of one kind at one destination apart. Where a snooze accepts a situation for good, this names
 /// that situation, so that the next one is reported.
 fn subject_id(stored: &StoredFacts, violation: &Violation) -> String {
-    let settings = stored.settings_since.map(|since| since.0.unix_timestamp_nanos()).unwrap_or_default();
     match violation {
         Violation::DueWhileDisabled => String::new(),
         Violation::ScheduleRemoved { name, .. } => format!("removed/{name}"),
@@ -102,8 +101,11 @@ fn subject_id(stored: &StoredFacts, violation: &Violation) -> String {
         | Violation::RowsWithoutJob { query }
         | Violation::BacklogGrows { query } => format!("query/{query}"),
         Violation::SkippedAsTooSmall => "skipped".to_owned(),
-        Violation::BalanceIncomplete { .. } => format!("incomplete/{settings}"),
-        Violation::KeysInDoubt(since) => format!("keys/{settings}/{}", since.unix_timestamp_nanos()),
+        Violation::BalanceIncomplete { .. } => {
+            format!("incomplete/{}", stored.query_digest.as_deref().unwrap_or_default())
+        }
+        // `snoozes_in_force` ends this snooze when a balance finds a further change.
+        Violation::RowsChanged(_) => "changed_rows".to_owned(),
         Violation::BalanceOverdue => "overdue".to_owned(),
         Violation::JobsLost(newest_first)
         | Violation::Unanswered(newest_first)
@@ -116,12 +118,6 @@ fn subject_id(stored: &StoredFacts, violation: &Violation) -> String {
 fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
     let identity = format!("{}/{}", stored.id, subject_id(stored, &violation));
     let rows_of = |query: String| format!("owed rows{}", crate::titles::of_query(&query));
-    let settings = stored.settings_since.map(|since| {
-        format!(
-            " If you snooze this finding, it returns when the destination's settings change (last changed {since})."
-        )
-    });
-    let settings = settings.unwrap_or_default();
     let (kind, subject, why) = match violation {
         Violation::DueWhileDisabled => ("disabled_owes", "pending work".to_owned(), None),
         Violation::ScheduleRemoved { name, first_missed_run } => {
@@ -137,13 +133,13 @@ fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
             let why = "An export was skipped as too small over a week ago, and the partner still lacks its data.";
             ("rows_backlog", "skipped exports".to_owned(), Some(why.to_owned()))
         }
-        Violation::BalanceIncomplete { why } => ("balance_failed", "the balance".to_owned(), Some(why + &settings)),
-        Violation::KeysInDoubt(since) => {
+        Violation::BalanceIncomplete { why } => ("balance_failed", "the balance".to_owned(), Some(why)),
+        Violation::RowsChanged(since) => {
             let why = format!(
-                "The balance of {} found that they have other values now. If their keys were reused, the partner lacks the new rows.{settings}",
+                "The balance of {} found sent rows whose amounts have changed, or whose keys were reused for new rows.",
                 at(since)
             );
-            ("balance_failed", "delivered rows".to_owned(), Some(why))
+            ("balance_failed", "changed rows".to_owned(), Some(why))
         }
         Violation::JobsLost(keys) => {
             let why = format!("A database restore lost these jobs before they sent anything: {}.", newest(&keys));

@@ -148,8 +148,9 @@ pub(crate) const KINDS: [Kind; 26] = [
         badge: "Rows owed",
         headline: "Rows were missed",
         meaning: "No run will pick up these rows. Run a balance check, then send them or write them off.",
-        advice: "These rows were missed, and no future run will pick them up. `waybill row owed DESTINATION` lists \
-                 them. Decide with `waybill partner balance DESTINATION --send` or `--write-off`.",
+        advice: "`waybill row owed DESTINATION` lists these rows. Send them with `waybill partner balance DESTINATION \
+                 --send`, or use `--write-off` if they must never be sent. Rows that were possibly already sent go only \
+                 by `waybill row resend`, once the partner says that they lack them.",
     },
     Kind {
         code: "rows_without_job",
@@ -191,10 +192,9 @@ pub(crate) const KINDS: [Kind; 26] = [
         badge: "Not balanced",
         headline: "A balance check needs attention",
         meaning: "Missed rows may go unnoticed until a balance check succeeds.",
-        advice: "Fix the cause, then run `waybill partner balance DESTINATION`. If the query cannot be balanced, or \
-                 its keys are never reused, accept that with `waybill doctor snooze balance_failed --matching TEXT \
-                 --for 100y --reason WORDS`. Rows that change later are then reported only if their `amount` \
-                 changes.",
+        advice: "Run `waybill partner balance DESTINATION`, which gives the cause or lists the changed rows. To accept \
+                 those changes, or a query that cannot be balanced, run `waybill doctor snooze balance_failed \
+                 --matching TEXT --for 100y --reason WORDS`. Further changes are still reported.",
     },
     Kind {
         code: "standing_order_held",

@@ -23,6 +23,11 @@ pub(super) fn compare(change: &Change<'_>, tried: &DryRun, plan: &mut Destinatio
         let facts = tried.destinations.get(&plan.destination).and_then(|after| after.what_has_changed.as_deref());
         let facts = facts.and_then(ledger_change::sentence).map(|facts| format!(" {facts}")).unwrap_or_default();
         plan.say(Level::Warning, "rows_wait", format!("{}{facts}", wait.sentence()));
+    } else if change.before.is_none() && change.new.destination.version().rows.withholds() {
+        let sentence = "This destination starts with an empty ledger, so its first file has every row that the query \
+             returns. If the partner already has some, record them with `waybill row skip` before the first job, or \
+             move the database of the installation that sent them.";
+        plan.say(Level::Warning, "new_ledger", sentence.to_owned());
     }
     for (name, _) in withholding(change)? {
         if let Some((query, None)) = successor(change, &name) {

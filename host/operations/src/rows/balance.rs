@@ -1,4 +1,4 @@
-//! Checks a destination's record against its source, on request or each day, and carries out what a person then decides.
+//! Checks a destination's record against its source, on request or each day.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use waybill_rules::rows::SendRule;
 use waybill_spool::Spool;
 use waybill_store::Pool;
 use waybill_store::rows::owed::{self, BalanceFigures, BalanceShare, RowStanding, WhyOwed};
-use waybill_store::rows::{balance as stored, decisions, records};
+use waybill_store::rows::{balance as stored, records};
 
 use super::records::{records_in_force, unanswered};
 use crate::error::OperationError;
@@ -33,7 +33,7 @@ pub struct BalancedRows {
     pub owed: BTreeMap<WhyOwed, u64>,
     /// Some of them do not leave until a person acts.
     pub needs_person: bool,
-    /// The status lists delivered rows that have other values now, because their keys may have been reused.
+    /// The status lists sent rows whose amounts have changed, or whose keys were reused.
     #[serde(default)]
     pub has_keys_in_doubt: bool,
 }
@@ -41,6 +41,18 @@ pub struct BalancedRows {
 impl BalancedRows {
     fn counts_in_words(&self) -> String {
         self.queries.iter().map(query_in_words).collect::<Vec<_>>().join("\n")
+    }
+
+    fn advice_on_changes(&self) -> String {
+        let is_listed = self.queries.iter().any(|one| one.changed_amounts.count + one.reused_keys.count > 0);
+        let older =
+            if is_listed { "" } else { "An earlier balance found changed rows. Use `--back` to list older rows. " };
+        format!(
+            "{older}Use `waybill row resend` only for a new row under an old key, because the partner gets its full \
+             amount. Settle other differences with the partner, then accept them with `waybill doctor snooze \
+             balance_failed --matching {}/changed_rows --for 100y --reason WORDS`.",
+            self.destination
+        )
     }
 
     pub fn in_words(&self) -> String {
@@ -57,8 +69,8 @@ impl BalancedRows {
         ];
         let mut lines = vec![self.counts_in_words()];
         lines.extend(self.queries.iter().flat_map(changed_amounts));
-        let doubt = "Review the changed rows. See `waybill doctor` for how to accept them.";
-        lines.extend(self.has_keys_in_doubt.then(|| doubt.to_owned()));
+        lines.extend(self.queries.iter().flat_map(reused_keys));
+        lines.extend(self.has_keys_in_doubt.then(|| self.advice_on_changes()));
         lines.extend(row_words::owed(&self.owed));
         lines.extend(self.needs_person.then(|| "`waybill row owed` lists them.".to_owned()));
         lines
@@ -79,6 +91,18 @@ fn changed_amounts(balanced: &BalancedQuery) -> impl Iterator<Item = String> {
         )
     });
     let more = changed.count - changed.rows.len() as u64;
+    lines.chain((more > 0).then(|| format!("  The list leaves out {}.", counted(more, "row"))))
+}
+
+fn reused_keys(balanced: &BalancedQuery) -> impl Iterator<Item = String> {
+    let reused = &balanced.reused_keys;
+    let lines = reused.keys.iter().map(|key| {
+        format!(
+            "  The row with the key {} was created after that key was sent or skipped.",
+            bounded(&key.join(", "), 200)
+        )
+    });
+    let more = reused.count - reused.keys.len() as u64;
     lines.chain((more > 0).then(|| format!("  The list leaves out {}.", counted(more, "row"))))
 }
 
@@ -116,27 +140,22 @@ fn figures(balanced: &BalancedQuery) -> BalanceFigures {
     if let amounts @ 1.. = balanced.changed_amounts.count {
         sentences.push(format!("The amount of {} has changed since it was sent.", counted(amounts, "row")));
     }
-    if changed > 0 {
-        sentences.push(format!(
-            "Your database now has different values for {} that will not be sent again. Resend a row only if its \
-             key was reused for a new record, because the partner gets the full amount again.",
-            counted(changed, "row")
-        ));
+    if let reused @ 1.. = balanced.reused_keys.count {
+        sentences.push(format!("The partner may lack {} with a reused key.", counted(reused, "new row")));
     }
+    if changed > 0 {
+        let rows = counted(changed, "row");
+        sentences.push(format!("Your database now has different values for {rows} that will not be sent again."));
+    }
+    if balanced.withdrawn > 0 {
+        let rows = counted(balanced.withdrawn, "row");
+        sentences.push(format!("{rows} left the query before being sent, and will be sent if found again."));
+    }
+    sentences.extend(balanced.row_security.clone());
     sentences.extend(
         balanced.not_checked.iter().map(|why| format!("The query \"{}\" was not fully checked: {why}", balanced.query)),
     );
     BalanceFigures { subject: subject.join(", "), horizon: balanced.horizon, shares, notes: sentences }
-}
-
-/// The ledger cannot tell an edited row from a new one with the same key.
-fn changed_rows(queries: &[BalancedQuery], is_by_person: bool) -> stored::ChangedRows {
-    let mut tallies = queries.iter().flat_map(|one| &one.tallies);
-    stored::ChangedRows {
-        has_any: tallies.any(|one| one.standing == RowStanding::Delivered && one.with_other_values > 0),
-        amounts: queries.iter().map(|one| one.changed_amounts.count.cast_signed()).sum(),
-        is_by_person,
-    }
 }
 
 /// Without `reach`, it looks as far back as the destination's rules say. `within` is its time limit.
@@ -145,16 +164,6 @@ pub async fn balance(
     destination: &Destination,
     reach: Option<Duration>,
     within: Duration,
-) -> Result<BalancedRows, OperationError> {
-    run(pool, destination, reach, within, true).await
-}
-
-async fn run(
-    pool: &Pool,
-    destination: &Destination,
-    reach: Option<Duration>,
-    within: Duration,
-    is_by_person: bool,
 ) -> Result<BalancedRows, OperationError> {
     let (id, version) = (destination.id, destination.version());
     let mut in_force = records_in_force(pool, destination.tenant, id, None).await?;
@@ -192,7 +201,6 @@ async fn run(
         Some(format!("The query \"{}\" was not fully checked. {}", one.query, one.why_incomplete.as_ref()?))
     });
     let found: Vec<_> = queries.iter().map(figures).collect();
-    let changed = changed_rows(&queries, is_by_person);
     let balanced = BalancedRows {
         destination: id,
         queries,
@@ -210,29 +218,7 @@ async fn run(
         not_run.as_deref(),
     )
     .await?;
-    stored::record_changed_rows(pool, id, changed).await?;
     Ok(balanced)
-}
-
-/// Sends or writes off the rows that balances have found and that no run would take. Returns how many those are.
-pub async fn decide_balanced(
-    pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
-    sends: bool,
-    by: &str,
-    reason: &str,
-) -> Result<u64, OperationError> {
-    if let Some(wait) = records::wait_of(pool, destination).await? {
-        return Err(unanswered(pool, destination, wait).await?);
-    }
-    let mut all = 0;
-    for record in records_in_force(pool, tenant, destination, None).await? {
-        while let some @ 1.. = decisions::decide_balanced_rows(pool, record.id, sends, by, reason).await? {
-            all += u64::from(some.unsigned_abs());
-        }
-    }
-    Ok(all)
 }
 
 /// A worker's duty: it balances the destinations whose rules ask for that, one at a time.
@@ -255,7 +241,7 @@ impl Balancer {
             && let Some(served) = stored::claim(&self.pool, &ids, &digests).await?.and_then(|id| self.registry.find(id))
         {
             self.stop
-                .run_until_cancelled(run(&self.pool, &served.destination, None, DAILY_WITHIN, false))
+                .run_until_cancelled(balance(&self.pool, &served.destination, None, DAILY_WITHIN))
                 .await
                 .transpose()?;
         }

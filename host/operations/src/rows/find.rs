@@ -121,7 +121,8 @@ pub async fn find(
         && !digests.is_empty()
         && store::rows::decisions::unknown(pool, &digests).await?.len() < digests.len()
     {
-        let text = "The row is owed, and has not been in any file yet. `waybill row owed` says why.";
+        let text = "The row has not been in any file yet. Either it is owed, and `waybill row owed` says why, or it has \
+             left the query, and is sent if it comes back.";
         return Err(OperationError::not_found("NoSuchRow", Message::new(text)));
     }
     if found.is_empty() { Err(not_found(&all, !fitting.is_empty())) } else { Ok(found) }

@@ -61,6 +61,24 @@ pub struct ConfirmRequest {
     pub reason: String,
 }
 
+/// Refuses an answer that contradicts the recorded one. It would change nothing, and a script would take it for done.
+pub async fn check_answer(pool: &Pool, destination: Uuid, is_yes: bool) -> Result<(), OperationError> {
+    if decisions::recorded_answer(pool, destination).await? != Some(!is_yes) {
+        return Ok(());
+    }
+    let recorded = if is_yes {
+        "no. If the partner already has rows that are now due, record them with `waybill row skip --keys`."
+    } else {
+        "yes, here or at a destination with the same query. If the partner lacks rows that count as sent, send them \
+         with `waybill row resend --keys`."
+    };
+    let text = format!(
+        "Nothing was recorded. No question is open, and the last one was answered with {recorded} After a new change, \
+         answer once a job has asked."
+    );
+    Err(OperationError::conflict("AlreadyAnswered", Message::new(text)))
+}
+
 /// Ends the wait of the destination's jobs, and says what follows from that. `None` if they did not wait.
 pub async fn confirm(
     pool: &Pool,
@@ -89,7 +107,8 @@ pub async fn confirm(
         (Some(wait), is_yes) if wait.is_question() || is_yes.is_some() => {
             return Err(unanswered(pool, destination, wait).await?);
         }
-        _ => {
+        (_, Some(is_yes)) => return check_answer(pool, destination, is_yes).await.map(|()| None),
+        (_, None) => {
             let unrecorded = decisions::unrecorded_deliveries(pool, destination).await?;
             if !unrecorded.is_empty() && !request.anyway {
                 let text = format!(

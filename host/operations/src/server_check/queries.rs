@@ -3,7 +3,7 @@
 
 use waybill_remote::{Finding, FindingStatus};
 use waybill_rules::rows::{KeyedQuery, RowRules};
-use waybill_source::{Described, Origin, SourceError, key_columns};
+use waybill_source::{Described, Origin, SourceError, repeated_name};
 
 /// One finding per query, and one for each thing about it that may lose rows.
 pub fn findings(examined: Vec<(Described, Option<Origin>)>, rows: &RowRules) -> Vec<Finding> {
@@ -11,6 +11,9 @@ pub fn findings(examined: Vec<(Described, Option<Origin>)>, rows: &RowRules) -> 
     for (described, origin) in examined {
         let about = format!("query {}", described.query);
         let withholds = rows.queries.get(&described.query).is_some_and(KeyedQuery::withholds);
+        let repeated = described.columns.as_deref().ok().and_then(repeated_name).map(|name| {
+            format!("It returns several columns named {name:?}, so a builder cannot pick one by name. Rename the others with AS.")
+        });
         all.push(wrong_key(&described, rows).unwrap_or_else(|| finding(described)));
         let Some(origin) = origin else { continue };
         let limit = origin.limit.filter(|_| withholds).map(|limit| {
@@ -19,7 +22,8 @@ pub fn findings(examined: Vec<(Described, Option<Origin>)>, rows: &RowRules) -> 
                  `max_rows` instead."
             )
         });
-        for warning in waybill_rows::lag_in_words(&origin).into_iter().chain(origin.doubts).chain(limit) {
+        let warnings = [waybill_rows::lag_in_words(&origin), origin.row_security, limit, repeated];
+        for warning in warnings.into_iter().flatten().chain(origin.doubts) {
             all.push(Finding {
                 about: about.clone(),
                 stands: FindingStatus::Noted,
@@ -34,10 +38,7 @@ pub fn findings(examined: Vec<(Described, Option<Origin>)>, rows: &RowRules) -> 
 /// Why a query's columns do not fit its `row_key` or its `amount`.
 pub(crate) fn key_fault(described: &Described, rows: &RowRules) -> Option<String> {
     let (rule, columns) = (rows.queries.get(&described.query)?, described.columns.as_ref().ok()?);
-    key_columns(&rule.row_key, columns)
-        .err()
-        .map(|fault| fault.to_string())
-        .or_else(|| waybill_plugin::amount_columns(rule, columns).err())
+    waybill_plugin::column_fault(rule, columns)
 }
 
 fn wrong_key(described: &Described, rows: &RowRules) -> Option<Finding> {
@@ -82,7 +83,7 @@ fn next(error: &SourceError) -> &'static str {
         SourceError::Unreachable { .. } | SourceError::Lost { .. } | SourceError::Login { .. } => {
             "check that the database is running there and accepts the login, or correct the query's address in destinations.toml"
         }
-        SourceError::UnsupportedType { .. } => "cast the column to text in the query's `sql` in destinations.toml",
+        SourceError::UnsupportedType { .. } => "convert the column in the query's `sql` in destinations.toml",
         SourceError::Refused { .. } | SourceError::Forbidden { .. } => {
             "correct the query's `sql` in destinations.toml, or grant its database role access to what it reads"
         }

@@ -1,5 +1,6 @@
 //! A retry is recommended only if its plan sends something.
 
+use waybill_rules::file_set::FileSet;
 use waybill_rules::job::status::Status;
 use waybill_rules::verbs::{self, Arrival, Obstacle};
 use waybill_store::Pool;
@@ -25,6 +26,16 @@ const fn is_retry(action: &Action) -> bool {
 pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> {
     let record = jobs::record(pool, job).await?;
     let mut story = Story::of(&record);
+    let awaited = record.conditions.set.as_ref().and_then(FileSet::missing);
+    let unknown =
+        awaited.filter(|file| file.status == Status::OutcomeUnknown && file.delivery_key != record.job.delivery_key);
+    if let Some(file) = unknown.filter(|_| record.job.status == Status::Failed && !record.held) {
+        let advice = "Another file of this set may have arrived. Settle its outcome first.";
+        story.recommended =
+            Some(Recommendation::new(&record, advice, Some(Action::Explain(JobRef { id: file.job, ..job }))));
+        (story.dismissal, story.way_out) = (None, None);
+        return Ok(story);
+    }
     let advised = story.recommended.as_ref().and_then(|one| one.action.clone());
     let advises_retry = advised.as_ref().is_some_and(is_retry);
     let advises_end_in_set = record.conditions.set.is_some()

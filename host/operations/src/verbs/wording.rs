@@ -90,7 +90,9 @@ fn step(step: &Step) -> String {
         Effect::RecordDelivered => format!("The file is recorded as delivered{with}."),
         Effect::RecordNotDelivered => format!("The file is recorded as not delivered{with}."),
         Effect::GiveUp if step.rows.is_empty() => "The delivery is given up.".to_owned(),
-        Effect::GiveUp => format!("The delivery is given up, and its {all} will go into the next file."),
+        Effect::GiveUp => {
+            format!("The delivery is given up, and its {all} will go into the next file if the query returns them.")
+        }
         Effect::WriteOff => format!("The delivery is given up, with {all} written off."),
         Effect::Hold => format!("The delivery is given up, with {all} on hold."),
         Effect::CloseProblem => "The problem is closed, and nothing is sent.".to_owned(),

@@ -86,6 +86,12 @@ impl RowOffer {
         self.rows().map(|(batch, at)| self.layout.key.iter().map(|column| batch.text_at(at + column)).collect())
     }
 
+    /// Each row's creation time, or nothing if the query names none. These texts sort by time, and a null is empty.
+    pub fn creation_times(&self) -> Vec<&str> {
+        let of_rows = |column: usize| self.rows().map(|(batch, at)| batch.text_at(at + column)).collect();
+        self.layout.created.map(of_rows).unwrap_or_default()
+    }
+
     pub fn amounts(&self) -> Amounts<'_> {
         let Some((amount, currency)) = self.layout.amount else { return Amounts::default() };
         let (values, currencies) = self
@@ -109,13 +115,14 @@ fn is_decimal(text: &str) -> bool {
     digits.splitn(2, '.').all(|part| (1..100).contains(&part.len()) && part.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Where a row has its key and its amount.
+/// Where a row has its key, its amount and its creation time.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Layout {
     pub columns: usize,
     pub key: Vec<usize>,
     amount: Option<(usize, Option<usize>)>,
     currency: String,
+    created: Option<usize>,
 }
 
 impl Layout {
@@ -126,23 +133,47 @@ impl Layout {
             key: key.into_iter().map(|(at, _)| at).collect(),
             amount: amount_columns(rule, columns)?,
             currency: rule.currency.clone().unwrap_or_default(),
+            created: creation_column(rule, columns)?,
         })
     }
 }
 
+/// Says why a query's columns do not fit the names in its `row_key`, `amount`, `currency` or `created`.
+pub fn column_fault(rule: &KeyedQuery, columns: &[Column]) -> Option<String> {
+    Layout::of(rule, columns).err()
+}
+
+fn find<'a>(columns: &'a [Column], name: &str) -> Result<Option<(usize, &'a Column)>, String> {
+    let mut found = columns.iter().enumerate().filter(|(_, column)| column.name == name);
+    match (found.next(), found.next()) {
+        (only, None) => Ok(only),
+        _ => Err(format!("it returns several columns named {name:?}; rename the others with AS")),
+    }
+}
+
+fn creation_column(rule: &KeyedQuery, columns: &[Column]) -> Result<Option<usize>, String> {
+    let Some(name) = &rule.created else { return Ok(None) };
+    match find(columns, name)? {
+        Some((at, column)) if column.of == "timestamp" => Ok(Some(at)),
+        Some(_) => Err(format!("its `created` column {name:?} is not a timestamp; cast it to one")),
+        None => Err(format!(
+            "its `created` names the column {name:?}, which it does not return; select it, or remove `created`"
+        )),
+    }
+}
+
 /// The position of the amount, and that of its currency if that is a column.
-pub fn amount_columns(rule: &KeyedQuery, columns: &[Column]) -> Result<Option<(usize, Option<usize>)>, String> {
+fn amount_columns(rule: &KeyedQuery, columns: &[Column]) -> Result<Option<(usize, Option<usize>)>, String> {
     let Some(name) = &rule.amount else { return Ok(None) };
-    let find = |name: &str| columns.iter().enumerate().find(|(_, column)| column.name == name);
-    let (amount, column) =
-        find(name).ok_or_else(|| format!("its `amount` names the column {name:?}, which it does not return"))?;
+    let (amount, column) = find(columns, name)?
+        .ok_or_else(|| format!("its `amount` names the column {name:?}, which it does not return"))?;
     if !["integer", "text"].contains(&column.of.as_str()) {
         return Err(format!(
             "its `amount` column {name:?} has the type {}, which has no exact sum; cast it to a decimal type",
             column.of
         ));
     }
-    let currency = rule.currency.as_deref().and_then(find).map(|(at, _)| at);
+    let currency = rule.currency.as_deref().map_or(Ok(None), |name| find(columns, name))?.map(|(at, _)| at);
     match &rule.currency {
         Some(code)
             if currency.is_none() && !(code.len() == 3 && code.bytes().all(|byte| byte.is_ascii_uppercase())) =>

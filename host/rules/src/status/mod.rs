@@ -37,8 +37,8 @@ pub struct DestinationFacts {
     pub skipped_since: Option<OffsetDateTime>,
     /// `None` if no balance is configured, or if there is nothing to balance yet.
     pub balance: Option<Balance>,
-    /// When a balance found that delivered rows have other values, so that their keys may have been reused.
-    pub keys_doubted_at: Option<OffsetDateTime>,
+    /// When a balance last found a sent row whose amount has changed, or whose key was reused.
+    pub rows_changed_at: Option<OffsetDateTime>,
     /// The keys of the newest jobs that a restore has lost, and that nothing has made up for.
     pub lost_jobs: Vec<String>,
     /// The keys of the newest files whose answer is more than a week overdue. Until then, each has an item of its own.
@@ -120,7 +120,7 @@ pub enum Violation {
         why: String,
     },
     BalanceOverdue,
-    KeysInDoubt(OffsetDateTime),
+    RowsChanged(OffsetDateTime),
     JobsLost(Vec<String>),
     Unanswered(Vec<String>),
     UnclearAnswers(Vec<String>),
@@ -137,7 +137,7 @@ impl DestinationFacts {
         }
         all.extend(any(&self.unclear_answers).map(Violation::UnclearAnswers));
         all.extend(any(&self.lost_jobs).map(Violation::JobsLost));
-        all.extend(self.keys_doubted_at.map(Violation::KeysInDoubt));
+        all.extend(self.rows_changed_at.map(Violation::RowsChanged));
         all.extend(self.due_while_disabled());
         let removed = self.removed_schedules.iter().filter_map(|one| self.of_removed_schedule(one));
         let rows =

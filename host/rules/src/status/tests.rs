@@ -40,7 +40,7 @@ fn idle(now: i64) -> DestinationFacts {
         owed: Vec::new(),
         skipped_since: None,
         balance: None,
-        keys_doubted_at: None,
+        rows_changed_at: None,
         is_retired: false,
         lost_jobs: Vec::new(),
         unanswered: Vec::new(),

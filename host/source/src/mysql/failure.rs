@@ -9,7 +9,7 @@ use crate::SourceError;
 pub(super) fn unconnected(query: &str, at: String, error: &WireError) -> SourceError {
     let (query, why) = (query.to_owned(), error.to_string());
     if let WireError::Io(cause) = error
-        && let Some(unsupported) = SourceError::of_unsupported_tls(&query, &at, cause)
+        && let Some(unsupported) = SourceError::of_tls(&query, &at, cause, "ssl-ca")
     {
         return unsupported;
     }

@@ -36,6 +36,14 @@ pub(super) async fn read(connection: &mut Connection, place: &str) -> Result<Ori
     match channels(connection, status).await {
         Ok(all) => {
             origin.replayed_until = all.iter().filter_map(|channel| channel.replayed_until(origin.now)).min();
+            // MariaDB reports no lag whenever it has applied what it has received, however much is still on its way.
+            if connection.is_mariadb && !all.is_empty() {
+                origin.doubts.push(
+                    "It reads a MariaDB replica, which cannot tell whether it has received everything, so rows may be \
+                     missed. Read from the primary, or use :delivered_until with a balance."
+                        .to_owned(),
+                );
+            }
             let stopped = all.iter().find(|channel| is_writable == "1" && channel.field("Replica_IO_Running") != "Yes");
             origin.stalled = stopped.map(|channel| format!(
                 "Its server is writable, and has a replication channel that is not running. If the server is now the primary, remove the channel with `{}`. Otherwise start it.",

@@ -12,7 +12,7 @@ use crate::SourceError;
 pub(super) fn unconnected(query: &str, at: String, error: &Error) -> SourceError {
     let (query, why) = (query.to_owned(), message(error));
     let cause = error.source().and_then(|cause| cause.downcast_ref::<std::io::Error>());
-    if let Some(unsupported) = cause.and_then(|cause| SourceError::of_unsupported_tls(&query, &at, cause)) {
+    if let Some(unsupported) = cause.and_then(|cause| SourceError::of_tls(&query, &at, cause, "sslrootcert")) {
         return unsupported;
     }
     let refused = match (error.code().map(SqlState::code), cause) {

@@ -3,7 +3,8 @@
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Column, Error};
 
-use super::value::Decoder;
+use super::value::{Decoder, conversion, type_name};
+use crate::Dialect;
 use crate::layout::{ColumnKind, Layout, LayoutColumn, only_table};
 use crate::query::BoundQuery;
 
@@ -33,7 +34,10 @@ pub(super) async fn read(client: &Client, bound: &BoundQuery) -> Result<Layout, 
             Some(Decoder::TimestampTz) => ColumnKind::TimeWithZone,
             Some(Decoder::Timestamp) => ColumnKind::TimeWithoutZone,
             Some(_) => ColumnKind::Other,
-            None => ColumnKind::NeedsCast,
+            None => {
+                let quoted = Dialect::Postgres.quote(column.name());
+                ColumnKind::NeedsCast(conversion(&quoted, &type_name(column.type_())).unwrap_or(quoted + "::text"))
+            }
         },
     };
     let columns = statement.columns().iter().map(column).collect();

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 pub(crate) use lexer::PostgresLexer;
 use snapshot::Transactions;
+pub(crate) use value::conversion;
 
 use crate::driver::{Description, Driver, Settings, Snapshot};
 use crate::query::BoundQuery;

@@ -20,6 +20,8 @@ const STALLED: &str = "SELECT min(quote_ident(subname)) FROM pg_stat_subscriptio
 const WITHOUT_ZONE: &str = "SELECT string_agg(DISTINCT attname, ' '), current_setting('timezone') FROM pg_locks JOIN pg_attribute ON attrelid = relation \
     WHERE pid = pg_backend_pid() AND atttypid = 'timestamp'::regtype \
       AND (SELECT NOT ARRAY[setting, reset_val] <@ '{UTC,Etc/UTC,GMT}' FROM pg_settings WHERE name = 'TimeZone')";
+const ROW_SECURITY: &str = "SELECT string_agg(DISTINCT relation::regclass::text, ', '), current_user FROM pg_locks \
+    WHERE CASE WHEN pid = pg_backend_pid() THEN row_security_active(relation) END";
 
 /// Leaves a transaction open, so that a pooler keeps the connection on this server until the snapshot is taken.
 pub(super) async fn read(client: &Client) -> Result<Origin, Error> {
@@ -68,10 +70,7 @@ pub(super) async fn doubt_about_zone(client: &Client, bound: &BoundQuery) -> Res
     if !bound.names.iter().any(|name| is_time(name)) || sql.contains("at time zone") {
         return Ok(None);
     }
-    let Ok([columns, zone]) = first_row(client, &format!("SAVEPOINT zones; {WITHOUT_ZONE}; RELEASE zones")).await
-    else {
-        return client.batch_execute("ROLLBACK TO zones; RELEASE zones").await.map(|()| None);
-    };
+    let [columns, zone] = from_catalog(client, WITHOUT_ZONE).await?;
     let compared: Vec<_> = sql.split(|one| !is_in_word(one)).skip_while(|word| *word != "where").collect();
     Ok(columns.split_whitespace().find(|name| compared.contains(&name.to_lowercase().as_str())).map(|name| {
         format!(
@@ -79,6 +78,25 @@ pub(super) async fn doubt_about_zone(client: &Client, bound: &BoundQuery) -> Res
              zone, rows are missed. Name its zone in the query, as in `{name} AT TIME ZONE 'UTC'`."
         )
     }))
+}
+
+/// A note if a policy can hide rows of the tables that the transaction has prepared queries for.
+pub(super) async fn row_security(client: &Client) -> Result<Option<String>, Error> {
+    let [tables, role] = from_catalog(client, ROW_SECURITY).await?;
+    Ok((!tables.is_empty()).then(|| {
+        format!(
+            "Row-level security on {tables} applies to the database role {role}. Rows that it hides are neither sent \
+             nor reported, so make sure that a policy lets this role read all of the partner's rows."
+        )
+    }))
+}
+
+/// The values are empty if the role may not read that part of the catalog.
+async fn from_catalog(client: &Client, sql: &str) -> Result<[String; 2], Error> {
+    match first_row(client, &format!("SAVEPOINT catalog; {sql}; RELEASE catalog")).await {
+        Ok(row) => Ok(row),
+        Err(_) => client.batch_execute("ROLLBACK TO catalog; RELEASE catalog").await.map(|()| Default::default()),
+    }
 }
 
 /// Types that spell each value alike have the same name here.

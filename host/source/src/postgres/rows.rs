@@ -9,7 +9,7 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Row, Statement};
 
 use super::failure::{broken_off, unprepared};
-use super::origin::{doubt_about_zone, spelling};
+use super::origin::{doubt_about_zone, row_security, spelling};
 use super::snapshot::Transaction;
 use super::value::{Decoder, Raw};
 use crate::query::BoundQuery;
@@ -38,7 +38,8 @@ pub(super) async fn describe(
     transaction: &Transaction,
     bound: &BoundQuery,
 ) -> Result<(Vec<Column>, Origin), SourceError> {
-    let (statement, origin) = prepare(query, transaction, bound).await?;
+    let (statement, mut origin) = prepare(query, transaction, bound).await?;
+    origin.row_security = row_security(transaction.client()).await.map_err(|error| broken_off(query, 0, &error))?;
     // Rights on tables are tested only when a plan is started. Other errors may come from the missing parameters.
     let nothing: Vec<_> = bound.values.iter().map(|_| (&None::<&str> as _, Type::TEXT)).collect();
     match transaction.client().query_typed(&format!("EXPLAIN {}", bound.sql), &nothing).await {

@@ -138,6 +138,18 @@ pub(super) fn type_name(of: &Type) -> String {
     if let Kind::Array(item) = of.kind() { type_name(item) + "[]" } else { of.name().to_uppercase() }
 }
 
+/// An expression that keeps the name and the meaning of a column of an unsupported type, where `::text` would not.
+///
+/// As text, money would have the server's currency sign, an array PostgreSQL's own syntax, and a host address a `/32`.
+pub(crate) fn conversion(quoted: &str, type_name: &str) -> Option<String> {
+    match type_name {
+        "MONEY" => Some(format!("{quoted}::numeric")),
+        "MONEY[]" => Some(format!("to_json({quoted}::numeric[]) AS {quoted}")),
+        "INET" => Some(format!("abbrev({quoted}) AS {quoted}")),
+        _ => type_name.ends_with("[]").then(|| format!("to_json({quoted}) AS {quoted}")),
+    }
+}
+
 fn fixed<const N: usize>(raw: &[u8]) -> Result<[u8; N], &'static str> {
     raw.try_into().map_err(|_| UNKNOWN_FORMAT)
 }

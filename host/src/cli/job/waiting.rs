@@ -13,7 +13,7 @@ use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(in crate::cli) struct Waiting {
-    /// Wait until the file is delivered or needs attention. The command succeeds only if it was delivered.
+    /// Wait until the file is delivered or needs attention. The exit code says which.
     #[arg(long)]
     wait: bool,
     /// Stop waiting after this time, such as 10min. The job continues.

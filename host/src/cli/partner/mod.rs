@@ -52,7 +52,7 @@ could not be reached, or it took more than 30 s.")]
     /// With a schedule, the file covers the period since the last run, and the next scheduled run starts where it ends.
     /// Without one, this creates an ordinary job.
     #[command(after_help = "Example:\n  waybill partner run acme --as ada@example.com --wait\n\n\
-Exit code 0: the job is created (or delivered, with --wait); 3: no such destination or schedule; 4: refused, with the reason; \
+Exit code 0: the job is created (with --wait: delivered, or nothing was due); 3: no such destination or schedule; 4: refused, with the reason; \
 5: a scheduled run is due, try again.")]
     Run(run_now::RunAhead),
     /// Compare your database with the ledger of sent rows, to find rows that were missed.

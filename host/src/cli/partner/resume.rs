@@ -6,6 +6,7 @@ use waybill_api::requests::fields::Words;
 use waybill_api::requests::rows::YesOrNo;
 use waybill_api::verbs as api;
 use waybill_rules::job::status::Role;
+use waybill_rules::verbs::Effect;
 use waybill_store::Timestamp;
 
 use crate::cli::arguments::{By, Tenant, timestamp, words};
@@ -82,11 +83,24 @@ impl Resume {
             dry_run,
             confirm,
         };
-        // A person at a terminal sees what would be sent a second time, before it is.
-        if is_statement && !dry_run && request.confirm.is_none() && output.require_terminal().is_ok() {
+        // A person sees what would be sent a second time, and which other destinations a yes covers, before it happens.
+        let has_terminal = output.require_terminal().is_ok();
+        if is_statement && !dry_run && request.confirm.is_none() && (has_terminal || answer == Some(YesOrNo::Yes)) {
             let preview = session.call(api::Resume { dry_run: true, ..request.clone() }).await?;
-            if !preview.about.plan.sent.is_empty()
-                && !output.confirms(&format!("{}\nSend those rows again?", preview.sentence))?
+            let plan = &preview.about.plan;
+            let question = if plan.has(Effect::KeepLedger) && plan.steps.len() > 1 {
+                let names: Vec<_> = plan.steps.iter().map(|step| step.name.as_str()).collect();
+                output.notice(&format!(
+                    "This answer covers {} destinations with the same query on the same database: {}.",
+                    names.len(),
+                    names.join(", ")
+                ));
+                Some("Keep the ledgers of all of them?".to_owned())
+            } else {
+                (!plan.sent.is_empty()).then(|| format!("{}\nSend those rows again?", preview.sentence))
+            };
+            if let Some(question) = question.filter(|_| has_terminal)
+                && !output.confirms(&question)?
             {
                 output.say("Nothing was changed.")?;
                 return Ok(Ended::Refused);

@@ -1,7 +1,9 @@
 //! `waybill partner run`: sends a destination's file now, ahead of its schedule.
 
 use waybill_api::Operation as _;
+use waybill_api::requests::job_reads::ShowJob;
 use waybill_api::requests::periods::RunNow;
+use waybill_store::owed::problems::FileState;
 
 use crate::cli::arguments::{By, Tenant, pair};
 use crate::cli::backend::Backend;
@@ -45,6 +47,10 @@ impl RunAhead {
         let session = backend.open(RunNow::ROUTE.login, &self.tenant, (!self.dry_run).then_some(&self.by)).await?;
         let run = session.call(request).await?;
         let text = format!("{}: {}", run.outcome, run.sentence);
-        self.waiting.after(&session, output, &run, text, run.about.job.as_slice()).await
+        let ended = self.waiting.after(&session, output, &run, text, run.about.job.as_slice()).await?;
+        let Some(job) = run.about.job.filter(|_| ended == Ended::Refused) else { return Ok(ended) };
+        // The command sends what is due, so it has succeeded if nothing was.
+        let state = session.call(ShowJob { job: job.to_string() }).await?.job.file_state;
+        Ok(if state == Some(FileState::NothingToSend) { Ended::Done } else { ended })
     }
 }

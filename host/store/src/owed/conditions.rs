@@ -26,8 +26,8 @@ pub struct StoredFacts {
     pub owed: Vec<WaitingRows>,
     pub skipped_since: Option<Timestamp>,
     pub balance: Option<LastBalance>,
-    /// When its present settings came into force.
-    pub settings_since: Option<Timestamp>,
+    /// The digest of its active queries.
+    pub query_digest: Option<String>,
     pub lost_jobs: Vec<String>,
     pub unclear_answers: Vec<String>,
     pub unanswered: Vec<String>,
@@ -47,7 +47,7 @@ pub struct WaitingRows {
 #[derive(Debug, Deserialize)]
 pub struct LastBalance {
     pub why_incomplete: Option<String>,
-    pub keys_doubted_at: Option<Timestamp>,
+    pub rows_changed_at: Option<Timestamp>,
     /// A worker is running, and neither a restore nor a question about the ledger holds the next one back.
     pub can_start: bool,
     pub awaited_since: Timestamp,

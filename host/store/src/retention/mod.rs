@@ -11,4 +11,4 @@ mod rows;
 pub use expired::{Expiring, purge_expired};
 pub use history::{HistoryBatch, HistoryCursor, purge_history, purged_at};
 pub use owner::OwnerSession;
-pub use rows::{expiring_records, purge_rows};
+pub use rows::{PurgedRows, expiring_records, purge_rows};

@@ -13,30 +13,40 @@ pub async fn expiring_records(session: &mut OwnerSession) -> Result<Vec<i32>, St
     query.fetch_all(&mut session.0).await.map_err(sort)
 }
 
-/// Removes the old entries of one record, and answers how many. A build waits for one short transaction at most.
-pub async fn purge_rows(session: &mut OwnerSession, record: i32, dry_run: bool) -> Result<u64, StoreError> {
+#[derive(Debug, Clone, Copy, Default)]
+pub struct PurgedRows {
+    pub removed: u64,
+    /// These are old enough, but their keys stay because the query may still return them.
+    pub kept: u64,
+}
+
+/// Removes the old entries of one record. A build waits for one short transaction at most.
+pub async fn purge_rows(session: &mut OwnerSession, record: i32, dry_run: bool) -> Result<PurgedRows, StoreError> {
+    // The time travels as text, because it can be infinite.
     let chunks = sqlx::query!(
         r#"-- store::rows_to_purge
-           SELECT batch AS "batch!", chunk AS "chunk!" FROM rows_to_purge($1) ORDER BY 1, 2"#,
+           SELECT batch AS "batch!", chunk AS "chunk!", read_before::text AS "read_before!" FROM rows_to_purge($1) ORDER BY 1, 2"#,
         record
     );
-    let mut all = 0;
-    for one in chunks.fetch_all(&mut session.0).await.map_err(sort)? {
-        let purge = sqlx::query_scalar!(
+    let mut all = PurgedRows::default();
+    for (index, one) in chunks.fetch_all(&mut session.0).await.map_err(sort)?.into_iter().enumerate() {
+        let purge = sqlx::query!(
             "-- store::purge_rows
-             SELECT purge_rows($1, $2, $3)",
+             SELECT removed, kept FROM purge_rows($1, $2, $3::text::timestamptz, $4)",
             one.batch,
             one.chunk,
+            one.read_before,
             dry_run
         );
-        let removed = purge.fetch_one(&mut session.0).await.map_err(sort)?;
+        let purged = purge.fetch_one(&mut session.0).await.map_err(sort)?;
         // The entry commits with the first rows, so that an interrupted purge is in the audit too.
-        if all == 0 && removed > Some(0) && !dry_run {
+        if index == 0 && purged.removed.is_some() && !dry_run {
             audit(session, record).await?;
         }
         session.end_batch(!dry_run).await?;
-        let Some(removed) = removed else { break };
-        all += removed.unsigned_abs();
+        let Some((removed, kept)) = purged.removed.zip(purged.kept) else { break };
+        all.removed += removed.unsigned_abs();
+        all.kept += kept.unsigned_abs();
     }
     Ok(all)
 }

@@ -1,6 +1,6 @@
 //! The statements of a balance, which compares the record with what the source has now.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -43,6 +43,17 @@ pub struct BalancedChunk {
     pub found_places: Vec<usize>,
     /// By their places, the amount and currency with which rows were sent that now have others.
     pub changed_amounts: BTreeMap<usize, (String, String)>,
+    /// The rows that were created after a row with the same key had been sent or skipped.
+    pub reused_places: BTreeSet<usize>,
+}
+
+/// Rows of the source. The last three lists are empty if the query does not name those columns.
+pub struct ComparedRows<'a> {
+    pub keys: &'a [Uuid],
+    pub digests: &'a [i64],
+    pub amounts: &'a [Option<&'a str>],
+    pub currencies: &'a [&'a str],
+    pub creation_times: &'a [&'a str],
 }
 
 /// The scopes of the jobs that have delivered within this time, and that of the last one. The newest come first.
@@ -97,20 +108,18 @@ pub async fn compare(
     pool: &Pool,
     batch: i64,
     is_ordinary: bool,
-    keys: &[Uuid],
-    digests: &[i64],
-    amounts: &[Option<&str>],
-    currencies: &[&str],
+    rows: &ComparedRows<'_>,
 ) -> Result<BalancedChunk, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::balance_rows
-           SELECT to_jsonb(balance_rows($1, $2, $3, $4, $5::text[]::numeric[], $6)) AS "answer!: Json<BalancedChunk>""#,
+           SELECT to_jsonb(balance_rows($1, $2, $3, $4, $5::text[]::numeric[], $6, $7)) AS "answer!: Json<BalancedChunk>""#,
         batch,
         is_ordinary,
-        keys,
-        digests,
-        amounts as _,
-        currencies as _
+        rows.keys,
+        rows.digests,
+        rows.amounts as _,
+        rows.currencies as _,
+        rows.creation_times as _
     );
     Ok(run!(pool, "balance_rows", query.fetch_one)?.0)
 }
@@ -137,13 +146,14 @@ pub async fn name_rows(pool: &Pool, batch: i64, names: &BTreeMap<Uuid, Vec<&str>
     run!(pool, "name_rows", query.execute).map(drop)
 }
 
-pub async fn finish(pool: &Pool, batch: i64) -> Result<(), StoreError> {
-    let query = sqlx::query!(
-        "-- store::finish_balance
-         SELECT FROM finish_balance($1)",
+/// Returns how many rows are withdrawn.
+pub async fn finish(pool: &Pool, batch: i64) -> Result<u64, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::finish_balance
+           SELECT finish_balance($1) AS "withdrawn!""#,
         batch
     );
-    run!(pool, "finish_balance", query.execute).map(drop)
+    run!(pool, "finish_balance", query.fetch_one).map(i64::unsigned_abs)
 }
 
 /// Chooses one of these destinations whose balance is due. Each comes with the digest of this host's queries.
@@ -179,25 +189,4 @@ pub async fn record(
         figures.map(Json) as _
     );
     run!(pool, "record_balance", query.execute).map(drop)
-}
-
-/// What a balance has found among the rows that are sent only once. Their keys may have been reused.
-#[derive(Debug, Clone, Copy)]
-pub struct ChangedRows {
-    pub has_any: bool,
-    pub amounts: i64,
-    /// Only a balance that a person runs ends the doubt, because rows also drop out of the daily one as they age.
-    pub is_by_person: bool,
-}
-
-pub async fn record_changed_rows(pool: &Pool, destination: Uuid, found: ChangedRows) -> Result<(), StoreError> {
-    let query = sqlx::query!(
-        "-- store::record_changed_rows
-         SELECT FROM record_changed_rows($1, $2, $3, $4)",
-        destination,
-        found.has_any,
-        found.amounts,
-        found.is_by_person
-    );
-    run!(pool, "record_changed_rows", query.execute).map(drop)
 }

@@ -19,6 +19,9 @@ pub struct LedgerChange {
     pub now: Option<String>,
     /// How many rows were skipped or written off under a former key, if any.
     pub write_offs: Option<u64>,
+    /// The destination has never sent a file, and nobody has skipped rows for it.
+    #[serde(default)]
+    pub is_new: bool,
     /// The name of the destination whose ledger could be taken over.
     pub other_destination: Option<String>,
     /// The new settings already have a ledger.

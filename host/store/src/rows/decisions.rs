@@ -128,6 +128,16 @@ pub async fn answer(
     run!(pool, "answer_question", query.fetch_one)
 }
 
+/// True if the last question was answered with yes. `None` if there was none, or if jobs wait again.
+pub async fn recorded_answer(pool: &Pool, destination: Uuid) -> Result<Option<bool>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::recorded_answer
+         SELECT recorded_answer($1)",
+        destination
+    );
+    run!(pool, "recorded_answer", query.fetch_one)
+}
+
 /// Some deliveries that arrived in the time that a restore has lost, and whose rows nobody has skipped.
 pub async fn unrecorded_deliveries(pool: &Pool, destination: Uuid) -> Result<Vec<String>, StoreError> {
     let query = sqlx::query_scalar!(
@@ -186,6 +196,16 @@ pub async fn decide_rows_of(
         reason
     );
     run!(pool, "decide_rows_of", query.fetch_one)
+}
+
+/// Withdraws some rows that a delivery owes and its query no longer returns. True if the call must be repeated.
+pub async fn withdraw_missing_rows(pool: &Pool, job: Uuid) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::withdraw_missing_rows
+           SELECT withdraw_missing_rows($1) AS "answer!""#,
+        job
+    );
+    run!(pool, "withdraw_missing_rows", query.fetch_one)
 }
 
 /// Marks some unconfirmed rows of a set that was given up for resending. True if the call must be repeated.

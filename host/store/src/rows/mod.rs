@@ -3,6 +3,7 @@
 pub mod balance;
 pub mod change;
 pub mod decisions;
+pub mod first_file;
 pub mod labels;
 pub mod of_job;
 pub mod owed;
@@ -12,5 +13,5 @@ mod take;
 
 pub use take::{
     AskedQuery, Beginning, BegunQuery, NewBatches, Opening, Taker, abandon_skip, begin, finish, note_amounts,
-    note_bad_rows, note_dropped_rows, note_file, note_sources, open, take,
+    note_bad_rows, note_dropped_rows, note_file, note_latest_creation, note_rereads, note_sources, open, take,
 };

@@ -53,7 +53,7 @@ pub enum RowStanding {
     Owed,
     /// A person has skipped it or written it off.
     WrittenOff,
-    /// No build or balance has found it, or a purge has forgotten it.
+    /// No build or balance has found it, it left the query before it was sent, or a purge has forgotten it.
     NotOnRecord,
 }
 

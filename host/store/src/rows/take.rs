@@ -82,6 +82,8 @@ pub struct BegunQuery {
     pub must_repeat: Option<u32>,
     /// How many owed rows an earlier build has failed on.
     pub bad_rows: u64,
+    /// The build must call [`note_rereads`], because a purge relies on that.
+    pub notes_rereads: bool,
 }
 
 pub async fn begin(pool: &Pool, new: &NewBatches<'_>) -> Result<Beginning, StoreError> {
@@ -247,4 +249,25 @@ pub async fn note_amounts(
         batch, first.cast_signed(), keys, amounts as _, currencies as _
     );
     run!(pool, "note_amounts", query.execute).map(drop)
+}
+
+/// Records that the query still returns these rows, so that a purge keeps their keys.
+pub async fn note_rereads(pool: &Pool, batch: i64, keys: &[Uuid]) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::note_rereads
+         SELECT FROM note_rereads($1, $2)",
+        batch,
+        keys
+    );
+    run!(pool, "note_rereads", query.execute).map(drop)
+}
+
+pub async fn note_latest_creation(pool: &Pool, batch: i64, created: &str) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::note_latest_creation
+         SELECT FROM note_latest_creation($1, $2)",
+        batch,
+        created
+    );
+    run!(pool, "note_latest_creation", query.execute).map(drop)
 }

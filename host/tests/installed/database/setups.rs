@@ -108,6 +108,9 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
         );
         let query = installation.run(&format!("rm -rf partners; mkdir -p out; SSL_CERT_FILE=ca DB={url}'&user=waybill_reader' waybill partner add acme --to out {ROWS}"));
         assert_eq!(query.code, Some(if connects { 0 } else { 4 }), "{url}: {}", query.said);
+        if parameters.contains("wrong") {
+            query.says(4, &["does not trust", "sslrootcert"]).omits(&["credentials"]);
+        }
         // What the machine trusts does not count beside a named authority.
         installation
             .run(&format!("SSL_CERT_FILE=ca WAYBILL_DATABASE_URL={url} waybill tenant list"))

@@ -2,6 +2,7 @@
 
 mod archives;
 mod builtins;
+mod columns;
 pub mod formats;
 mod members;
 pub mod openpgp;

@@ -87,9 +87,11 @@ async fn each_row_of_mysql_leaves_once_and_none_after_a_warning() -> anyhow::Res
     server.sql(&format!("{table}; {view}; INSERT INTO `order` VALUES (1, NOW()), (2, NULL)")).await?;
     let add = |more: &str| acme.run(&format!("mkdir -p out; waybill partner add --to out {more}"));
     add("viewed --from-file url --table some_orders").says(2, &["primary key", "--row-key"]);
-    add(&format!("zoneless --from {} --table order", server.url())).says(0, &["Each run reads all rows"]);
-    add("shop --from-file url --table order").says(0, &["once, by key", "`placed` >= (:delivered_until"]);
+    add("shop --from-file url --table order").says(0, &["once, by key", ":delivered_until"]);
     host.logs("the bundle is served bundle=\"shop\"").await?;
     acme.run("waybill partner run shop --wait; cat out/shop-*").says(0, &["\n1,", "\n2,"]);
+    add(&format!("zoneless --from {} --table order", server.url()))
+        .says(0, &["Each run reads all rows", "parameter-zone"])
+        .omits(&["primary key", "No bundle"]);
     Ok(())
 }

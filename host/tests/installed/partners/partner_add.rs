@@ -139,7 +139,7 @@ async fn a_watermark_is_proposed_only_where_it_loses_no_row() -> anyhow::Result<
     let cases: [(&str, &[&str]); 8] = [
         ("--table sales", &["WHERE \"placed_at\" >="]),
         ("--send once --sql 'SELECT id, utc FROM sales'", &["WHERE \"utc\" >="]),
-        ("--table 'public.Odd: one'", &["by order, a\"b", "\"tags\"::text", "AT TIME ZONE 'UTC'"]),
+        ("--table 'public.Odd: one'", &["by order, a\"b", "to_json(\"tags\")", "AT TIME ZONE 'UTC'"]),
         ("--table orders --send changes", &[READS_ALL]),
         (
             "--send once --sql 'SELECT id AS n, created_at AS t FROM orders;'",
@@ -157,7 +157,7 @@ async fn a_watermark_is_proposed_only_where_it_loses_no_row() -> anyhow::Result<
     let paid = "SELECT * FROM orders WHERE paid_at IS NOT NULL";
     typed(&installation, add, &[paid, "new", "", "none", "query", period, "yes", "new", "", "yes", ""])
         .says(0, &["[id]", READS_ALL, "Use this query?"])
-        .omits(&["no preview"]);
+        .omits(&["cannot be built"]);
     installation.run("cat partners/acme/destinations.toml").says(0, &[":delivered_until"]).omits(&[":period_start"]);
     Ok(())
 }

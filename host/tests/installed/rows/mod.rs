@@ -4,6 +4,8 @@ mod bad_rows;
 mod crossed;
 mod decisions;
 mod giving_up;
+mod moving;
+mod ordinary;
 mod owed;
 mod pieces;
 mod plans;

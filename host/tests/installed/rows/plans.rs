@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
-use waybill_tests::{ApiHost, SftpPartner};
+use waybill_tests::{ApiHost, Process, SftpPartner};
 
 use super::{DESTINATIONS, MANIFEST, dump_while_stopped, ids, payments, sql};
 use crate::answers::{BY_FILE, answer, read_answers};
@@ -212,24 +212,38 @@ async fn a_recovery_knows_that_a_row_of_an_incomplete_set_was_sent_again() -> an
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn row_03_giving_up_a_refused_file_writes_off_no_row_of_a_file_with_an_unknown_outcome() -> anyhow::Result<()> {
+/// A set whose first file is settled as delivered, and whose second has an unknown outcome.
+async fn set_without_proof() -> anyhow::Result<(SftpPartner, Process)> {
     let acme = payments_in_sets().await?;
     acme.edit(MANIFEST, "publishes_whole = true", "publishes_whole = false");
     acme.edit(MANIFEST, "[options]", "[limits]\nread_back_mib = 0\n[options]");
-    let _host = acme.host().await?;
-    let settle = |job: &str| acme.ok(&format!("waybill job settle {job} --outcome delivered {DECIDED}"));
+    let host = acme.host().await?;
     acme.create("a");
     acme.until("waybill job show a/1 --json", "OutcomeUnknown").await?;
-    settle("a/1");
-    acme.becomes("a/2", "OutcomeUnknown").await?;
+    acme.ok(&format!("waybill job settle a/1 --outcome delivered {DECIDED}"));
+    acme.becomes("a/2", "OutcomeUnknown").await.map(|()| (acme, host))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_unknown_outcome_in_a_set_comes_before_the_failure_of_an_earlier_file() -> anyhow::Result<()> {
+    let (acme, _host) = set_without_proof().await?;
+    acme.ok(&format!("waybill job settle a/1 --outcome not-delivered --anyway {DECIDED}"));
+    assert_eq!(super::state(&acme, "a"), "unknown");
+    acme.run("waybill job explain a/1").says(0, &["Settle its outcome first"]).omits(&["give-up"]);
+    acme.run("waybill job give-up a --rows owed --reason broken").says(4, &["OutcomeUnknown"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn row_03_giving_up_a_refused_file_writes_off_no_row_of_a_file_with_an_unknown_outcome() -> anyhow::Result<()> {
+    let (acme, _host) = set_without_proof().await?;
     let refusals = [5, 6, 7, 8].map(|id| format!("a-2.csv,{id},refused,closed\n")).concat();
     answer(&acme, "second", format!("file,row,result,reason\n{refusals}")).await?;
     acme.ok("waybill answer add --job a/1 --result refused --reason phoned");
     acme.until("waybill job give-up a/1 --rows written-off --reason 'paid by hand'", "4 refused rows").await?;
     acme.run("waybill partner balance acme").says(0, &["4 refused", "4 skipped"]);
 
-    settle("a/2");
+    acme.ok(&format!("waybill job settle a/2 --outcome delivered {DECIDED}"));
     acme.run("waybill partner balance acme").says(0, &["4 refused", "4 skipped"]);
     acme.until("waybill job give-up a/2 --rows written-off --reason 'paid by hand'", "4 refused rows").await?;
     acme.run("waybill partner balance acme").says(0, &["8 skipped"]);

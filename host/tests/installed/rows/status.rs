@@ -8,11 +8,11 @@ use super::{DESTINATIONS, MANIFEST, add, dump_while_stopped, edited, next_file, 
 use crate::answers::{BY_FILE, read_answers};
 use crate::database::recoveries::{recover, restore};
 
-const GREEN: &str = "Nothing needs attention";
+pub(super) const GREEN: &str = "Nothing needs attention";
 /// Without this, the status reports that the tests' database runs without fsync.
 const SNOOZE_FSYNC: &str = "waybill doctor snooze database_settings --for 1d --reason tests";
 
-fn quiet(acme: SftpPartner) -> SftpPartner {
+pub(super) fn quiet(acme: SftpPartner) -> SftpPartner {
     acme.frequent_checks();
     acme.ok(SNOOZE_FSYNC);
     acme
@@ -113,11 +113,12 @@ async fn prb_02_exports_that_are_skipped_as_too_small_need_a_person_after_a_week
 async fn prb_02_a_balance_that_cannot_run_needs_a_person() -> anyhow::Result<()> {
     let acme = quiet(payments(&[KEEPS], "once", "scope = ['period_start']\nbalance = '90d'").await?);
     acme.edit(DESTINATIONS, "ORDER BY id", "WHERE at >= :period_start::timestamptz ORDER BY id");
-    let _host = acme.host().await?;
+    let host = acme.host().await?;
     acme.becomes(&acme.create("a --scope period_start=2020-01-01T00:00:00Z"), "Completed").await?;
     acme.ok("waybill partner balance acme");
     acme.run("waybill status").says(4, &["Not balanced: acme", "Use :delivered_until"]);
     acme.ok("waybill doctor snooze balance_failed --for 300d --reason 'no row is ever late'");
+    let _host = edited(&acme, host, "balance =", "keep_rows = '400d'\nbalance =").await?;
     acme.until("waybill status", GREEN).await.map(drop)
 }
 
@@ -153,31 +154,18 @@ async fn a_tenant_learns_of_its_refused_settings_and_of_jobs_that_wait_for_its_l
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn prb_02_a_key_that_may_be_reused_needs_a_person_until_they_accept_that_for_these_settings() -> anyhow::Result<()>
+async fn prb_02_a_changed_amount_needs_a_person_even_when_it_is_older_than_the_balance_looks_back() -> anyhow::Result<()>
 {
-    const DOUBT: &str = "keys were reused";
-    const ACCEPT: &str = "waybill doctor snooze balance_failed --for 100y --reason 'it was only corrected'";
     let acme = quiet(with_margin("once", "amount = 'amount'", "balance = '30d'").await?);
-    let mut host = acme.host().await?;
+    let host = acme.host().await?;
     acme.delivered("a").await?;
-    for id in [1, 2] {
-        sql(&acme, &format!("UPDATE source.payments SET amount = 99 WHERE id = {id}"));
-        acme.run("waybill partner balance acme").says(0, &["waybill doctor"]);
-        acme.run("waybill status").says(4, &["Not balanced: acme", DOUBT]);
-        acme.ok(ACCEPT);
-        acme.ok("waybill partner balance acme").omits(&["waybill doctor"]);
-        host = after(&acme, host, "5 days").await?;
-        acme.until("waybill status", GREEN).await?;
-    }
-    add(&acme, 3);
-    acme.delivered("b").await?;
-    let host = edited(&acme, host, "ORDER BY id", "ORDER BY id DESC").await?;
+    sql(&acme, "UPDATE source.payments SET amount = 99 WHERE id = 1");
+    acme.run("waybill partner balance acme").says(0, &["2 delivered", "waybill doctor"]);
 
-    // The changed rows are now older than the daily balance looks back.
     let _host = after(&acme, host, "40 days").await?;
-    acme.until("psql $DB -Atc \"SELECT 'aged' FROM row_balances WHERE changed_amounts = 0\"", "aged").await?;
-    acme.run("waybill status").says(4, &[DOUBT]);
-    acme.ok("waybill partner balance acme");
+    acme.run("waybill partner balance acme").says(0, &["0 delivered", "--back"]);
+    acme.run("waybill status").says(4, &["Not balanced: acme, changed rows"]);
+    acme.ok("waybill doctor snooze balance_failed --for 100y --reason 'it was only corrected'");
     acme.until("waybill status", GREEN).await.map(drop)
 }
 
@@ -205,7 +193,9 @@ async fn rows_that_a_balance_found_for_the_next_file_can_be_written_off_after_re
     add(&acme, 3);
     acme.ok("waybill partner balance acme; waybill partner retire acme --reason ended");
     acme.run("waybill status").says(4, &["Retired, not finished"]);
-    acme.run("waybill partner balance acme --write-off --reason ended").says(0, &["WrittenOff", " 1 row"]);
+    let advice = acme.ok("waybill partner retire acme --dry-run").stdout;
+    acme.run(&advice.split('`').find(|part| part.contains("--write-off")).unwrap().replace("WHY", "ended"))
+        .says(0, &["WrittenOff", " 1 row"]);
     acme.until("waybill status", GREEN).await.map(drop)
 }
 

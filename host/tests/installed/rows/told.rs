@@ -44,7 +44,7 @@ async fn previews_and_explanations_say_which_rows_leave_and_which_arrived_twice(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_purge_forgets_only_settled_rows_and_a_restore_names_the_record_that_waits() -> anyhow::Result<()> {
+async fn a_purge_considers_only_settled_rows_and_a_restore_names_the_record_that_waits() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "keep_rows = '1s'").await?;
     acme.no_looks();
     let host = acme.host().await?;
@@ -57,10 +57,9 @@ async fn a_purge_forgets_only_settled_rows_and_a_restore_names_the_record_that_w
     sql(&acme, "INSERT INTO source.payments VALUES (4), (5)");
     acme.delivered("c").await?;
     let purge = "waybill purge --admin-url $DB";
-    acme.until(&format!("{purge} --dry-run"), " 2 rows").await?;
-    assert_eq!(acme.count("row_entries"), 5);
-    acme.run(purge).says(0, &["Purged", " 2 rows", "sent again"]);
-    acme.run("waybill partner preview acme").says(0, &["1,10", "2,10", "omits 3 rows"]);
+    acme.until(&format!("{purge} --dry-run"), " 2 older keys").await?;
+    acme.run(purge).says(0, &["Purged", " 2 older keys"]);
+    acme.run("waybill partner preview acme").says(0, &["omits 5 rows"]);
 
     host.stop();
     acme.ok("waybill database restored --reason snapshot");

@@ -81,6 +81,12 @@ impl Record {
         }
     }
 
+    /// The owed rows that the query no longer returns, and that later runs would find if it did.
+    pub(crate) fn rows_that_may_return(&self) -> u64 {
+        let rows = self.rows.as_ref().filter(|rows| !rows.depends_on_period);
+        rows.and_then(|rows| rows.owed.counts.get(&WhyOwed::Missing)).copied().unwrap_or_default()
+    }
+
     /// True if closing the job's problem would send rows or drop them, without anybody having said so.
     pub(crate) fn has_undecided_rows(&self) -> bool {
         let has_failed = matches!(self.state_with_rows(), Some(FileState::Failed | FileState::Rejected));
@@ -250,18 +256,25 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
             "The partner may already have these rows. Ask them, and resend the missing rows by key. Once those are \
              delivered, give this job up and write off the rest.",
         )
-    } else if has(WhyOwed::Missing) && rows.has_purged_rows {
+    } else if has(WhyOwed::Missing) && rows.has_purged_rows && !rows.depends_on_period {
         Step::new(
             give_up,
             "If the partner still needs the missing rows, give those rows a recent timestamp in your database. Do \
-             not extend the query's lookback: older rows were purged from the ledger and would be sent twice. Write \
-             the rows off only if they were withdrawn.",
+             not extend the query's lookback: older rows were purged from the ledger and would be sent twice. If \
+             they were canceled or put on hold, give up with `--rows owed`, so that they are sent if they come back.",
+        )
+    } else if record.rows_that_may_return() > 0 {
+        Step::new(
+            give_up,
+            "If the partner needs the missing rows now, make the query return them again. If they were canceled or \
+             put on hold, give up with `--rows owed`, so that they are sent if they come back. Write them off only if \
+             they must never be sent.",
         )
     } else if has(WhyOwed::Missing) {
         Step::new(
             give_up,
             "If the partner still needs the missing rows, make the query return them again, and they go into the \
-             next file. Write them off only if they were withdrawn.",
+             next file. Write them off only if they must never be sent.",
         )
     } else {
         Step::new(

@@ -71,6 +71,7 @@ pub fn judge(facts: &AnswerFacts) -> AnswerVerdict {
         Conclusion::Refused => AnswerResult::Refused,
         Conclusion::RestAccepted if refusals + pending_rows == 0 => AnswerResult::Accepted,
         Conclusion::RestOpen if refusals == 0 && facts.is_covered_by(tally.rows.accepted) => AnswerResult::Accepted,
+        Conclusion::RestOpen if refusals == 0 && answers_empty_file(facts, &tally) => AnswerResult::Accepted,
         Conclusion::RestAccepted | Conclusion::RestOpen if refusals == 0 => AnswerResult::Received,
         _ => AnswerResult::PartlyAccepted,
     };
@@ -152,6 +153,15 @@ fn accepted_rows(facts: &AnswerFacts, tally: &Tally, conclusion: Conclusion) -> 
             shown.filter(|_| !counts_too_many(facts, tally))
         }
     }
+}
+
+/// No results are to come for a file without rows, so an answer that says nothing against it is complete.
+fn answers_empty_file(facts: &AnswerFacts, tally: &Tally) -> bool {
+    facts.rows == Some(0)
+        && facts.named.is_empty()
+        && facts.any(|one| !one.lists_returns)
+        && tally.unnamed_pending == 0
+        && !has_unplaced_doubts(facts, tally)
 }
 
 fn accepts_some_rows(facts: &AnswerFacts) -> bool {

@@ -16,8 +16,8 @@ use waybill_source::Column;
 
 use super::bundle::{Draft, Extent, Staged};
 use super::endpoint::{EndpointOptions, in_terms_of_options};
-use super::prompt::{InputEnded, Prompt, any_text};
-use super::query::QueryOptions;
+use super::prompt::{InputEnded, Prompt, any_text, in_words};
+use super::query::{NOT_WRITTEN, QueryOptions};
 use super::steps::{Choice, Step};
 use super::{rows, schedule, test_case};
 use crate::cli::arguments::UsageError;
@@ -276,8 +276,8 @@ impl Interview<'_> {
             && let Some(query) = &mut self.draft.query
         {
             (query.sql, query.has_proposed_watermark) = (plain, false);
-            self.prompt.reply("The query cannot be limited to recent rows:");
-            self.prompt.reply_with_error(&error);
+            let why = in_words(&error).replace(NOT_WRITTEN, "");
+            self.output.notice(&format!("The query cannot be limited to recent rows: {why}"));
             self.describe_query().await?;
         }
         Ok(())
@@ -380,7 +380,7 @@ impl Interview<'_> {
         if self.prompt.is_interactive() {
             let mut choices = self.choices(Step::Finish);
             choices.retain(|choice| *choice != Choice::Retry);
-            self.show_file().await?;
+            self.show_file(&self.draft.stage(self.partners(), Extent::Whole)?).await?;
             self.prompt.say(&self.draft.summary());
             let question =
                 format!("Press Enter to add the partner, or say what to change: ({})", Choice::menu(&choices));
@@ -406,11 +406,16 @@ impl Interview<'_> {
             })?;
         }
         test_case::write(&staged.path, &self.draft, Extent::Whole, columns, self.prompt).await?;
+        if !self.prompt.is_interactive() && (self.draft.schedule.is_set() || self.draft.parameters().is_empty()) {
+            self.show_file(&staged).await?;
+        }
         Ok(Some(staged))
     }
 
     /// Builds the real file, as `partner preview` does. A failure is shown too, and the person decides what follows.
-    async fn show_file(&self) -> anyhow::Result<()> {
+    ///
+    /// A script's output often ends up in a log, so it gets no rows.
+    async fn show_file(&self, staged: &Staged) -> anyhow::Result<()> {
         if self.draft.query.is_none() || self.progress.columns.is_none() {
             return Ok(());
         }
@@ -419,7 +424,6 @@ impl Interview<'_> {
             let value = self.prompt.ask(&format!("Which value should :{name} have in the preview?"), any_text)?;
             request.scope.extend(value.map(|value| (name.clone(), value)));
         }
-        let staged = self.draft.stage(self.partners(), Extent::Whole)?;
         let preview = async {
             let compiled = compiled_directory().unwrap_or_default();
             let served = partners::load(&staged.path, &staged.manifest, self.draft.id, &compiled).await?;
@@ -427,10 +431,10 @@ impl Interview<'_> {
             partners::preview(&served, trial, PreviewOptions { lines: 5, with_content: false }).await
         };
         match preview.await {
-            Ok(preview) => self.prompt.say(&preview.in_words()),
+            Ok(preview) if self.prompt.is_interactive() => self.prompt.say(&preview.in_words()),
+            Ok(_) => self.output.say("The first file was built as a trial, and not sent.")?,
             Err(error) => {
-                self.prompt.say("There is no preview of the file:");
-                self.prompt.reply_with_error(&error.into());
+                self.output.notice(&format!("Warning: the first file cannot be built: {}", in_words(&error.into())));
             }
         }
         Ok(())

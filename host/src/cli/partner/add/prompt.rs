@@ -42,10 +42,7 @@ impl Prompt {
     }
 
     pub fn reply_with_error(self, error: &anyhow::Error) {
-        self.reply(&match error.downcast_ref() {
-            Some(OperationError::Refused(refusal)) => command_line::message(&refusal.message),
-            _ => format!("{error:#}"),
-        });
+        self.reply(&in_words(error));
     }
 
     /// The words with which a refusal gives up. At a terminal there are none, because the dialogue goes on.
@@ -124,4 +121,11 @@ pub(super) fn existing_file(text: &str) -> Result<PathBuf, String> {
     let path =
         text.strip_prefix("~/").zip(std::env::home_dir()).map_or_else(|| text.into(), |(rest, home)| home.join(rest));
     if path.is_file() { Ok(path) } else { Err("there is no such file".to_owned()) }
+}
+
+pub(super) fn in_words(error: &anyhow::Error) -> String {
+    match error.downcast_ref() {
+        Some(OperationError::Refused(refusal)) => command_line::message(&refusal.message),
+        _ => format!("{error:#}"),
+    }
 }

@@ -31,15 +31,17 @@ pub(super) fn table_name(typed: &str, dialect: Dialect) -> String {
 const fn lookback(dialect: Dialect) -> &'static str {
     match dialect {
         Dialect::Postgres => "(:delivered_until::timestamptz - interval '2 days')",
-        Dialect::Mysql => "(:delivered_until - INTERVAL 2 DAY)",
+        // The first watermark is 1970. MySQL warns of an earlier TIMESTAMP, and a warning fails the build.
+        Dialect::Mysql => "(GREATEST(:delivered_until, '1970-01-04') - INTERVAL 2 DAY)",
     }
 }
 
 impl WholeTable {
     /// Names each column, so that the partner does not get one that is added to the table later.
     pub fn of_table(table: &str, layout: &Layout, dialect: Dialect) -> Self {
-        let selected = |column: &LayoutColumn| {
-            dialect.quote(&column.name) + if column.kind == ColumnKind::NeedsCast { "::text" } else { "" }
+        let selected = |column: &LayoutColumn| match &column.kind {
+            ColumnKind::NeedsCast(converted) => converted.clone(),
+            _ => dialect.quote(&column.name),
         };
         let columns: Vec<_> = layout.columns.iter().map(selected).collect();
         let key: Vec<_> = layout.table_key.iter().map(|name| dialect.quote(name)).collect();
@@ -66,22 +68,26 @@ impl WholeTable {
 
     /// Returns `None` if no column says when a row was created. A row whose time is null or zero is read in every run.
     pub fn with_watermark(&self, layout: &Layout, dialect: Dialect) -> Option<String> {
-        let times = layout.columns.iter().filter_map(|column| {
-            let name = column.stored_name.as_ref()?;
-            let zone = match column.kind {
-                ColumnKind::TimeWithoutZone if dialect == Dialect::Postgres => " AT TIME ZONE 'UTC'",
-                ColumnKind::TimeWithZone | ColumnKind::TimeWithoutZone => "",
-                ColumnKind::NeedsCast | ColumnKind::Other => return None,
-            };
-            let plain = name.to_lowercase().replace('_', "");
-            let has_usual_name = CREATION_TIMES.contains(&plain.as_str());
-            let is_set_once = layout.set_to_now.contains(name) && !UPDATE_WORDS.iter().any(|word| plain.contains(word));
-            (has_usual_name || is_set_once).then(|| (has_usual_name, dialect.quote(name), zone))
-        });
-        let (_, time, zone) = times.min_by_key(|(has_usual_name, ..)| !has_usual_name)?;
+        let column = creation_column(layout)?;
+        let time = dialect.quote(column.stored_name.as_ref()?);
+        let lacks_zone = column.kind == ColumnKind::TimeWithoutZone && dialect == Dialect::Postgres;
+        let zone = if lacks_zone { " AT TIME ZONE 'UTC'" } else { "" };
         let (Self { select, order }, start) = (self, lookback(dialect));
         Some(format!("{select}\nWHERE {time} >= {start}{zone}\n   OR {time} IS NULL OR {time} < '1971-01-01'{order}"))
     }
+}
+
+/// The column that says when a row was created.
+pub(super) fn creation_column(layout: &Layout) -> Option<&LayoutColumn> {
+    let times = layout.columns.iter().filter_map(|column| {
+        let is_time = matches!(column.kind, ColumnKind::TimeWithZone | ColumnKind::TimeWithoutZone);
+        let name = column.stored_name.as_ref().filter(|_| is_time)?;
+        let plain = name.to_lowercase().replace('_', "");
+        let has_usual_name = CREATION_TIMES.contains(&plain.as_str());
+        let is_set_once = layout.set_to_now.contains(name) && !UPDATE_WORDS.iter().any(|word| plain.contains(word));
+        (has_usual_name || is_set_once).then_some((has_usual_name, column))
+    });
+    times.min_by_key(|(has_usual_name, _)| !has_usual_name).map(|(_, column)| column)
 }
 
 /// Puts the watermark in the place of `:period_start`. Returns `None` unless that is only a lower bound for the rows, because

@@ -14,7 +14,7 @@ use waybill_rules::job::remedy::Remedy;
 use waybill_rules::rows::DELIVERED_UNTIL;
 use waybill_service::app;
 use waybill_service::config::Config;
-use waybill_source::{Column, Database, Dialect, Layout, SourceError, key_columns};
+use waybill_source::{Column, Database, Dialect, Layout, SourceError, key_columns, repeated_name};
 
 use super::access::absolute;
 use super::example::Example;
@@ -24,6 +24,7 @@ use crate::cli::arguments::UsageError;
 
 /// The private file in the bundle for an address that has a password.
 pub(super) const ADDRESS_FILE: &str = "database-url";
+pub(super) const NOT_WRITTEN: &str = "\nNo bundle was written.";
 const KEY_QUESTION: &str = "Which columns identify a row? (such as id, or order_id, line)";
 const DESCRIBE_WITHIN: Duration = Duration::from_secs(20);
 /// This is half of the size that `destinations.toml` may have.
@@ -263,6 +264,10 @@ impl Query {
             Ok(columns) => {
                 let row_key = self.keyed.as_ref().map(|(row_key, _)| row_key);
                 let fault = row_key.zip(columns.as_ref()).and_then(|(key, columns)| key_columns(key, columns).err());
+                let fault = fault.map(|fault| fault.to_string()).or_else(|| {
+                    let name = repeated_name(columns.as_ref()?)?;
+                    Some(format!("it returns several columns named {name:?}; rename the others with AS"))
+                });
                 let refused = |fault| Message::new(format!("the query cannot be used: {fault}"));
                 fault.map_or(Ok(columns), |fault| Err(OperationError::conflict("QueryRefused", refused(fault))))
             }
@@ -294,7 +299,7 @@ pub(super) fn ask_for_key(
 }
 
 fn refusal(error: &SourceError, prompt: Prompt) -> OperationError {
-    let message = Message::new(format!("{error}{}", prompt.giving_up("\nNo bundle was written.")));
+    let message = Message::new(format!("{error}{}", prompt.giving_up(NOT_WRITTEN)));
     match error.remedy() {
         None | Some(Remedy::Person) => OperationError::conflict("QueryRefused", message),
         Some(Remedy::Reachable | Remedy::AnotherAttempt) => OperationError::try_again("QueryNotAsked", message),

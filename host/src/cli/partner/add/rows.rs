@@ -4,7 +4,7 @@ use waybill_rules::schedule::PERIOD;
 use waybill_source::{Column, Layout};
 
 use super::prompt::{Prompt, yes_or_no};
-use super::proposal::without_period_start;
+use super::proposal::{creation_column, without_period_start};
 use super::query::{Query, ask_for_key};
 use crate::cli::output::Output;
 
@@ -41,6 +41,12 @@ impl Query {
         let (layout, (key, send)) = self.layout.as_ref().zip(self.keyed.as_ref())?;
         let table = self.whole_table.as_ref().filter(|_| send == "once" && layout.key().as_ref() == Some(key))?;
         table.with_watermark(layout, self.dialect)
+    }
+
+    /// The column by which a balance can tell a reused key from an edited row.
+    pub fn created(&self) -> Option<&str> {
+        let (layout, (_, send)) = self.layout.as_ref().zip(self.keyed.as_ref())?;
+        creation_column(layout).filter(|_| send == "once").map(|column| column.name.as_str())
     }
 
     /// Warns of a query that selects new rows by period. Only a person's yes replaces it.
@@ -87,6 +93,8 @@ impl Query {
         let reading = if self.has_proposed_watermark {
             "\nEach run looks back two days for rows that were committed late. A daily check reports any \
              older missed rows from the last ten years."
+        } else if self.with_watermark().is_some() {
+            "\nEach run reads all rows of this query, and leaves out those that were already sent."
         } else if self.begins_with_history() && !self.reads_delivered_until() {
             "\nEach run reads all rows of this query, and leaves out those that were already sent. Waybill \
              can propose a faster query if you send the new rows of a whole table that has a primary key and a \

@@ -3,8 +3,10 @@
 SET LOCAL check_function_bodies = off;
 
 DROP FUNCTION announce_contradiction(uuid,text,boolean);
+DROP FUNCTION balance_rows(bigint,boolean,uuid[],bigint[],numeric[],text[]);
 DROP FUNCTION cancel_part(export_jobs,text,text);
 DROP FUNCTION end_login_turn(uuid,uuid,bytea,jsonb);
+DROP FUNCTION purge_rows(bigint,integer,boolean);
 
 CREATE OR REPLACE FUNCTION number_was_freed(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -512,6 +514,44 @@ REVOKE ALL ON FUNCTION obstacle_of_rows_in FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION obstacle_of_rows_in TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+CREATE OR REPLACE FUNCTION owe_again(batch row_batches, keys uuid[], digests bigint[]) RETURNS void
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    span int8multirange := span_of(batch);
+BEGIN
+    UPDATE row_debts
+    SET owed_by = owed_by + span, batch_id = least(batch_id, batch.id), balanced_by = NULL,
+        why = CASE WHEN batch.holds_returned THEN 'held' ELSE why END
+    WHERE key = ANY (keys);
+    UPDATE row_batches SET has_debts = true WHERE id = batch.id AND FOUND;
+    PERFORM add_debts(batch, keys, digests, CASE WHEN batch.holds_returned THEN 'held' ELSE 'due' END);
+END $$;
+COMMENT ON FUNCTION owe_again IS
+    'Records that a batch owes rows that it had taken, because they did not arrive or were released.';
+REVOKE ALL ON FUNCTION owe_again FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION see_debts(own row_batches, keys uuid[], digests bigint[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    -- This form finds each debt by its index, whatever the planner believes of the table's size.
+    INSERT INTO row_debts AS debt (key, batch_id, owed_by, digest, why, seen_by, carried_by, position)
+    SELECT DISTINCT ON (one.key) one.key, own.id, '{}', one.digest, 'due', own.id, entry.batch_id, entry.position
+    FROM unnest(keys, digests) AS one (key, digest)
+    CROSS JOIN LATERAL (SELECT FROM row_debts WHERE key = one.key AND batch_id <> own.id LIMIT 1) AS owed
+    LEFT JOIN LATERAL (
+        SELECT batch_id, position
+        FROM row_entries
+        WHERE key = one.key AND is_current AND (own.send = 'once' OR digest = one.digest OR batch_id = own.id)
+        LIMIT 1
+    ) AS entry ON true
+    ON CONFLICT (key) DO UPDATE
+    SET seen_by = own.id, is_missing = false, digest = excluded.digest, carried_by = excluded.carried_by,
+        position = excluded.position,
+        balanced_by = CASE WHEN own.kind = 'skip' OR is_withheld(debt, excluded.digest) THEN debt.balanced_by END,
+        why = CASE WHEN own.kind = 'skip' OR is_withheld(debt, excluded.digest) THEN debt.why ELSE 'due' END;
+END $$;
+COMMENT ON FUNCTION see_debts IS 'Notes that a batch was offered these rows. The offered version takes over a debt.';
+REVOKE ALL ON FUNCTION see_debts FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION unconfirmed_positions(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
@@ -579,6 +619,122 @@ COMMENT ON FUNCTION set_is_overtaken IS
 REVOKE ALL ON FUNCTION set_is_overtaken FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION set_is_overtaken TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION delivered_until(of_record integer, scope bytea) RETURNS timestamptz
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    owed_since timestamptz;
+    withdrawn timestamptz := withdrawn_since(of_record, scope);
+BEGIN
+    SELECT min(since)
+    INTO owed_since
+    FROM row_batches AS origin
+    WHERE record_id = of_record
+      AND has_debts
+      AND scope_digest = scope
+      AND EXISTS (
+          SELECT FROM debts_in(of_record) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
+      );
+    -- Where no daily balance looks for withdrawn rows, each build does.
+    IF withdrawn IS NOT NULL THEN
+        SELECT least(owed_since, CASE WHEN NOT rules -> 'rows' ? 'balance_seconds' THEN withdrawn END)
+        INTO owed_since
+        FROM destinations
+        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_record);
+    END IF;
+    RETURN least(
+        watermark(of_record, scope),
+        (
+            SELECT greatest(owed_since, clear_of_purge(known))
+            FROM row_records AS known
+            WHERE id = of_record AND owed_since IS NOT NULL
+        )
+    );
+END $$;
+COMMENT ON FUNCTION delivered_until IS 'The watermark, or an earlier time if the query must reach back for owed rows.';
+REVOKE ALL ON FUNCTION delivered_until FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION delivered_until TO waybill_api, waybill_worker;
+
+CREATE OR REPLACE FUNCTION keep_rows(of_record integer) RETURNS interval LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT make_interval(secs => (rules #>> '{rows,keep_seconds}')::float8)
+        FROM destinations
+        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_record)
+    );
+END $$;
+COMMENT ON FUNCTION keep_rows IS 'How long a ledger keeps its rows. Null if it keeps them forever.';
+REVOKE ALL ON FUNCTION keep_rows FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION withdraw_rows(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+    WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING key, batch_id),
+    remembered AS (
+        INSERT INTO withdrawn_rows (key, batch_id) TABLE ended
+        ON CONFLICT (key) DO UPDATE SET batch_id = excluded.batch_id
+    )
+    UPDATE row_batches SET withdrawn_at = clock_timestamp() WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM ended));
+END $$;
+COMMENT ON FUNCTION withdraw_rows IS 'Makes these owed rows withdrawn.';
+REVOKE ALL ON FUNCTION withdraw_rows FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION withdraw_unseen_rows(own row_batches) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+    -- The limit keeps this statement short. The next build or balance withdraws further rows.
+    PERFORM withdraw_rows(array_agg(key))
+    FROM (
+        SELECT key
+        FROM row_debts
+        WHERE batch_id = ANY (ARRAY(
+            SELECT id
+            FROM row_batches AS origin
+            WHERE record_id = own.record_id AND has_debts AND kind = 'balance' AND sees_all_of(own, origin)
+        ))
+          AND balanced_by < own.id
+          AND seen_by < own.id
+          AND carried_by IS NULL
+          AND why = 'due'
+        LIMIT 250000
+    ) AS unseen
+    HAVING count(*) > 0;
+END $$;
+COMMENT ON FUNCTION withdraw_unseen_rows IS
+    'Withdraws the rows that only balances have seen, and that this complete build or balance has not found again.';
+REVOKE ALL ON FUNCTION withdraw_unseen_rows FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION end_withdrawals(of_record integer, keys uuid[]) RETURNS uuid[]
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    found_keys uuid[];
+    origins bigint[];
+BEGIN
+    IF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND withdrawn_at IS NOT NULL) THEN
+        RETURN NULL;
+    END IF;
+    WITH ended AS (DELETE FROM withdrawn_rows WHERE key = ANY (keys) RETURNING *)
+    SELECT array_agg(key), array_agg(DISTINCT batch_id) INTO found_keys, origins FROM ended;
+    UPDATE row_batches AS origin
+    SET withdrawn_at = NULL
+    WHERE id = ANY (origins) AND (SELECT true FROM withdrawn_rows WHERE batch_id = origin.id LIMIT 1) IS NULL;
+    RETURN found_keys;
+END $$;
+COMMENT ON FUNCTION end_withdrawals IS
+    'Returns those of these rows that were withdrawn, or null. The caller must take them, or record them as owed.';
+REVOKE ALL ON FUNCTION end_withdrawals FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION withdrawn_since(of_record integer, scope bytea) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT min(since)
+        FROM row_batches
+        WHERE record_id = of_record
+          AND scope_digest = scope
+          AND withdrawn_at > statement_timestamp() - interval '1 year'
+    );
+END $$;
+COMMENT ON FUNCTION withdrawn_since IS
+    'The watermark with which the query would find the rows that were withdrawn in the last year.';
+REVOKE ALL ON FUNCTION withdrawn_since FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION size_of_turn(original uuid, OUT files bigint, OUT row_total bigint) LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -938,48 +1094,18 @@ COMMENT ON FUNCTION announce_incidents IS
 REVOKE ALL ON FUNCTION announce_incidents FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION announce_incidents TO waybill_recovery;
 
-CREATE OR REPLACE VIEW snoozes_in_force AS
-SELECT check_name, subject, until, acknowledged_by, reason
-FROM acknowledged_findings AS snooze
--- The identity of a finding about a destination begins with that destination's id.
-LEFT JOIN destinations AS destination ON destination.id::text = left(subject, 36)
-WHERE until > statement_timestamp()
-  AND NOT CASE
-      WHEN check_name = 'needs_attention' AND attention_since > acknowledged_at THEN true
-      WHEN check_name IN (
-          'needs_attention', 'disabled_owes', 'retired_owes', 'order_blocked', 'serial_held', 'rows_held',
-          'rows_question', 'unknown_file', 'name_taken', 'unserved', 'oldest_queued', 'swept_often', 'query_changed'
-      ) THEN EXISTS (
-          SELECT FROM export_jobs
-          WHERE destination_id = destination.id
-            AND status = 'Queued'
-            AND greatest(created_at, not_before) > acknowledged_at
-            AND greatest(created_at, not_before) <= statement_timestamp()
-                - CASE WHEN check_name = 'oldest_queued' THEN interval '1 hour' ELSE interval '0' END
-      )
-      -- These block no job, but each new one has rows that the finding affects.
-      WHEN check_name IN ('query_fails', 'source_behind', 'rows_limited', 'answers_not_fetched') THEN EXISTS (
-          SELECT FROM export_jobs WHERE destination_id = destination.id AND created_at > acknowledged_at
-      )
-      WHEN check_name = 'unknown_outcomes' THEN EXISTS (
-          SELECT FROM export_jobs
-          WHERE destination_id = destination.id
-            AND status = 'OutcomeUnknown'
-            AND greatest(created_at, publish_intended_at) > acknowledged_at
-      )
-      WHEN check_name IN ('rows_without_job', 'rows_backlog') THEN EXISTS (
-          SELECT FROM row_records AS ledger
-          JOIN row_batches AS batch ON record_id = ledger.id
-          WHERE ledger.destination_id = destination.id
-            AND retired_at IS NULL
-            AND (has_debts OR is_open OR held <> applied)
-            AND greatest(batch.began_at, batch.returned_at) > acknowledged_at
-      )
-      ELSE false
-  END;
-COMMENT ON VIEW snoozes_in_force IS
-    'The snoozes that have not run out, without those whose findings have since affected another job or other rows.';
-GRANT SELECT ON snoozes_in_force TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
+CREATE OR REPLACE FUNCTION rows_changed_at(destination uuid) RETURNS timestamptz
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN (
+        SELECT max((SELECT max(found_at) FROM changed_rows WHERE record_id = ledger.id))
+        FROM row_records AS ledger
+        WHERE destination_id = destination AND retired_at IS NULL AND send = 'once'
+    );
+END $$;
+COMMENT ON FUNCTION rows_changed_at IS 'When a balance last found a change that needs a person. Null if there is none.';
+REVOKE ALL ON FUNCTION rows_changed_at FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION rows_changed_at TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION store_snoozes_by_identity(snoozed jsonb) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -1081,6 +1207,106 @@ COMMENT ON FUNCTION statement_of IS
     'that are asked for.';
 REVOKE ALL ON FUNCTION statement_of FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION statement_of TO waybill_api, waybill_reader;
+
+CREATE OR REPLACE FUNCTION add_pieces(named uuid, attempt uuid, pieces jsonb, keep_for interval) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    obstacle text := obstacle_to_pieces(named, attempt);
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    latest timestamptz := (
+        SELECT not_after
+        FROM deliveries
+        WHERE tenant_id = own.tenant_id
+          AND delivery_key = own.delivery_key
+          AND (own.replaces_job_id IS NULL OR own.standing_order_id IS NOT NULL)
+    );
+    positions int4range := int4range((pieces #>> '{0,start}')::integer, (pieces #>> '{-1,end}')::integer);
+    here record := database_history();
+    whole row_batches;
+    piece record;
+    part bigint;
+    parts bigint[];
+    starts integer[];
+BEGIN
+    IF obstacle IS NOT NULL THEN
+        RETURN obstacle;
+    END IF;
+    PERFORM FROM row_records
+    WHERE destination_id = own.destination_id AND retired_at IS NULL
+    ORDER BY id
+    FOR NO KEY UPDATE;
+    SELECT * INTO STRICT whole FROM row_batches WHERE job_id = named AND attempt_id = attempt;
+    IF obstacle_of_rows(whole.id, int4multirange(positions), false) IS NOT NULL THEN
+        RETURN 'RowsMovedOn';
+    END IF;
+    IF pieces #>> '{0,serial}' IS NOT NULL THEN
+        -- A person who states the last number takes this lock too.
+        PERFORM pg_advisory_xact_lock(hashtextextended(own.destination_id::text, 2));
+        -- These numbers are never given back, so a piece that a backup has still owns its number after a restore.
+        UPDATE serial_numbers
+        SET last = (pieces #>> '{-1,serial}')::bigint, spent_through = (pieces #>> '{-1,serial}')::bigint
+        WHERE destination_id = own.destination_id
+          AND (next_serial(destination_id, NULL)).number = (pieces #>> '{0,serial}')::bigint
+          AND NOT serial_is_held(destination_id);
+        IF NOT FOUND THEN
+            RETURN 'CounterMovedOn';
+        END IF;
+    END IF;
+    FOR piece IN
+        SELECT gen_random_uuid() AS job, * FROM jsonb_to_recordset(pieces) AS one (
+            key text, value text, serial bigint, start integer, "end" integer, taken integer, dropped integer,
+            upload_id uuid, clear_upload_id uuid, name text, row_count bigint, is_encrypted boolean)
+    LOOP
+        PERFORM FROM uploads WHERE id = piece.upload_id AND removed_at IS NULL AND bytes IS NOT NULL FOR SHARE;
+        IF NOT FOUND THEN
+            RAISE EXCEPTION 'a built file is not complete, or no longer kept' USING ERRCODE = 'WB008';
+        END IF;
+        INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, not_after, piece_value)
+        VALUES (own.tenant_id, piece.key, piece.job, latest, piece.value);
+        INSERT INTO export_jobs (
+            id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, created_at,
+            woken_at, known_system, known_timeline, trace_parent, piece_of, built_by
+        )
+        VALUES (
+            piece.job, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, piece.key,
+            own.created_by, clock_timestamp(), clock_timestamp(), here.system, here.timeline, own.trace_parent,
+            coalesce(own.replaces_job_id, named), own.built_by
+        );
+        INSERT INTO kept_files (
+            job_id, upload_id, clear_upload_id, name, row_count, is_encrypted, is_fixed, keep, needs_second_person,
+            serial
+        )
+        VALUES (
+            piece.job, piece.upload_id, piece.clear_upload_id, piece.name, piece.row_count, piece.is_encrypted, true,
+            keep_for, false, piece.serial
+        );
+        INSERT INTO turns (original_job_id, destination_id, serial, round, counted_on, day_serial, rows_before)
+        SELECT piece.job, destination_id, piece.serial, round, counts.*
+        FROM serial_numbers, next_counts(destination_id, time_in_names(named), piece.serial) AS counts
+        WHERE destination_id = own.destination_id AND piece.serial IS NOT NULL;
+        INSERT INTO row_batches (
+            record_id, kind, job_id, attempt_id, send, began_at, built_at, scope_digest, since, counts_debts,
+            period_end, source_time, rows_read, rows_taken, rows_dropped, has_debts, latest_creation
+        )
+        VALUES (
+            whole.record_id, 'file', piece.job, attempt, whole.send, whole.began_at, whole.built_at, whole.scope_digest,
+            whole.since, true, whole.period_end, whole.source_time, piece."end" - piece.start, piece.taken,
+            piece.dropped, piece.dropped > 0, whole.latest_creation
+        )
+        RETURNING id
+        INTO part;
+        INSERT INTO row_files (upload_id, batch_id, positions) VALUES (piece.upload_id, part, '{[0,)}');
+        PERFORM add_wakeup(piece.job, own.priority, clock_timestamp());
+        parts := parts || part;
+        starts := starts || piece.start;
+    END LOOP;
+    PERFORM divide_batch(whole.id, parts, starts, upper(positions));
+    RETURN 'Done';
+END $$;
+COMMENT ON FUNCTION add_pieces IS
+    'Creates the jobs of some consecutive pieces, and gives each its stored file, its number and its rows.';
+REVOKE ALL ON FUNCTION add_pieces FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION add_pieces TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION guard_replacement() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -1192,7 +1418,7 @@ BEGIN
         'balance', (
             SELECT jsonb_build_object(
                 'why_incomplete', why_incomplete,
-                'keys_doubted_at', keys_doubted_at,
+                'rows_changed_at', rows_changed_at(one.id),
                 'can_start', can_balance AND why_rows_wait(one.id) IS NULL,
                 'awaited_since', coalesce(
                     ended_at,
@@ -1213,7 +1439,9 @@ BEGIN
               AND rules -> 'rows' ? 'balance_seconds'
             ORDER BY first.began_at LIMIT 1
         ),
-        'settings_since', (SELECT max(in_force_since) FROM destination_versions WHERE destination_id = one.id),
+        'query_digest', (
+            SELECT query_digest FROM destination_versions WHERE destination_id = one.id AND in_force_since IS NOT NULL
+        ),
         'lost_jobs', ARRAY(
             SELECT target
             FROM audit AS lost
@@ -1578,6 +1806,185 @@ COMMENT ON FUNCTION return_delivery IS
     'Puts one publish of a journal on record, with the outcome that its host concluded, if the journal has that.';
 REVOKE ALL ON FUNCTION return_delivery FROM PUBLIC;
 
+CREATE OR REPLACE FUNCTION return_entries(own row_batches, content jsonb) RETURNS void
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    keys uuid[];
+    digests bigint[];
+    places integer[];
+    labels bytea := decode(content ->> 'labels', 'base64');
+    newest_batch bigint := (SELECT max(id) FROM row_batches);
+BEGIN
+    SELECT array_agg(key), array_agg(digest), array_agg(place)
+    INTO keys, digests, places
+    FROM journaled_rows(content) AS one
+    WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
+    -- A delivered row is sent again only by a person's decision, or under `changes` if its values differ.
+    PERFORM release_rows(
+        own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows were sent again.'
+    )
+    FROM (
+        SELECT array_agg(key) AS held_keys, array_agg(position) AS positions, batch_id,
+               -- One file of a set may have arrived while another is not settled.
+               (
+                   SELECT arrived_rows(earlier)
+                   FROM row_batches AS earlier
+                   WHERE id = batch_id
+                     AND began_at < own.began_at
+                     AND id NOT IN (
+                         SELECT same.id
+                         FROM export_jobs AS job, batches_of_delivery(tenant_id, delivery_key) AS same
+                         WHERE job.id = own.job_id
+                     )
+               ) AS arrived
+        FROM unnest(keys, digests) AS one (key, digest),
+             LATERAL (
+                 SELECT batch_id, position
+                 FROM row_entries
+                 WHERE key = one.key
+                   AND is_current
+                   AND (own.send = 'once' OR (own.send = 'changes' AND digest = one.digest))
+                 LIMIT 1
+             ) AS entry
+        WHERE own.kind <> 'skip'
+        GROUP BY batch_id
+    ) AS holder, unnest(held_keys, positions) AS held (key, place)
+    WHERE place <@ arrived
+       -- The restore may also have lost the proof that the earlier file arrived.
+       OR (batch_id, key) IN (
+           SELECT earlier.id, resent.key
+           FROM journal_lines AS line, jsonb_populate_record(NULL::audit, line.content -> 'entry') AS noted,
+                jsonb_populate_record(NULL::row_batches, line.content #> '{write_off,batch}') AS was,
+                row_batches AS earlier, journaled_rows(line.content -> 'write_off') AS resent
+           WHERE line.part = 'request'
+             AND noted.action = 'resend_rows'
+             AND noted.recorded_at BETWEEN last_acceptance() AND own.built_at
+             AND (earlier.job_id, earlier.began_at, earlier.record_id) = (was.job_id, was.began_at, own.record_id)
+       )
+    GROUP BY batch_id;
+    -- That decision came before this file. With the time of the recovery, the second copy would look like an accident.
+    UPDATE row_batches SET built_at = own.began_at
+    WHERE id > newest_batch AND kind = 'release' AND record_id + 0 = own.record_id;
+    WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
+    UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
+    INSERT INTO row_entries (key, digest, batch_id, position)
+    SELECT key, digest, own.id, place
+    FROM unnest(keys, digests, places) AS one (key, digest, place);
+    INSERT INTO row_amounts (batch_id, position, key, amount, currency)
+    SELECT own.id, place, min(key::text)::uuid, min(amount), min(currency)
+    FROM (
+        SELECT place, key, NULL AS amount, NULL AS currency
+        FROM unnest(places, keys) AS one (place, key)
+        WHERE content -> 'amounts' <> '[]'
+        UNION ALL
+        SELECT (one ->> 0)::integer, NULL, (one ->> 1)::numeric, one ->> 2
+        FROM jsonb_array_elements(content -> 'amounts') AS one
+    ) AS half
+    GROUP BY place
+    HAVING count(*) = 2
+    ON CONFLICT DO NOTHING;
+    INSERT INTO row_labels (batch_id, label, file, position, member)
+    SELECT own.id, left(hex, 32)::uuid, ('x' || substr(hex, 33, 16))::bit(64)::bigint,
+           ('x' || substr(hex, 49, 8))::bit(32)::integer, ('x' || right(hex, 8))::bit(32)::integer
+    FROM generate_series(1, length(labels), 32) AS start, encode(substr(labels, start, 32), 'hex') AS hex
+    ON CONFLICT DO NOTHING;
+    PERFORM end_withdrawals(own.record_id, keys);
+    UPDATE row_debts SET why = 'due' WHERE key = ANY (keys);
+    PERFORM see_debts(own, keys, digests) WHERE FOUND;
+END $$;
+COMMENT ON FUNCTION return_entries IS
+    'Gives a batch one part of its rows again, whichever batch has them in the backup.';
+REVOKE ALL ON FUNCTION return_entries FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION return_batch(job export_jobs, written jsonb) RETURNS integer LANGUAGE plpgsql AS $$
+DECLARE
+    taken row_batches := jsonb_populate_record(NULL::row_batches, written -> 'batch');
+    parts text[] := ARRAY(SELECT jsonb_array_elements_text(written -> 'parts'));
+    known row_records := return_ledger(job.destination_id, written -> 'record');
+    own row_batches;
+    keys uuid[];
+BEGIN
+    IF known.id IS NULL THEN
+        RETURN NULL;
+    END IF;
+    SELECT * INTO own
+    FROM row_batches
+    WHERE job_id = taken.job_id
+      AND attempt_id = taken.attempt_id
+      AND record_id = known.id
+      AND began_at = taken.began_at;
+    IF NOT FOUND THEN
+        INSERT INTO row_batches (
+            record_id, kind, job_id, attempt_id, send, began_at, scope_digest, since, counts_debts, period_end, max_rows
+        )
+        VALUES (
+            known.id, 'file', taken.job_id, taken.attempt_id, taken.send, taken.began_at, taken.scope_digest,
+            taken.since, taken.counts_debts, taken.period_end, taken.max_rows
+        )
+        RETURNING * INTO own;
+    END IF;
+    IF own.built_at IS NULL THEN
+        -- The backup may have caught the build halfway.
+        WITH begun AS (DELETE FROM row_entries WHERE batch_id = own.id RETURNING key)
+        SELECT array_agg(key)
+        INTO keys
+        FROM begun;
+        DELETE FROM row_amounts WHERE batch_id = own.id;
+        PERFORM choose_current(keys), follow_debts(known.id, keys);
+        -- Without covers_until, the next query reaches back to the backup.
+        -- So it finds the rows of lost files that never left.
+        UPDATE row_batches
+        SET (
+            covers_until, built_at, rows_read, rows_taken, rows_deferred, rows_left, rows_dropped, has_debts,
+            source_time, is_whole, latest_creation
+        ) = (
+            NULL, taken.built_at, taken.rows_read, taken.rows_taken, taken.rows_deferred, taken.rows_left,
+            taken.rows_dropped, has_debts OR taken.rows_dropped > 0, taken.source_time, taken.is_whole,
+            taken.latest_creation
+        )
+        WHERE id = own.id
+        RETURNING * INTO own;
+        PERFORM add_debts(own, array_agg((debt ->> 0)::uuid), array_agg((debt ->> 1)::bigint), why)
+        FROM jsonb_array_elements(written -> 'debts') AS debt,
+             -- A build fails if it has only bad rows, unless it knows them to be bad.
+             CAST(CASE debt ->> 2 WHEN 'bad' THEN 'bad' ELSE 'due' END AS text) AS why
+        GROUP BY why;
+    END IF;
+    INSERT INTO row_files
+    SELECT upload_id, own.id, positions
+    FROM jsonb_populate_recordset(NULL::row_files, written -> 'files')
+    WHERE EXISTS (SELECT FROM uploads WHERE id = upload_id)
+    ON CONFLICT DO NOTHING;
+    PERFORM return_entries(own, content) FROM journal_lines WHERE attempt_id = job.attempt_id AND part = ANY (parts);
+    RETURN CASE
+        WHEN cardinality(parts) = (
+            SELECT count(*) FROM journal_lines WHERE attempt_id = job.attempt_id AND part = ANY (parts)
+        )
+        -- The journals may lack a write-off, and those of 0.4.0 have none.
+        AND (
+            written ->> 'last_skip' IS NULL
+            OR EXISTS (
+                SELECT FROM row_batches
+                WHERE record_id = known.id AND kind = 'skip' AND built_at >= (written ->> 'last_skip')::timestamptz
+            )
+        )
+        -- If a journal comes late, an older version of a row has just taken the place of a newer one.
+        AND NOT (
+            own.send = 'changes'
+            AND EXISTS (
+                SELECT FROM row_batches
+                WHERE record_id = known.id
+                  AND coalesce(built_at, 'infinity') > job.publish_intended_at
+                  AND began_at > job.publish_intended_at
+                  AND kind = 'file'
+            )
+        ) THEN known.id
+    END;
+END $$;
+COMMENT ON FUNCTION return_batch IS
+    'Puts one of journal_batches on record. It returns the id of the record, unless that record still lacks something.';
+REVOKE ALL ON FUNCTION return_batch FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION return_rest_of_set(of_set uuid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     closed export_jobs;
@@ -1692,10 +2099,76 @@ END $$;
 COMMENT ON FUNCTION purge_piece_value IS 'Removes a piece''s value from the rows that outlast its history.';
 REVOKE ALL ON FUNCTION purge_piece_value FROM PUBLIC;
 
-CREATE OR REPLACE FUNCTION rows_to_purge(of_record integer) RETURNS TABLE (batch bigint, chunk integer)
+CREATE OR REPLACE FUNCTION note_rereads(named bigint, keys uuid[]) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+BEGIN
+    PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+    -- A recent time is left as it is, so that most builds write nothing.
+    INSERT INTO reread_rows (key, read_at)
+    SELECT DISTINCT one, own.began_at
+    FROM unnest(keys) AS one
+    WHERE coalesce(
+        (SELECT read_at FROM reread_rows WHERE key = one),
+        (SELECT began_at FROM row_batches WHERE id = (SELECT batch_id FROM row_entries WHERE key = one AND is_current))
+    ) < own.reads_since
+    ON CONFLICT (key) DO UPDATE SET read_at = excluded.read_at;
+END $$;
+COMMENT ON FUNCTION note_rereads IS 'Records that a build has read these rows within its usual lookback.';
+REVOKE ALL ON FUNCTION note_rereads FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION note_rereads TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION keys_needed_since(of_record integer) RETURNS timestamptz LANGUAGE sql STABLE AS $$
+    SELECT coalesce(min(coalesce(reads_since, '-infinity')), '-infinity')
+    FROM (
+        SELECT DISTINCT ON (scope_digest) began_at, reads_since, max(began_at) OVER () AS latest
+        FROM row_batches
+        WHERE record_id = of_record AND is_whole
+        ORDER BY scope_digest, id DESC
+    ) AS last_build
+    WHERE began_at >= latest - (SELECT keep_rows(of_record))
+$$;
+COMMENT ON FUNCTION keys_needed_since IS
+    'A row that was last read before this time is no longer returned by the query, with any parameters in use.';
+REVOKE ALL ON FUNCTION keys_needed_since FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION may_purge_rows(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    before timestamptz := statement_timestamp() - keep_rows(batch.record_id);
+BEGIN
+    RETURN coalesce(coalesce(batch.built_at, batch.began_at) < before, false)
+        AND NOT installation_is_held()
+        AND NOT (standing_of_batch(batch)).is_open
+        -- The query reaches back for owed rows, and would meet the forgotten ones.
+        AND NOT EXISTS (
+            SELECT FROM row_batches AS origin
+            WHERE record_id = batch.record_id
+              AND has_debts
+              AND since < before + (statement_timestamp() - before) / 2
+              AND EXISTS (SELECT FROM debts_in(batch.record_id) WHERE batch_id = origin.id OFFSET 0)
+        )
+        AND isempty(returning_rows(batch))
+        AND NOT is_needed_for_returns(batch)
+        -- A file may have left long after it was built.
+        AND NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at >= before)
+        -- Only the entries can show that a kept file has become too old to be sent again.
+        AND NOT EXISTS (
+            SELECT FROM row_files
+            JOIN uploads ON uploads.id = upload_id
+            WHERE batch_id = batch.id AND removed_at IS NULL
+        );
+END $$;
+COMMENT ON FUNCTION may_purge_rows IS
+    'True if a batch is settled and older than keep_rows, and no file with its rows is kept.';
+REVOKE ALL ON FUNCTION may_purge_rows FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION rows_to_purge(of_record integer) RETURNS TABLE (batch bigint, chunk integer, read_before timestamptz)
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     one row_batches;
+    expired bigint[];
+    cutoff timestamptz := least(statement_timestamp() - keep_rows(of_record), keys_needed_since(of_record));
 BEGIN
     FOR one IN
         SELECT *
@@ -1704,110 +2177,398 @@ BEGIN
         ORDER BY id
     LOOP
         -- If a newer entry of a row went before an older one, the older version would count as the last one sent.
-        EXIT WHEN NOT may_purge_rows(one);
-        RETURN QUERY
-        SELECT one.id, generate_series(0, (SELECT max(position >> 14) FROM row_entries WHERE batch_id = one.id));
+        IF NOT may_purge_rows(one) THEN
+            -- Statements take each batch before purged_until for purged, so that time must not pass this one.
+            cutoff := least(cutoff, one.began_at);
+            EXIT;
+        END IF;
+        expired := expired || one.id;
     END LOOP;
+    RETURN QUERY
+    SELECT id, generate_series(0, (SELECT max(position >> 14) FROM row_entries WHERE batch_id = id)),
+           CASE WHEN withholds_rows(of_record) THEN cutoff ELSE 'infinity' END
+    FROM unnest(expired) AS id;
 END $$;
 COMMENT ON FUNCTION rows_to_purge IS
-    'The entries that a purge removes, oldest first, in chunks of at most 16,384. It stops at the first batch that '
-    'must stay.';
+    'The entries that a purge examines, oldest first, in chunks of at most 16,384. It stops at the first batch that '
+    'must stay. A key is removed only if it was last read before read_before.';
 REVOKE ALL ON FUNCTION rows_to_purge FROM PUBLIC;
 
-CREATE OR REPLACE FUNCTION standing_of_rows(keys uuid[])
-RETURNS TABLE (place bigint, standing text, digest bigint, built_at timestamptz, job uuid)
-LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' SET enable_seqscan = off AS $$
+CREATE OR REPLACE FUNCTION purge_rows(
+    named bigint, chunk integer, read_before timestamptz, is_dry_run boolean, OUT removed bigint, OUT kept bigint
+)
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    entries tid[];
+    keys uuid[];
+    last_read timestamptz;
 BEGIN
-    RETURN QUERY
-    WITH found AS MATERIALIZED (
-        SELECT one.place, one.key, entry.*
-        FROM unnest(keys) WITH ORDINALITY AS one (key, place)
-        LEFT JOIN LATERAL (
-            SELECT own.batch_id, own.position, own.digest
-            FROM row_entries AS own
-            WHERE own.key = one.key AND is_current
-            LIMIT 1
-        ) AS entry ON true
-    ),
-    file AS (
-        SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at,
-               coalesce(carrier.positions, '{[0,)}') AS positions, answers.refused_rows > 0 AS has_refusals,
-               CASE WHEN answers.refused_rows > 0 THEN written_off_parts((carrier.job).id) END AS written_off,
-               -- Any row that the partner has not named may be among those that they lack.
-               answers.result = 'partly_accepted'
-                   AND NOT answers.accepts_the_rest
-                   AND (
-                       answers.counts_disagree OR answers.refused_groups > 0 OR answers.refused_rows = 0
-                   ) AS has_unnamed_refusals,
-               CASE
-                   WHEN answers.result IN ('partly_accepted', 'refused')
-                       THEN refusals_are_written_off((carrier.job).id)
-               END AS is_given_up,
-               CASE
-                   WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
-                   WHEN fate = 'pending' THEN 'on_its_way'
-                   WHEN fate = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
-                   WHEN fate IS DISTINCT FROM 'arrived' THEN 'owed'
-                   WHEN answers.result = 'refused' THEN 'refused'
-                   WHEN is_unconfirmed_member(carrier.job) THEN 'in_doubt'
-                   WHEN EXISTS (
-                       SELECT FROM events
-                       WHERE job_id = (carrier.job).id
-                         AND type = 'job.contradicted'
-                         AND detail ->> 'status' = 'Completed'
-                         AND NOT was_misread(job_id, detail)
-                   ) THEN 'in_doubt'
-                   ELSE 'delivered'
-               END AS standing
-        FROM row_batches AS batch
-        LEFT JOIN LATERAL (
-            SELECT one.*, fate_of_rows(one.job) AS fate FROM carriers_of(batch) AS one OFFSET 0
-        ) AS carrier ON true
-        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS answers ON true
-        WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM found))
-    ),
-    -- Of several files with the same row, the one that got furthest counts.
-    part AS MATERIALIZED (
-        SELECT file.*,
-               positions - coalesce(
-                   range_agg(positions) OVER (
-                       PARTITION BY id
-                       ORDER BY array_position('{delivered,refused,in_doubt,on_its_way}', file.standing),
-                                created_at ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING
-                   ),
-                   '{}'
-               ) AS own_positions
-        FROM file
-    )
-    SELECT found.place,
-           CASE
-               WHEN has_refusals
-                   AND EXISTS (SELECT FROM findings_about(found.key) WHERE result = 'refused' OFFSET 0)
-                   AND (verdict_of_row(part.job, found.key)).result = 'refused'
-               THEN CASE
-                   WHEN (verdict_of_row(part.job, found.key)).is_disputed THEN 'in_doubt'
-                   WHEN is_given_up OR is_refused_in(written_off, found.key) THEN 'written_off'
-                   ELSE 'refused'
-               END
-               WHEN part.standing = 'refused' AND is_given_up THEN 'written_off'
-               WHEN part.standing = 'delivered'
-                   AND has_unnamed_refusals
-                   AND NOT EXISTS (
-                       SELECT FROM findings_about(found.key) AS said
-                       JOIN answer_parts AS tied ON tied.id = said.part_id
-                       WHERE said.result = 'accepted' AND tied.job_id = part.job
-                       OFFSET 0
-                   ) THEN 'in_doubt'
-               WHEN found.batch_id IS NOT NULL THEN coalesce(part.standing, 'owed')
-           END,
-           found.digest, part.built_at, part.job
-    FROM found
-    LEFT JOIN part ON part.id = found.batch_id AND found.position <@ own_positions;
+    IF NOT is_dry_run THEN
+        PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+        IF NOT (SELECT may_purge_rows(batch) FROM row_batches AS batch WHERE id = named) THEN
+            RETURN;
+        END IF;
+        PERFORM review_row_batch(id, true) FROM row_batches WHERE id = named AND is_open;
+    END IF;
+    SELECT count(*) FILTER (WHERE NOT stays), count(*) FILTER (WHERE stays),
+           array_agg(entry.ctid) FILTER (WHERE NOT stays), array_agg(key) FILTER (WHERE is_current AND NOT stays),
+           max(read_at) FILTER (WHERE NOT stays)
+    INTO removed, kept, entries, keys, last_read
+    FROM row_entries AS entry
+    LEFT JOIN LATERAL (SELECT read_at FROM reread_rows WHERE key = entry.key AND is_current LIMIT 1) AS again ON true
+    CROSS JOIN LATERAL (SELECT is_current AND greatest(read_at, own.began_at) >= read_before AS stays) AS judged
+    WHERE batch_id = named AND position >> 14 = chunk;
+    IF is_dry_run THEN
+        RETURN;
+    END IF;
+    DELETE FROM row_entries WHERE ctid = ANY (entries);
+    DELETE FROM reread_rows WHERE key = ANY (keys);
+    DELETE FROM row_labels WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
+    DELETE FROM row_amounts WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
+    UPDATE row_records SET purged_until = greatest(purged_until, own.began_at, last_read) WHERE id = own.record_id;
 END $$;
-COMMENT ON FUNCTION standing_of_rows IS
-    'How the latest recorded version of each row stands, and in which job. The standing is null if no file has the '
-    'row.';
-REVOKE ALL ON FUNCTION standing_of_rows FROM PUBLIC;
+COMMENT ON FUNCTION purge_rows IS
+    'Purges or counts one chunk that rows_to_purge has named. Amounts and labels go even where the key is kept. The '
+    'counts are null if the batch must stay after all.';
+REVOKE ALL ON FUNCTION purge_rows FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION begin_balance(of_record integer, asked jsonb, reach interval) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    known row_records;
+    own row_batches;
+    scope bytea;
+BEGIN
+    SELECT * INTO known FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    scope := sha256(known.secret || convert_to(asked ->> 'scope', 'UTF8'));
+    IF installation_is_held() OR why_rows_wait(known.destination_id) IS NOT NULL
+       OR ((asked -> 'covers')::boolean AND reaches_behind_purge(known, scope)) THEN
+        RETURN NULL;
+    END IF;
+    INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon)
+    SELECT of_record, 'balance', known.send, false, scope, (asked ->> 'period_end')::timestamptz,
+           watermark(of_record, scope), least(next, greatest(wanted, clear_of_purge(known)))
+    FROM delivered_until(of_record, scope) AS next,
+         least(clock_timestamp() - reach, withdrawn_since(of_record, scope)) AS wanted
+    RETURNING * INTO own;
+    RETURN jsonb_build_object('batch', own.id, 'delivered_until', own.since, 'horizon', own.horizon,
+                              'stops_at_purge', coalesce(clear_of_purge(known) > clock_timestamp() - reach, false));
+END $$;
+COMMENT ON FUNCTION begin_balance IS
+    'Begins the balance of one query with one scope. Null while the record waits for a person.';
+REVOKE ALL ON FUNCTION begin_balance FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION begin_balance TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION balance_rows(
+    named bigint, is_ordinary boolean, keys uuid[], digests bigint[], amounts numeric[], currencies text[],
+    creations text[], OUT tallies jsonb, OUT found_places integer[], OUT changed_amounts jsonb,
+    OUT reused_places integer[]
+)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET work_mem = '32MB' AS $$
+DECLARE
+    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    reason text := CASE
+        WHEN is_ordinary THEN 'due'
+        WHEN own.horizon < (SELECT checked_since FROM row_records WHERE id = own.record_id) THEN 'unsure'
+        ELSE 'late'
+    END;
+    owed uuid[];
+    versions bigint[];
+    owed_amounts numeric[];
+    owed_currencies text[];
+    changed uuid[];
+    changes bigint[];
+    come_back uuid[];
+BEGIN
+    WITH judged AS MATERIALIZED (
+        SELECT place, standing, digest <> digests[place] AS differs,
+               CASE WHEN digest <> digests[place] AND own.send = 'once' THEN created_by END AS created_by,
+               -- A row whose values are unchanged has the amount with which it was sent.
+               job IS NOT NULL
+                   AND standing <> 'owed'
+                   AND digest IS DISTINCT FROM digests[place]
+                   AND cardinality(amounts) > 0 AS needs_ledger,
+               -- A file that was built since the balance began may have a newer version than the balance sees.
+               standing IS NULL
+                   OR coalesce(
+                       own.send = 'changes'
+                           AND digest <> digests[place]
+                           AND built_at < own.began_at
+                           AND (
+                               standing = 'delivered'
+                               OR NOT has_come_back(
+                                   keys[place],
+                                   (SELECT batch_id FROM row_entries WHERE key = keys[place] AND is_current)
+                               )
+                           ),
+                       false
+                   ) AS is_new
+        FROM standing_of_rows(keys)
+    ),
+    priced AS MATERIALIZED (
+        SELECT place, standing, differs, needs_ledger, is_new, amount, currency,
+               CASE
+                   WHEN standing IN ('delivered', 'written_off') AND created > created_by COLLATE "C" THEN created
+               END AS reused_at,
+               CASE
+                   WHEN needs_ledger THEN (
+                       SELECT (
+                           SELECT sent
+                           FROM row_amounts AS sent
+                           WHERE batch_id = entry.batch_id AND position = entry.position
+                       )
+                       FROM row_entries AS entry
+                       WHERE key = keys[place] AND is_current
+                   )
+               END AS sent
+        FROM (
+            SELECT array_agg(CASE WHEN is_new THEN 'owed' ELSE standing END) AS standings,
+                   array_agg(differs) AS differences, array_agg(needs_ledger) AS needs, array_agg(is_new) AS news,
+                   array_agg(created_by) AS limits
+            FROM (SELECT * FROM judged ORDER BY place) AS sorted
+        ) AS listed,
+             unnest(standings, differences, needs, news, limits, amounts, currencies, creations)
+                 WITH ORDINALITY AS one (
+                     standing, differs, needs_ledger, is_new, created_by, amount, currency, created, place
+                 )
+    ),
+    edited AS MATERIALIZED (
+        SELECT *
+        FROM priced,
+             LATERAL (
+                 SELECT (sent).amount IS NOT NULL
+                     AND ((sent).amount, (sent).currency) IS DISTINCT FROM (amount, currency) AS has_other_amount
+             ) AS compared
+        WHERE standing <> 'on_its_way' AND (has_other_amount OR reused_at IS NOT NULL)
+    )
+    SELECT unsent.*, suspect.*, ARRAY(SELECT place FROM edited WHERE reused_at IS NOT NULL),
+           ARRAY(
+               SELECT place
+               FROM judged
+               WHERE is_new
+                  OR CASE
+                      WHEN standing <> 'delivered'
+                          THEN EXISTS (SELECT FROM findings_about(keys[place]) WHERE result = 'refused')
+                  END
+           ),
+           (
+               SELECT jsonb_agg(tally)
+               FROM (
+                   SELECT standing,
+                          CASE
+                              WHEN needs_ledger AND standing <> 'owed' THEN (sent).currency
+                              ELSE currency
+                          END AS currency,
+                          count(*) AS rows,
+                          sum(
+                              CASE WHEN needs_ledger AND standing <> 'owed' THEN (sent).amount ELSE amount END
+                          )::text AS sum,
+                          count(*) FILTER (
+                              WHERE differs AND own.send = 'once' AND standing IN ('delivered', 'written_off')
+                          ) AS with_other_values
+                   FROM priced
+                   GROUP BY 1, 2
+               ) AS tally
+           ),
+           (
+               SELECT coalesce(jsonb_object_agg(place, ARRAY[(sent).amount::text, (sent).currency]), '{}')
+               FROM edited
+               WHERE has_other_amount
+           )
+    INTO owed, versions, owed_amounts, owed_currencies, changed, changes, reused_places, found_places, tallies,
+        changed_amounts
+    FROM (
+        SELECT array_agg(keys[place]), array_agg(digests[place]), array_agg(amount), array_agg(currency)
+        FROM priced
+        WHERE is_new
+    ) AS unsent, (
+        SELECT array_agg(keys[place]),
+               array_agg(hashtextextended(
+                   concat(reused_at, CASE WHEN has_other_amount THEN concat(trim_scale(amount), currency) END), 0
+               ))
+        FROM edited
+        WHERE reused_at IS NOT NULL OR (own.send = 'once' AND standing = 'delivered')
+    ) AS suspect;
+    PERFORM note_changed_rows(own.record_id, keys, changed, changes);
+    IF owed IS NULL THEN
+        RETURN;
+    END IF;
+    -- Builds wait only for this part.
+    PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+    UPDATE row_debts
+    SET seen_by = named, is_missing = false,
+        why = CASE WHEN why <> 'due' THEN why WHEN is_ordinary THEN 'due' ELSE 'late' END
+    WHERE key = ANY (owed) AND (why IN ('late', 'unsure') OR (why = 'due' AND is_missing));
+    INSERT INTO row_debts AS debt (key, batch_id, owed_by, digest, why, seen_by, balanced_by, amount, currency)
+    SELECT DISTINCT ON (key) key, named, (SELECT span_of(own)), digest, reason, named, named, amount,
+           CASE WHEN amount IS NOT NULL THEN currency END
+    FROM unnest(owed, versions, owed_amounts, owed_currencies) AS one (key, digest, amount, currency)
+    ON CONFLICT (key) DO UPDATE
+    SET balanced_by = CASE WHEN debt.balanced_by IS NOT NULL THEN greatest(debt.balanced_by, named) END,
+        amount = excluded.amount, currency = excluded.currency
+    WHERE debt.balanced_by < named OR debt.amount IS NULL AND excluded.amount IS NOT NULL;
+    UPDATE row_batches
+    SET has_debts = true
+    WHERE id = named AND NOT has_debts AND (SELECT true FROM row_debts WHERE batch_id = named LIMIT 1);
+    -- If the ledger may have forgotten that it sent a row, a person decides even about one that was withdrawn.
+    come_back := end_withdrawals(own.record_id, owed);
+    PERFORM make_due(come_back) WHERE come_back IS NOT NULL AND reason = 'late';
+    PERFORM follow_debts(own.record_id, owed);
+END $$;
+COMMENT ON FUNCTION balance_rows IS
+    'Counts rows by how they stand, and records those as owed that no file has. is_ordinary says that the next run '
+    'would return them. found_places are the owed and the refused rows, and reused_places the new '
+    'rows under old keys.';
+REVOKE ALL ON FUNCTION balance_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION balance_rows TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION report_old_rows(named bigint, keys uuid[], digests bigint[]) RETURNS uuid[]
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    report row_batches;
+    reason text;
+    unsent uuid[];
+    versions bigint[];
+BEGIN
+    SELECT CASE WHEN own.since < checked_since THEN 'unsure' ELSE 'late' END
+    INTO reason
+    FROM row_records
+    WHERE id = own.record_id
+    FOR NO KEY UPDATE;
+    -- A row that was reported before keeps waiting, even if its values have changed.
+    SELECT array_agg(key), array_agg(digests[place])
+    INTO unsent, versions
+    FROM verdicts_on_offer(own, keys, digests) AS one
+    WHERE verdict IN ('take', 'defer')
+      AND coalesce(
+          (SELECT why = 'late' FROM row_debts WHERE key = one.key),
+          (SELECT reason = 'unsure' FROM withdrawn_rows WHERE key = one.key),
+          true
+      );
+    IF unsent IS NULL THEN
+        RETURN '{}';
+    END IF;
+    INSERT INTO row_batches (
+        record_id, kind, send, is_open, scope_digest, period_end, since, horizon, built_at, has_debts
+    )
+    VALUES (
+        own.record_id, 'balance', own.send, false, own.scope_digest, own.period_end, own.since, own.since,
+        clock_timestamp(), true
+    )
+    RETURNING * INTO report;
+    INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by, balanced_by)
+    SELECT DISTINCT ON (key) key, report.id, (SELECT span_of(report)), digest, reason, report.id, report.id
+    FROM unnest(unsent, versions) AS one (key, digest)
+    ON CONFLICT (key) DO UPDATE
+    SET digest = excluded.digest;
+    RETURN unsent;
+END $$;
+COMMENT ON FUNCTION report_old_rows IS
+    'Takes rows that a build has met beyond the usual lookback. It returns those that are neither sent nor owed, and '
+    'records them as a balance would.';
+REVOKE ALL ON FUNCTION report_old_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION report_old_rows TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION finish_balance(named bigint) RETURNS bigint
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own row_batches;
+BEGIN
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    UPDATE row_batches SET built_at = clock_timestamp() WHERE id = named AND kind = 'balance' RETURNING * INTO own;
+    PERFORM withdraw_unseen_rows(own);
+    RETURN (
+        SELECT count(*)
+        FROM withdrawn_rows
+        WHERE batch_id = ANY (ARRAY(
+            SELECT id
+            FROM row_batches
+            WHERE record_id = own.record_id AND scope_digest = own.scope_digest AND withdrawn_at IS NOT NULL
+        ))
+    );
+END $$;
+COMMENT ON FUNCTION finish_balance IS 'Ends a balance that has read all its rows, and returns how many are withdrawn.';
+REVOKE ALL ON FUNCTION finish_balance FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION finish_balance TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION note_latest_creation(named bigint, created text) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE row_batches SET latest_creation = greatest(latest_creation, created) WHERE id = named
+$$;
+COMMENT ON FUNCTION note_latest_creation IS 'Records the latest creation time among some rows that a batch has taken.';
+REVOKE ALL ON FUNCTION note_latest_creation FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION note_latest_creation TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION creation_limit(batch row_batches) RETURNS text LANGUAGE sql STABLE AS $$
+    SELECT coalesce(
+        batch.latest_creation,
+        to_char((batch.built_at + interval '15 hours') AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US')
+    )
+$$;
+COMMENT ON FUNCTION creation_limit IS 'A row that was created after this time cannot be one that the batch has taken.';
+REVOKE ALL ON FUNCTION creation_limit FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION note_changed_rows(of_record integer, compared uuid[], keys uuid[], digests bigint[]) RETURNS void
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+    IF keys IS NULL AND (SELECT true FROM changed_rows WHERE record_id = of_record LIMIT 1) IS NULL THEN
+        RETURN;
+    END IF;
+    PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    DELETE FROM changed_rows
+    WHERE key = ANY (ARRAY(SELECT key FROM changed_rows WHERE key = ANY (compared) EXCEPT SELECT unnest(keys)));
+    INSERT INTO changed_rows AS earlier (key, record_id, digest)
+    SELECT DISTINCT ON (key) key, of_record, digest FROM unnest(keys, digests) AS one (key, digest)
+    ON CONFLICT (key) DO UPDATE
+    SET digest = excluded.digest, found_at = excluded.found_at
+    WHERE earlier.digest <> excluded.digest;
+END $$;
+COMMENT ON FUNCTION note_changed_rows IS
+    'Records which of the rows that a balance has compared need a person. A change that is already known keeps its '
+    'time, so that a snooze still covers it.';
+REVOKE ALL ON FUNCTION note_changed_rows FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION withdraw_missing_rows(named uuid) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM withdraw_rows(array_agg(key))
+    FROM (
+        SELECT key
+        FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, rows_owed_by(batch)
+        WHERE why = 'missing' AND needs_person
+        LIMIT 16384
+    ) AS missing
+    HAVING count(*) > 0;
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION withdraw_missing_rows IS
+    'Withdraws some rows that a delivery owes and its query no longer returns. True if the call must be repeated.';
+REVOKE ALL ON FUNCTION withdraw_missing_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION withdraw_missing_rows TO waybill_api;
+
+CREATE OR REPLACE FUNCTION owed_among(keys uuid[], is_due boolean) RETURNS uuid[]
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT ARRAY(
+        SELECT key
+        FROM row_debts
+        WHERE key = ANY (keys)
+          AND CASE
+              WHEN is_due THEN why NOT IN ('late', 'unsure')
+              ELSE needs_person AND why IN ('late', 'unsure', 'held')
+          END
+        UNION ALL
+        SELECT key FROM withdrawn_rows WHERE is_due AND key = ANY (keys)
+    )
+$$;
+COMMENT ON FUNCTION owed_among IS
+    'Those of these rows that a build may reach back for, or else those that wait for a person to send them.';
+REVOKE ALL ON FUNCTION owed_among FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION owed_among TO waybill_api, waybill_worker;
 
 CREATE OR REPLACE FUNCTION describe_rows_of(named uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
@@ -1903,6 +2664,404 @@ REVOKE ALL ON FUNCTION describe_rows_of FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION describe_rows_of TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+CREATE OR REPLACE FUNCTION has_new_ledger(destination uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN NOT EXISTS (
+        SELECT FROM row_records AS ledger
+        WHERE destination_id = destination
+          -- Confirming a ledger sets checked_since.
+          AND (last_answer IS NOT NULL OR checked_since > '-infinity' OR EXISTS (
+              SELECT FROM row_batches WHERE record_id = ledger.id AND kind = 'skip' AND built_at IS NOT NULL
+          ))
+    ) AND (
+        SELECT true
+        FROM export_jobs
+        WHERE destination_id = destination AND (status = 'Completed' OR publish_intended_at IS NOT NULL)
+        ORDER BY created_at LIMIT 1
+    ) IS NULL;
+END $$;
+COMMENT ON FUNCTION has_new_ledger IS
+    'True if a destination has never sent a file, and nobody has skipped rows for it or vouched for its ledger.';
+REVOKE ALL ON FUNCTION has_new_ledger FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION has_new_ledger TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION note_earlier_files(destination uuid, folder text, folded_names text[]) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
+    -- Other destinations of the bundle may deliver to the same folder.
+    UPDATE row_records
+    SET lacks_earlier_files = true
+    WHERE destination_id = destination
+      AND retired_at IS NULL
+      AND has_new_ledger(destination)
+      AND EXISTS (
+          SELECT FROM unnest(folded_names) AS name
+          WHERE (SELECT true FROM final_names WHERE folded_name IN (name, name_digest(folder, name)) LIMIT 1) IS NULL
+      );
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION note_earlier_files IS
+    'Makes the jobs of a new ledger wait for a person, unless this installation has sent all of these files itself.';
+REVOKE ALL ON FUNCTION note_earlier_files FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION note_earlier_files TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION missed_rows(of_record integer, sends boolean) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
+    SELECT debt.*
+    FROM public.debts_in(of_record) AS debt,
+         LATERAL (
+             SELECT (SELECT public.is_retired(destination_id) FROM public.row_records WHERE id = of_record),
+                    (SELECT job_id IS NULL FROM public.row_batches WHERE id = debt.batch_id)
+         ) AS facts (has_no_next_file, has_no_job)
+    WHERE (needs_person OR (has_no_next_file AND carried_by IS NULL))
+      AND (
+          why = 'late'
+          OR (has_no_job AND is_missing AND why = 'due')
+          OR (NOT sends AND has_no_job AND (is_missing OR why = 'unsure' OR has_no_next_file))
+          OR (NOT sends AND has_no_next_file AND is_surplus)
+      )
+$$;
+COMMENT ON FUNCTION missed_rows IS 'The rows that a decision after a balance would send, or else write off.';
+REVOKE ALL ON FUNCTION missed_rows FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION count_missed_rows(destination uuid, sends boolean)
+RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
+    SELECT CASE WHEN sends AND is_missing THEN 'absent' ELSE 'present' END, ledger.query, currency, count(*),
+           sum(amount)::text, bit_xor(uuid_hash_extended(key, 0))
+    FROM row_records AS ledger, LATERAL (SELECT * FROM missed_rows(ledger.id, sends) OFFSET 0) AS missed
+    WHERE destination_id = destination AND retired_at IS NULL
+    GROUP BY 1, 2, 3
+    ORDER BY 1, 2, 3
+$$;
+COMMENT ON FUNCTION count_missed_rows IS
+    'Counts and sums those rows for a plan. Absent rows can be sent only if the query returns them again.';
+REVOKE ALL ON FUNCTION count_missed_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION count_missed_rows TO waybill_api;
+
+CREATE OR REPLACE FUNCTION decide_balanced_rows(of_record integer, sends boolean, person text, words_of_person text)
+RETURNS integer
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    keys uuid[];
+    absent uuid[];
+BEGIN
+    PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    SELECT array_agg(key), array_agg(key) FILTER (WHERE is_missing)
+    INTO keys, absent
+    FROM (SELECT * FROM missed_rows(of_record, sends) LIMIT 16384) AS chosen;
+    IF keys IS NULL THEN
+        RETURN 0;
+    ELSIF sends THEN
+        PERFORM make_due(keys), withdraw_rows(absent);
+    ELSE
+        PERFORM write_off(of_record, keys, person, words_of_person);
+    END IF;
+    RETURN cardinality(keys);
+END $$;
+COMMENT ON FUNCTION decide_balanced_rows IS 'Sends or writes off some of those rows. It is called until it returns 0.';
+REVOKE ALL ON FUNCTION decide_balanced_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION decide_balanced_rows TO waybill_api;
+
+CREATE OR REPLACE FUNCTION answer_question(destination uuid, asked text, is_yes boolean, person text, why text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    known row_records;
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
+    IF installation_is_held() OR why_rows_wait(destination) IS DISTINCT FROM asked THEN
+        RETURN false;
+    END IF;
+    FOR known IN
+        SELECT *
+        FROM row_records AS one
+        WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(one) = asked
+    LOOP
+        UPDATE row_records SET question = NULL WHERE id = known.id AND question = asked;
+        IF asked = 'takeover' THEN
+            PERFORM take_over_record(known) WHERE is_yes;
+        ELSIF asked = 'purged' AND is_yes THEN
+            INSERT INTO row_batches (
+                record_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, covers_until
+            )
+            SELECT known.id, 'skip', person, why, known.send, clock_timestamp(), false,
+                   decode(known.question_about, 'hex'),
+                   greatest(max(delivered_until(known.id, scope_digest)), known.purged_until)
+            FROM (
+                SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = known.id AND covers_until IS NOT NULL
+            ) AS earlier;
+        ELSIF asked = 'purged' THEN
+            UPDATE row_records
+            SET scopes_past_purge = scopes_past_purge || decode(question_about, 'hex')
+            WHERE id = known.id;
+        ELSIF is_yes AND record_returned_to(known) IS NULL THEN
+            UPDATE row_records
+            SET receiver = receiver_in_force(destination),
+                sources = CASE asked WHEN 'other_source' THEN sources || question_about ELSE sources END,
+                key_type = CASE asked WHEN 'other_key_type' THEN question_about ELSE key_type END
+            WHERE id = known.id;
+        ELSE
+            PERFORM begin_record_anew(known, asked);
+        END IF;
+    END LOOP;
+    UPDATE row_records SET last_answer = is_yes WHERE destination_id = destination;
+    PERFORM wake_job(id)
+    FROM (
+        SELECT id
+        FROM export_jobs
+        WHERE destination_id = destination AND status = 'Queued'
+        ORDER BY created_at LIMIT 1000
+    ) AS waiting;
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION answer_question IS
+    'Records a person''s answer. Yes always means that what was sent before still counts. False if that question is '
+    'not the open one.';
+REVOKE ALL ON FUNCTION answer_question FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION answer_question TO waybill_api;
+
+CREATE OR REPLACE FUNCTION recorded_answer(destination uuid) RETURNS boolean
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT bool_or(last_answer)
+    FROM row_records
+    WHERE destination_id = destination AND retired_at IS NULL AND why_rows_wait(destination) IS NULL
+$$;
+COMMENT ON FUNCTION recorded_answer IS
+    'The last answer about a destination''s ledgers. Null while its jobs wait again.';
+REVOKE ALL ON FUNCTION recorded_answer FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION recorded_answer TO waybill_api;
+
+CREATE OR REPLACE FUNCTION what_has_changed(destination uuid) RETURNS jsonb
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT CASE wait_of_record(known)
+        WHEN 'other_receiver' THEN jsonb_build_object('was', receiver, 'now', receiver_in_force(destination))
+        WHEN 'other_source' THEN jsonb_build_object('was', sources[cardinality(sources)], 'now', question_about)
+        WHEN 'other_key_type' THEN jsonb_build_object('was', key_type, 'now', question_about)
+        WHEN 'earlier_files' THEN jsonb_build_object(
+            'write_offs', nullif(forgotten_write_offs(destination), 0), 'is_new', has_new_ledger(destination)
+        )
+        WHEN 'takeover'
+            THEN (
+                SELECT jsonb_build_object('other_destination', name) FROM destinations WHERE id::text = question_about
+            )
+    END || jsonb_build_object(
+        'wait', wait_of_record(known), 'query', query, 'was_used_before', record_returned_to(known) IS NOT NULL
+    )
+    FROM row_records AS known
+    WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(known) = why_rows_wait(destination)
+    LIMIT 1
+$$;
+COMMENT ON FUNCTION what_has_changed IS 'The facts behind the open question of a destination.';
+REVOKE ALL ON FUNCTION what_has_changed FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION what_has_changed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION same_question(destination uuid) RETURNS TABLE (other uuid, ledger integer, question text, about text)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT its.destination_id, its.id, own.question, own.question_about
+    FROM row_records AS own,
+         LATERAL (
+             SELECT one.*
+             FROM readers_of_source(destination, own.query) AS reader
+             JOIN row_records AS one ON (destination_id, one.query) = (reader.destination, reader.query)
+             UNION
+             SELECT *
+             FROM row_records
+             WHERE question = 'other_source' AND question_about = own.question_about
+         ) AS its
+    WHERE own.destination_id = destination
+      AND own.retired_at IS NULL
+      AND its.retired_at IS NULL
+      AND its.destination_id <> own.destination_id
+      AND own.question = why_rows_wait(own.destination_id)
+      -- One table can keep its keys in a new database while another starts again at 1.
+      AND (its.query, its.row_key) = (own.query, own.row_key)
+      AND (
+          SELECT count(DISTINCT query_digest) = 1 AND count(*) = 2
+          FROM destination_versions
+          WHERE destination_id IN (own.destination_id, its.destination_id) AND in_force_since IS NOT NULL
+      )
+      AND former_record(own, own.question_about) IS NULL
+      AND former_record(its, own.question_about) IS NULL
+      AND CASE own.question
+          WHEN 'other_source'
+              THEN its.sources && own.sources
+                  AND own.question_about <> ALL (its.sources)
+                  AND own.sources[1] <> 'renamed_query'
+          WHEN 'other_key_type'
+              THEN its.key_type = own.key_type
+                  AND (its.question, its.question_about) = (own.question, own.question_about)
+      END
+      AND its.send <> 'all'
+      AND coalesce(why_rows_wait(its.destination_id) = own.question, true)
+      AND NOT EXISTS (
+          SELECT FROM row_records AS asking
+          WHERE destination_id = its.destination_id
+            AND question IS NOT NULL
+            AND NOT EXISTS (
+                SELECT FROM row_records AS alike
+                WHERE alike.destination_id = own.destination_id
+                  AND (alike.query, alike.question, alike.question_about)
+                      = (asking.query, asking.question, asking.question_about)
+            )
+      )
+$$;
+COMMENT ON FUNCTION same_question IS
+    'The ledgers of other destinations that ask this one''s question about the same query and source, or will with '
+    'their next build.';
+REVOKE ALL ON FUNCTION same_question FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION same_question TO waybill_api;
+
+CREATE OR REPLACE FUNCTION follow_row_rules() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    queries jsonb := coalesce(NEW.rules #> '{rows,queries}', '{}');
+    renamed record;
+BEGIN
+    -- If one query with a certain key has gone and one has appeared, it was renamed.
+    FOR renamed IN
+        SELECT min(known.query) AS former, min(rule.key) AS name, known.row_key
+        FROM row_records AS known
+        JOIN jsonb_each(queries) AS rule ON rule.value -> 'row_key' = to_jsonb(known.row_key)
+        WHERE destination_id = NEW.id
+          AND retired_at IS NULL
+          AND NOT queries ? known.query
+          AND NOT EXISTS (
+              SELECT FROM row_records WHERE destination_id = NEW.id AND query = rule.key AND row_key = known.row_key
+          )
+        GROUP BY known.row_key
+        HAVING count(*) = 1
+    LOOP
+        UPDATE row_records
+        SET query = renamed.name
+        WHERE destination_id = NEW.id AND query = renamed.former AND row_key = renamed.row_key;
+        UPDATE row_records
+        SET former_query = renamed.name
+        WHERE destination_id = NEW.id AND former_query = renamed.former;
+        UPDATE answers
+        SET rules = rules || jsonb_build_object('query', renamed.name)
+        WHERE destination_id = NEW.id AND rules ->> 'query' = renamed.former;
+    END LOOP;
+    UPDATE row_records
+    SET retired_at = clock_timestamp()
+    WHERE destination_id = NEW.id
+      AND retired_at IS NULL
+      AND queries #> ARRAY[query, 'row_key'] IS DISTINCT FROM to_jsonb(row_key);
+    -- The times of one column say nothing about those of another.
+    UPDATE row_batches
+    SET latest_creation = NULL
+    WHERE latest_creation IS NOT NULL
+      AND record_id IN (
+          SELECT id
+          FROM row_records
+          WHERE destination_id = NEW.id
+            AND queries #> ARRAY[query, 'created']
+                IS DISTINCT FROM OLD.rules #> ARRAY['rows', 'queries', query, 'created']
+      );
+    -- A running job may pass cutoff 2 before this commits.
+    -- The backup may be older than a rule that appears during a hold.
+    INSERT INTO row_records AS known (
+        destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline
+    )
+    SELECT NEW.id, rule.key, ARRAY(SELECT jsonb_array_elements_text(rule.value -> 'row_key')), rule.value ->> 'send',
+           EXISTS (
+               SELECT FROM export_jobs
+               WHERE destination_id = NEW.id AND status IN ('Running', 'Delivering', 'Completed', 'OutcomeUnknown')
+           )
+               OR forgotten_write_offs(NEW.id) > 0,
+           CASE WHEN may_have_forgotten_rules(NEW.id) THEN 0 ELSE system END, timeline
+    FROM jsonb_each(queries) AS rule, database_history()
+    ON CONFLICT (destination_id, query, row_key) DO UPDATE
+    SET send = excluded.send, retired_at = NULL,
+        lacks_earlier_files = known.lacks_earlier_files
+            OR (
+                known.retired_at IS NOT NULL
+                AND EXISTS (
+                    SELECT FROM export_jobs
+                    WHERE destination_id = NEW.id AND (status = 'Running' OR delivery_authorized_at > known.retired_at)
+                    UNION ALL
+                    SELECT FROM row_records AS other
+                    JOIN row_batches ON record_id = other.id
+                    WHERE other.destination_id = NEW.id AND kind = 'skip' AND built_at > known.retired_at
+                )
+            );
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION follow_row_rules IS
+    'Gives each query with a row_key its record, and retires the records of the others.';
+
+CREATE OR REPLACE FUNCTION release_rows(of_record integer, keys uuid[], person text, why text) RETURNS integer
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    release bigint;
+    holders bigint[];
+    released integer;
+    places int4multirange[];
+BEGIN
+    PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open, counts_debts)
+    SELECT id, 'release', person, why, send, clock_timestamp(), false, true
+    FROM row_records
+    WHERE id = of_record
+    RETURNING id
+    INTO release;
+    -- A debt whose row has arrived is over. The release begins a new one.
+    DELETE FROM row_debts AS debt USING paying_batches(of_record)
+    WHERE key = ANY (keys) AND carried_by + 0 = payer AND debt.position <@ arrived;
+    DELETE FROM changed_rows WHERE key = ANY (keys);
+    PERFORM make_due(keys);
+    PERFORM CASE
+        WHEN withholds_rows(of_record) THEN owe_again(batch, latest.owed, latest.digests)
+        ELSE reach_back_to(batch)
+    END
+    FROM (
+        SELECT batch_id, array_agg(key) AS owed, array_agg(digest) AS digests
+        FROM unnest(keys) AS one, LATERAL (SELECT * FROM holders_of_row(one) ORDER BY batch_id DESC LIMIT 1) AS holder
+        GROUP BY batch_id
+    ) AS latest
+    JOIN row_batches AS batch ON batch.id = latest.batch_id;
+    WITH freed AS (
+        UPDATE row_entries AS entry
+        SET released_by = release, is_current = false
+        WHERE ctid = ANY (ARRAY(
+            SELECT found.ctid
+            FROM unnest(keys) AS one,
+                 LATERAL (
+                     SELECT ctid
+                     FROM row_entries
+                     WHERE key = one AND is_current
+                     UNION ALL
+                     SELECT ctid
+                     FROM row_entries
+                     WHERE key = one AND NOT is_current
+                     OFFSET 0
+                 ) AS found
+        ))
+          AND released_by IS NULL
+          AND position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id)
+        RETURNING key, batch_id, position
+    )
+    SELECT array_agg(batch_id), array_agg(positions), (SELECT count(DISTINCT key) FROM freed)
+    INTO holders, places, released
+    FROM (
+        SELECT batch_id, range_agg(int4range(position, position + 1)) AS positions FROM freed GROUP BY batch_id
+    ) AS holder;
+    -- A recovery only repeats what the journals have already.
+    PERFORM note_write_off(holder, positions, person, why, true)
+    FROM unnest(holders, places) AS one (holder, positions)
+    WHERE NOT installation_is_held();
+    UPDATE row_batches SET was_passed = true WHERE id = ANY (holders);
+    -- A build that is under way may have withheld these rows already, and must not call them missing.
+    UPDATE row_debts SET seen_by = release, carried_by = NULL, position = NULL WHERE key = ANY (keys);
+    UPDATE row_batches SET rows_taken = released WHERE id = release;
+    RETURN released;
+END $$;
+COMMENT ON FUNCTION release_rows IS
+    'Lets rows be sent again, by a person''s decision, and returns how many counted as already sent.';
+REVOKE ALL ON FUNCTION release_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION release_rows TO waybill_api;
+
 CREATE OR REPLACE FUNCTION release_unconfirmed_rows(named uuid, person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -1923,6 +3082,20 @@ COMMENT ON FUNCTION release_unconfirmed_rows IS
     'Marks some unconfirmed rows of a set that was given up for resending. It is called until it returns 0.';
 REVOKE ALL ON FUNCTION release_unconfirmed_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_unconfirmed_rows TO waybill_api;
+
+CREATE OR REPLACE FUNCTION unknown_rows(keys uuid[]) RETURNS uuid[]
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+    SELECT ARRAY(
+        SELECT one
+        FROM unnest(keys) AS one
+        WHERE (SELECT true FROM row_entries WHERE key = one AND is_current) IS NULL
+          AND (SELECT true FROM row_debts WHERE key = one) IS NULL
+          AND (SELECT true FROM withdrawn_rows WHERE key = one) IS NULL
+    )
+$$;
+COMMENT ON FUNCTION unknown_rows IS 'Those of these rows that are neither in the ledger, nor owed or withdrawn.';
+REVOKE ALL ON FUNCTION unknown_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION unknown_rows TO waybill_api, waybill_worker;
 
 CREATE OR REPLACE FUNCTION apply_row_batch(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -2089,6 +3262,366 @@ COMMENT ON FUNCTION rows_at_stake IS
     'held, stuck, carried by a later file, or unconfirmed in an incomplete set.';
 REVOKE ALL ON FUNCTION rows_at_stake FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION rows_at_stake TO waybill_api, waybill_corrector, waybill_reader;
+
+CREATE OR REPLACE FUNCTION standing_of_rows(keys uuid[])
+RETURNS TABLE (place bigint, standing text, digest bigint, built_at timestamptz, job uuid, created_by text)
+LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' SET enable_seqscan = off AS $$
+BEGIN
+    RETURN QUERY
+    WITH found AS MATERIALIZED (
+        SELECT one.place, one.key, entry.*
+        FROM unnest(keys) WITH ORDINALITY AS one (key, place)
+        LEFT JOIN LATERAL (
+            SELECT own.batch_id, own.position, own.digest
+            FROM row_entries AS own
+            WHERE own.key = one.key AND is_current
+            LIMIT 1
+        ) AS entry ON true
+    ),
+    file AS (
+        SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at,
+               creation_limit(batch) AS created_by,
+               coalesce(carrier.positions, '{[0,)}') AS positions, answers.refused_rows > 0 AS has_refusals,
+               CASE WHEN answers.refused_rows > 0 THEN written_off_parts((carrier.job).id) END AS written_off,
+               -- Any row that the partner has not named may be among those that they lack.
+               answers.result = 'partly_accepted'
+                   AND NOT answers.accepts_the_rest
+                   AND (
+                       answers.counts_disagree OR answers.refused_groups > 0 OR answers.refused_rows = 0
+                   ) AS has_unnamed_refusals,
+               CASE
+                   WHEN answers.result IN ('partly_accepted', 'refused')
+                       THEN refusals_are_written_off((carrier.job).id)
+               END AS is_given_up,
+               CASE
+                   WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
+                   WHEN fate = 'pending' THEN 'on_its_way'
+                   WHEN fate = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
+                   WHEN fate IS DISTINCT FROM 'arrived' THEN 'owed'
+                   WHEN answers.result = 'refused' THEN 'refused'
+                   WHEN is_unconfirmed_member(carrier.job) THEN 'in_doubt'
+                   WHEN EXISTS (
+                       SELECT FROM events
+                       WHERE job_id = (carrier.job).id
+                         AND type = 'job.contradicted'
+                         AND detail ->> 'status' = 'Completed'
+                         AND NOT was_misread(job_id, detail)
+                   ) THEN 'in_doubt'
+                   ELSE 'delivered'
+               END AS standing
+        FROM row_batches AS batch
+        LEFT JOIN LATERAL (
+            SELECT one.*, fate_of_rows(one.job) AS fate FROM carriers_of(batch) AS one OFFSET 0
+        ) AS carrier ON true
+        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS answers ON true
+        WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM found))
+    ),
+    -- Of several files with the same row, the one that got furthest counts.
+    part AS MATERIALIZED (
+        SELECT file.*,
+               positions - coalesce(
+                   range_agg(positions) OVER (
+                       PARTITION BY id
+                       ORDER BY array_position('{delivered,refused,in_doubt,on_its_way}', file.standing),
+                                created_at ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING
+                   ),
+                   '{}'
+               ) AS own_positions
+        FROM file
+    )
+    SELECT found.place,
+           CASE
+               WHEN has_refusals
+                   AND EXISTS (SELECT FROM findings_about(found.key) WHERE result = 'refused' OFFSET 0)
+                   AND (verdict_of_row(part.job, found.key)).result = 'refused'
+               THEN CASE
+                   WHEN (verdict_of_row(part.job, found.key)).is_disputed THEN 'in_doubt'
+                   WHEN is_given_up OR is_refused_in(written_off, found.key) THEN 'written_off'
+                   ELSE 'refused'
+               END
+               WHEN part.standing = 'refused' AND is_given_up THEN 'written_off'
+               WHEN part.standing = 'delivered'
+                   AND has_unnamed_refusals
+                   AND NOT EXISTS (
+                       SELECT FROM findings_about(found.key) AS said
+                       JOIN answer_parts AS tied ON tied.id = said.part_id
+                       WHERE said.result = 'accepted' AND tied.job_id = part.job
+                       OFFSET 0
+                   ) THEN 'in_doubt'
+               WHEN found.batch_id IS NOT NULL THEN coalesce(part.standing, 'owed')
+           END,
+           found.digest, part.built_at, part.job, part.created_by COLLATE "default"
+    FROM found
+    LEFT JOIN part ON part.id = found.batch_id AND found.position <@ own_positions;
+END $$;
+COMMENT ON FUNCTION standing_of_rows IS
+    'How the latest recorded version of each row stands, and in which job. The standing is null if no file has the '
+    'row.';
+REVOKE ALL ON FUNCTION standing_of_rows FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION begin_rows(
+    destination uuid, own_rules jsonb, asked jsonb, named uuid, attempt uuid, person text, why text, within interval
+) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (
+        SELECT one FROM export_jobs AS one WHERE id = named AND attempt_id = attempt AND status = 'Running'
+    );
+    known row_records;
+    batch row_batches;
+    earlier row_batches[];
+    scope bytea;
+    begun jsonb := '{}';
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = destination AND retired_at IS NULL ORDER BY id FOR NO KEY UPDATE;
+    IF own_rules IS DISTINCT FROM (SELECT rules #> '{rows,queries}' FROM destinations WHERE id = destination) THEN
+        RETURN '"OtherRules"';
+    ELSIF named IS NOT NULL AND own.id IS NULL THEN
+        RETURN '"NotOwner"';
+    ELSIF installation_is_held() OR (named IS NOT NULL AND why_rows_wait(destination) IS NOT NULL) THEN
+        RETURN '"Waits"';
+    ELSIF EXISTS (
+        SELECT FROM export_jobs AS job, row_records AS kept
+        WHERE job.tenant_id = own.tenant_id
+          AND job.delivery_key = own.delivery_key
+          AND job.status = 'OutcomeUnknown'
+          AND kept.destination_id = destination
+          AND kept.retired_at IS NULL
+          AND kept.send <> 'all'
+          AND NOT EXISTS (
+              SELECT FROM rows_carried_by(job) JOIN row_batches AS one ON one.id = batch_id WHERE record_id = kept.id
+          )
+    ) THEN
+        RETURN '"Unrepeatable"';
+    END IF;
+    FOR known IN
+        SELECT *
+        FROM row_records
+        WHERE destination_id = destination AND retired_at IS NULL AND asked ? query
+        ORDER BY id
+    LOOP
+        PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = known.id AND is_open;
+        IF settle_record(known.id) THEN
+            RETURN '"Again"';
+        END IF;
+        scope := sha256(known.secret || convert_to(asked #>> ARRAY[known.query, 'scope'], 'UTF8'));
+        IF named IS NOT NULL
+           AND (asked #> ARRAY[known.query, 'covers'])::boolean
+           AND asked #>> ARRAY[known.query, 'since'] IS NULL
+           AND reaches_behind_purge(known, scope)
+        THEN
+            UPDATE row_records SET question = 'purged', question_about = encode(scope, 'hex') WHERE id = known.id;
+            RETURN '"Waits"';
+        END IF;
+        UPDATE row_batches
+        SET rows_seen = 0
+        WHERE record_id = known.id AND is_open AND rows_seen > 0 AND named IS NOT NULL;
+    END LOOP;
+    FOR known IN
+        SELECT *
+        FROM row_records
+        WHERE destination_id = destination AND retired_at IS NULL AND asked ? query
+        ORDER BY id
+    LOOP
+        earlier := ARRAY(
+            SELECT one
+            FROM export_jobs AS job
+            JOIN row_batches AS one ON one.job_id = job.id
+            WHERE job.tenant_id = own.tenant_id
+              AND job.delivery_key = own.delivery_key
+              AND known.send <> 'all'
+              AND one.record_id = known.id
+              AND NOT isempty(one.held)
+        );
+        scope := sha256(known.secret || convert_to(asked #>> ARRAY[known.query, 'scope'], 'UTF8'));
+        INSERT INTO row_batches (
+            record_id, kind, job_id, attempt_id, decided_by, reason, send, repeats, expires_at, scope_digest, since,
+            covers_until, counts_debts, period_end, max_rows, reads_since
+        )
+        SELECT known.id, CASE WHEN named IS NULL THEN 'skip' ELSE 'file' END, named, attempt, person, why, known.send,
+               array_agg(one.id), clock_timestamp() + within, scope,
+               least(
+                   min(one.since), delivered_until(known.id, scope),
+                   (asked #>> ARRAY[known.query, 'since'])::timestamptz
+               ),
+               CASE
+                   WHEN count(*) = 0 AND (asked #> ARRAY[known.query, 'covers'])::boolean
+                       THEN least(clock_timestamp(), (asked #>> ARRAY[known.query, 'period_end'])::timestamptz)
+               END,
+               named IS NOT NULL AND known.send <> 'all', (asked #>> ARRAY[known.query, 'period_end'])::timestamptz,
+               CASE
+                   WHEN count(*) = 0 AND named IS NOT NULL THEN (own_rules #>> ARRAY[known.query, 'max_rows'])::integer
+               END,
+               CASE WHEN named IS NOT NULL AND known.send <> 'all' THEN clock_timestamp() - keep_rows(known.id) / 4 END
+        FROM unnest(earlier) AS one
+        RETURNING * INTO batch;
+        begun := begun || jsonb_build_object(
+            known.query, jsonb_build_object(
+                'record', known.id,
+                'batch', batch.id,
+                'secret', encode(known.secret, 'hex'),
+                'delivered_until', batch.since,
+                'watermark', (
+                    SELECT watermark(known.id, scope)
+                    WHERE batch.counts_debts
+                      AND batch.repeats IS NULL
+                      AND (
+                          EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND has_debts)
+                          OR withdrawn_since(known.id, scope) IS NOT NULL
+                      )
+                ),
+                'notes_rereads', batch.reads_since IS NOT NULL,
+                'bad_rows', (SELECT count(*) FROM debts_in(known.id) AS debt WHERE needs_person AND debt.why = 'bad'),
+                'must_repeat', (SELECT max(rows_taken) FROM unnest(earlier))
+            )
+        );
+    END LOOP;
+    RETURN jsonb_build_object('Begun', begun);
+END $$;
+COMMENT ON FUNCTION begin_rows IS
+    'Takes back the rows that did not arrive, and begins a batch for each query in asked: for an attempt, or for a '
+    'person''s skip. After Again, the caller repeats the call.';
+REVOKE ALL ON FUNCTION begin_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION begin_rows TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION take_rows(named bigint, first integer, keys uuid[], digests bigint[]) RETURNS integer[]
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own row_batches;
+    offered integer[];
+    passed uuid[];
+    holders bigint[];
+    deferred integer := 0;
+    taken integer[];
+    owed integer[];
+    is_in_debt boolean;
+    takes_all_new boolean;
+BEGIN
+    -- finish_rows commits durably, and notices if a crash has lost one of these commits.
+    PERFORM set_config('synchronous_commit', 'off', true);
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    SELECT * INTO own FROM row_batches WHERE id = named AND is_open AND built_at IS NULL AND rows_read = first;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    is_in_debt := EXISTS (SELECT FROM row_batches WHERE record_id = own.record_id AND has_debts);
+    takes_all_new := own.repeats IS NULL AND own.max_rows IS NULL
+                     AND NOT (is_in_debt AND EXISTS (
+                         SELECT FROM row_batches AS origin WHERE record_id = own.record_id AND has_debts
+                           AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person
+                                                             AND why IN ('held', 'late', 'unsure') LIMIT 1)));
+    PERFORM compare_with_earlier_files(own, keys) WHERE own.counts_debts AND own.repeats IS NULL;
+    -- Many rows that all seem new are first tried as a whole, which takes a third less time.
+    IF takes_all_new AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
+        BEGIN
+            INSERT INTO row_entries (key, digest, batch_id, position)
+            SELECT key, digest, named, first + place - 1
+            FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place);
+            taken := ARRAY(SELECT generate_series(first, first + cardinality(keys) - 1));
+        EXCEPTION WHEN unique_violation THEN
+            taken := NULL;
+        END;
+    END IF;
+    IF taken IS NULL AND own.kind = 'file' AND own.send = 'once' AND takes_all_new THEN
+        WITH entry AS (
+            INSERT INTO row_entries (key, digest, batch_id, position)
+            SELECT key, digest, named, first + place - 1 FROM rows_to_offer(keys, digests, own.send)
+            ON CONFLICT DO NOTHING RETURNING position)
+        SELECT array_agg(position) INTO taken FROM entry;
+    ELSIF taken IS NULL THEN
+        -- Some rows may be taken from the batch that has them. Those entries make room first.
+        SELECT array_agg(place) FILTER (WHERE fits), array_agg(key) FILTER (WHERE fits AND holder IS NOT NULL),
+               array_agg(DISTINCT holder) FILTER (WHERE fits AND holder IS NOT NULL),
+               count(*) FILTER (WHERE verdict = 'defer'), array_agg(place) FILTER (WHERE NOT fits)
+        INTO offered, passed, holders, deferred, owed
+        FROM (
+            SELECT *,
+                   verdict = 'take'
+                       AND coalesce(
+                           own.rows_taken + count(*) FILTER (
+                               WHERE verdict = 'take'
+                           ) OVER (ORDER BY place) <= own.max_rows,
+                           true
+                       ) AS fits
+            FROM verdicts_on_offer(own, keys, digests)
+            WHERE verdict IS NOT NULL
+        ) AS judged;
+        PERFORM add_debts(own, array_agg(keys[place]), array_agg(digests[place]), 'due', true)
+        FROM unnest(owed) AS place
+        HAVING count(*) > 0;
+        UPDATE row_entries SET is_current = false WHERE key = ANY (passed) AND is_current;
+        UPDATE row_batches SET was_passed = true WHERE id = ANY (holders) AND NOT was_passed;
+        WITH entry AS (
+            INSERT INTO row_entries (key, digest, batch_id, position)
+            SELECT one.key, one.digest, named, first + place - 1
+            FROM unnest(
+                ARRAY(SELECT keys[place] FROM unnest(offered) AS place),
+                ARRAY(SELECT digests[place] FROM unnest(offered) AS place), offered
+            ) AS one (key, digest, place)
+            ON CONFLICT DO NOTHING
+            RETURNING position
+        )
+        SELECT array_agg(position)
+        INTO taken
+        FROM entry;
+    END IF;
+    PERFORM see_debts(own, keys, digests) WHERE is_in_debt;
+    PERFORM end_withdrawals(own.record_id, keys) WHERE own.repeats IS NULL;
+    UPDATE row_batches
+    SET rows_read = rows_read + cardinality(keys), rows_taken = rows_taken + coalesce(cardinality(taken), 0),
+        rows_deferred = rows_deferred + deferred, rows_left = rows_left + coalesce(cardinality(owed), 0) - deferred
+    WHERE id = named;
+    RETURN coalesce(taken, '{}');
+END $$;
+COMMENT ON FUNCTION take_rows IS
+    'Offers the next rows of a query to a batch, and returns the positions of those that it has taken. Null if the '
+    'batch takes no more.';
+REVOKE ALL ON FUNCTION take_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION take_rows TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION finish_rows(named bigint, read integer, is_whole boolean) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own row_batches;
+BEGIN
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    UPDATE row_batches
+    SET built_at = coalesce(built_at, clock_timestamp()),
+        covers_until = CASE WHEN finish_rows.is_whole AND rows_deferred = 0 THEN covers_until END,
+        is_whole = finish_rows.is_whole AND kind = 'file' AND repeats IS NULL
+    WHERE id = named AND rows_read = read AND NOT isempty(held)
+    RETURNING * INTO own;
+    IF own.is_whole THEN
+        UPDATE row_batches SET rows_gone = greatest(0, rows_taken - rows_seen) WHERE id = ANY (files_within(own));
+        PERFORM withdraw_unseen_rows(own);
+        -- The limit keeps this statement short. The next build marks further rows.
+        UPDATE row_debts
+        SET is_missing = true
+        WHERE ctid = ANY (ARRAY(
+            SELECT ctid
+            FROM row_debts
+            WHERE batch_id = ANY (ARRAY(
+                SELECT id
+                FROM row_batches AS origin
+                WHERE record_id = own.record_id AND has_debts AND sees_all_of(own, origin)
+            ))
+              AND seen_by < named
+              AND carried_by IS NULL
+              AND NOT is_missing
+              AND why NOT IN ('late', 'unsure')
+            LIMIT 250000
+        ));
+    END IF;
+    PERFORM raise_debts(own.record_id);
+    PERFORM note_write_off(named, int4multirange(int4range(0, read)), own.decided_by, own.reason)
+    WHERE own.kind = 'skip';
+    RETURN own.id IS NOT NULL;
+END $$;
+COMMENT ON FUNCTION finish_rows IS
+    'Ends a batch. is_whole says that it was offered every row of its query. False if its rows were taken back, or '
+    'some were lost.';
+REVOKE ALL ON FUNCTION finish_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION finish_rows TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION is_discarded(member export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -2429,7 +3962,8 @@ BEGIN
             SELECT file.job
             FROM jobs_of_set(delivery.original_job_id) AS file
             WHERE (file.job).status <> 'Completed'
-            ORDER BY place LIMIT 1
+            -- As in FileSet::missing, an unknown outcome comes before the failure of an earlier file.
+            ORDER BY (file.job).status <> 'OutcomeUnknown', place LIMIT 1
         );
         IF missing.status IN ('Delivering', 'Failed', 'OutcomeUnknown')
            OR (
@@ -2770,6 +4304,45 @@ REVOKE ALL ON FUNCTION has_open_refusals FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+CREATE OR REPLACE FUNCTION was_released_whole(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    disputed_at timestamptz := (
+        SELECT max(recorded_at) FROM events WHERE job_id = of_job AND type = 'job.contradicted'
+    );
+BEGIN
+    -- An entry that is neither current nor released has a newer version, which has taken over.
+    RETURN (
+        SELECT coalesce(
+            NOT bool_or(is_current AND is_refused_in((SELECT written_off_parts(of_job)), entry.key) IS NOT TRUE)
+                AND coalesce(
+                    bool_and(
+                        (SELECT counts_debts AND built_at > disputed_at FROM row_batches WHERE id = entry.released_by)
+                    ),
+                    bool_and(batch.send = 'changes')
+                        AND (SELECT partner_has_refused(own) FROM export_jobs AS own WHERE id = of_job)
+                ),
+            false
+        )
+        FROM export_jobs AS job, rows_carried_by(job) AS carried, row_batches AS batch,
+             LATERAL (
+                 SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ carried.positions OFFSET 0
+             ) AS entry
+        WHERE job.id = of_job
+          AND job.status = 'Completed'
+          AND batch.id = carried.batch_id
+          AND batch.send <> 'all'
+          AND EXISTS (
+              SELECT FROM rows_carried_by(job) AS own
+              JOIN row_batches AS one ON one.id = own.batch_id
+              WHERE one.was_passed
+          )
+    );
+END $$;
+COMMENT ON FUNCTION was_released_whole IS
+    'True if a person has released all rows of a delivered file since the partner last spoke against it, or if '
+    'the partner has refused it and each row has a newer version.';
+REVOKE ALL ON FUNCTION was_released_whole FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION open_attempts(tenant uuid, key text)
     RETURNS TABLE (job_id uuid, attempt_id uuid, status text, publish_intended_at timestamptz) LANGUAGE sql STABLE
 BEGIN ATOMIC
@@ -2824,6 +4397,51 @@ COMMENT ON FUNCTION open_attempts IS
     'publish fence (or may have, in a database that lost commits) and neither a refusal nor the removal of their '
     'temporary file is confirmed.';
 
+CREATE OR REPLACE VIEW snoozes_in_force AS
+SELECT check_name, subject, until, acknowledged_by, reason
+FROM acknowledged_findings AS snooze
+-- The identity of a finding about a destination begins with that destination's id.
+LEFT JOIN destinations AS destination ON destination.id::text = left(subject, 36)
+WHERE until > statement_timestamp()
+  AND NOT CASE
+      WHEN check_name = 'needs_attention' AND attention_since > acknowledged_at THEN true
+      WHEN check_name IN (
+          'needs_attention', 'disabled_owes', 'retired_owes', 'order_blocked', 'serial_held', 'rows_held',
+          'rows_question', 'unknown_file', 'name_taken', 'unserved', 'oldest_queued', 'swept_often', 'query_changed'
+      ) THEN EXISTS (
+          SELECT FROM export_jobs
+          WHERE destination_id = destination.id
+            AND status = 'Queued'
+            AND greatest(created_at, not_before) > acknowledged_at
+            AND greatest(created_at, not_before) <= statement_timestamp()
+                - CASE WHEN check_name = 'oldest_queued' THEN interval '1 hour' ELSE interval '0' END
+      )
+      -- These block no job, but each new one has rows that the finding affects.
+      WHEN check_name IN ('query_fails', 'source_behind', 'rows_limited', 'answers_not_fetched') THEN EXISTS (
+          SELECT FROM export_jobs WHERE destination_id = destination.id AND created_at > acknowledged_at
+      )
+      WHEN check_name = 'unknown_outcomes' THEN EXISTS (
+          SELECT FROM export_jobs
+          WHERE destination_id = destination.id
+            AND status = 'OutcomeUnknown'
+            AND greatest(created_at, publish_intended_at) > acknowledged_at
+      )
+      WHEN check_name IN ('rows_without_job', 'rows_backlog') THEN EXISTS (
+          SELECT FROM row_records AS ledger
+          JOIN row_batches AS batch ON record_id = ledger.id
+          WHERE ledger.destination_id = destination.id
+            AND retired_at IS NULL
+            AND (has_debts OR is_open OR held <> applied)
+            AND greatest(batch.began_at, batch.returned_at) > acknowledged_at
+      )
+      WHEN check_name = 'balance_failed' AND subject = destination.id || '/changed_rows'
+          THEN coalesce(rows_changed_at(destination.id) > acknowledged_at, false)
+      ELSE false
+  END;
+COMMENT ON VIEW snoozes_in_force IS
+    'The snoozes that have not run out, without those whose findings have since affected another job or other rows.';
+GRANT SELECT ON snoozes_in_force TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
+
 CREATE OR REPLACE VIEW open_problems AS
 SELECT problem.id, problem.tenant_id, coalesce(job.destination_id, problem.destination_id) AS destination_id,
        problem.delivery_key, job.id AS job_id, job.expected_file_name AS file, problem.due_at, problem.opened_at,
@@ -2849,4 +4467,5 @@ WHEN (NEW.type IN ('job.outcome_unknown', 'job.contradicted', 'job.deadline_miss
 EXECUTE FUNCTION open_problem();
 
 DROP FUNCTION file_state(uuid,text);
+DROP FUNCTION record_changed_rows(uuid,boolean,bigint,boolean);
 DROP FUNCTION state_with_rows(uuid,text,text,uuid);

@@ -1,0 +1,68 @@
+//! A person's decision about the rows that a balance has found and that no run would take.
+
+use uuid::Uuid;
+use waybill_rules::verbs::Rows;
+use waybill_store::Pool;
+use waybill_store::rows::{decisions, records};
+
+use super::records::{records_in_force, unanswered};
+use crate::error::OperationError;
+use crate::verbs::wording;
+
+/// The rows that such a decision covers.
+pub struct MissedRows {
+    sends: bool,
+    present: Rows,
+    /// They are to be sent, but the query no longer returns them.
+    absent: Rows,
+}
+
+impl MissedRows {
+    pub async fn read(pool: &Pool, tenant: Uuid, destination: Uuid, sends: bool) -> Result<Self, OperationError> {
+        if let Some(wait) = records::wait_of(pool, destination).await? {
+            return Err(unanswered(pool, destination, wait).await?);
+        }
+        records_in_force(pool, tenant, destination, None).await?;
+        let [present, absent] = waybill_store::verbs::missed_rows(pool, destination, sends).await?;
+        Ok(Self { sends, present, absent })
+    }
+
+    pub fn all(&self) -> Rows {
+        [self.present.clone(), self.absent.clone()].into_iter().sum()
+    }
+
+    /// Says what the decision does. The words serve for its plan and for its result.
+    pub fn in_words(&self) -> String {
+        let (present, absent) = (wording::rows(&self.present), wording::rows(&self.absent));
+        let of_present = if self.sends {
+            format!("The next job will look back far enough to include {present}. Wait for it, or create one now.")
+        } else {
+            format!("Written off, and excluded from later files even if the query returns them: {present}.")
+        };
+        let of_absent = format!("No longer returned by the query, and sent only if they come back: {absent}.");
+        let sentences = [(&self.present, of_present), (&self.absent, of_absent)];
+        let sentences = sentences.into_iter().filter(|(rows, _)| !rows.is_empty()).map(|(_, text)| text);
+        sentences.reduce(|one, other| format!("{one} {other}")).unwrap_or_else(|| {
+            "No rows found by a balance are waiting for this decision. `waybill row owed` shows what else is owed."
+                .to_owned()
+        })
+    }
+}
+
+/// Sends or writes off those rows, and returns how many they are.
+pub async fn decide_balanced(
+    pool: &Pool,
+    tenant: Uuid,
+    destination: Uuid,
+    sends: bool,
+    by: &str,
+    reason: &str,
+) -> Result<u64, OperationError> {
+    let mut all = 0;
+    for record in records_in_force(pool, tenant, destination, None).await? {
+        while let some @ 1.. = decisions::decide_balanced_rows(pool, record.id, sends, by, reason).await? {
+            all += u64::from(some.unsigned_abs());
+        }
+    }
+    Ok(all)
+}

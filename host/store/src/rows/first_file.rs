@@ -1,0 +1,34 @@
+//! The guard against a new ledger that would send rows which the partner has from another installation.
+
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+/// True if the destination has never sent a file, and nobody has skipped rows for it or vouched for its ledger.
+pub async fn has_new_ledger(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::has_new_ledger
+           SELECT has_new_ledger($1) AS "answer!""#,
+        destination
+    );
+    run!(pool, "has_new_ledger", query.fetch_one)
+}
+
+/// Returns true if jobs now wait for a person, because this installation has not sent one of these files.
+pub async fn note_earlier_files(
+    pool: &Pool,
+    destination: Uuid,
+    directory: &str,
+    names: &[String],
+) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::note_earlier_files
+           SELECT note_earlier_files($1, $2, $3) AS "answer!""#,
+        destination,
+        directory,
+        names
+    );
+    run!(pool, "note_earlier_files", query.fetch_one)
+}

@@ -1,0 +1,74 @@
+-- A row that leaves its query before it is sent was canceled, erased or put on hold. It is not owed, and it is not
+-- written off either: if the query returns it again, it is sent without a person's decision, however old it is by then.
+-- Whoever changes these rows holds the lock of their ledger.
+
+CREATE FUNCTION withdraw_rows(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+    WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING key, batch_id),
+    remembered AS (
+        INSERT INTO withdrawn_rows (key, batch_id) TABLE ended
+        ON CONFLICT (key) DO UPDATE SET batch_id = excluded.batch_id
+    )
+    UPDATE row_batches SET withdrawn_at = clock_timestamp() WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM ended));
+END $$;
+COMMENT ON FUNCTION withdraw_rows IS 'Makes these owed rows withdrawn.';
+REVOKE ALL ON FUNCTION withdraw_rows FROM PUBLIC;
+
+CREATE FUNCTION withdraw_unseen_rows(own row_batches) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+    -- The limit keeps this statement short. The next build or balance withdraws further rows.
+    PERFORM withdraw_rows(array_agg(key))
+    FROM (
+        SELECT key
+        FROM row_debts
+        WHERE batch_id = ANY (ARRAY(
+            SELECT id
+            FROM row_batches AS origin
+            WHERE record_id = own.record_id AND has_debts AND kind = 'balance' AND sees_all_of(own, origin)
+        ))
+          AND balanced_by < own.id
+          AND seen_by < own.id
+          AND carried_by IS NULL
+          AND why = 'due'
+        LIMIT 250000
+    ) AS unseen
+    HAVING count(*) > 0;
+END $$;
+COMMENT ON FUNCTION withdraw_unseen_rows IS
+    'Withdraws the rows that only balances have seen, and that this complete build or balance has not found again.';
+REVOKE ALL ON FUNCTION withdraw_unseen_rows FROM PUBLIC;
+
+CREATE FUNCTION end_withdrawals(of_record integer, keys uuid[]) RETURNS uuid[]
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    found_keys uuid[];
+    origins bigint[];
+BEGIN
+    IF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND withdrawn_at IS NOT NULL) THEN
+        RETURN NULL;
+    END IF;
+    WITH ended AS (DELETE FROM withdrawn_rows WHERE key = ANY (keys) RETURNING *)
+    SELECT array_agg(key), array_agg(DISTINCT batch_id) INTO found_keys, origins FROM ended;
+    UPDATE row_batches AS origin
+    SET withdrawn_at = NULL
+    WHERE id = ANY (origins) AND (SELECT true FROM withdrawn_rows WHERE batch_id = origin.id LIMIT 1) IS NULL;
+    RETURN found_keys;
+END $$;
+COMMENT ON FUNCTION end_withdrawals IS
+    'Returns those of these rows that were withdrawn, or null. The caller must take them, or record them as owed.';
+REVOKE ALL ON FUNCTION end_withdrawals FROM PUBLIC;
+
+-- Most withdrawn rows never return, so without a limit each search would come to read the source's whole history.
+CREATE FUNCTION withdrawn_since(of_record integer, scope bytea) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT min(since)
+        FROM row_batches
+        WHERE record_id = of_record
+          AND scope_digest = scope
+          AND withdrawn_at > statement_timestamp() - interval '1 year'
+    );
+END $$;
+COMMENT ON FUNCTION withdrawn_since IS
+    'The watermark with which the query would find the rows that were withdrawn in the last year.';
+REVOKE ALL ON FUNCTION withdrawn_since FROM PUBLIC;
