@@ -64,6 +64,37 @@ def owed_rows(partner: Partner) -> Iterator[str]:
     partner.export(size + len(first[::2]) * sends_changes)
 
 
+def ordinary_changes(partner: Partner) -> Iterator[str]:
+    def balance() -> None:
+        waybill("partner", "balance", partner.name, "--back", "90d", ends=(0, 4))
+
+    yield "a balance finds changed amounts, and half of them are changed back"
+    sent = partner.add()
+    partner.export(partner.size)
+    partner.change(sent)
+    balance()
+    partner.change(sent[::2], by=-1)
+    balance()
+
+    yield "new rows leave the query after a balance, and others after a failed build"
+    keys = partner.add()
+    balance()
+    partner.withdraw(keys[::2])
+    balance()
+    partner.occupy_next_name()
+    failed = partner.export(len(keys[1::2]), "Failed")
+    partner.withdraw(keys[1::2])
+    partner.add()
+    partner.export(partner.size)
+    decide("job", "give-up", failed, "--rows", "owed")
+
+    yield "late rows are sent while those are withdrawn"
+    partner.add(days_ago=10)
+    balance()
+    decide("partner", "balance", partner.name, "--send")
+    partner.export(partner.size)
+
+
 def waiting_files(partner: Partner) -> Iterator[str]:
     yield "a file waits for its approval, and another is built"
     keys = partner.add()
@@ -284,6 +315,7 @@ RETURN = """<Ntry><Amt>12.50</Amt><CdtDbtInd>CRDT</CdtDbtInd><NtryDtls><TxDtls>
 STORIES: dict[str, tuple[Story, Terms]] = {
     "once": (owed_rows, Terms()),
     "changes": (owed_rows, Terms(send="changes")),
+    "ordinary": (ordinary_changes, Terms()),
     "waiting": (waiting_files, Terms(send="changes", rules="approval = true")),
     "kept": (kept_files, Terms(send="changes", rules=KEEP_FILES)),
     "unknown": (unknown_outcomes, Terms(is_proof=False, manifest=UNSEEN, rules=KEEP_FILES)),

@@ -26,7 +26,9 @@ CALLER = re.compile(r'(?:\t|CONTEXT:  )(?:PL/pg)?SQL function "?(?:public\.)?(\w
 MARK = "a step of the check of plans ends"
 NEXT_MESSAGE = re.compile(r"\n(?!\t)")
 # The tables that have a line for each row of a file or an answer.
-LARGE_TABLE = re.compile("(?:row_entries|row_debts|row_amounts|row_labels|answer_rows|answer_notices)")
+LARGE_TABLE = re.compile(
+    r"(?:row_entries|row_debts|row_amounts|row_labels|answer_rows|answer_notices|(?<=[ .])(?:withdrawn|changed|reread)_rows)"
+)
 SOURCES = (
     "answers/*.sql",
     "ledger/*.sql",

@@ -53,7 +53,7 @@ EXEMPT = {
     "It looks one row up by its key.": "holder_of_row",
     "It lists the rows of a wholly refused file once.": "record_differences",
     "They are about jobs and batches, and not their rows.": """abandon_skip claim_balance guard_partly_accepted
-        note_dropped_rows reach_back_to""",
+        note_dropped_rows note_earlier_files note_latest_creation has_new_ledger reach_back_to""",
 }
 
 Steps = dict[str, Work]

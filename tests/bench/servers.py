@@ -74,7 +74,8 @@ class Process:
 @contextmanager
 def started(name: str, ready: str, *command: object, user: str | None = None) -> Iterator[Process]:
     log = Path(f"{name}.log")
-    bound = ["setpriv", "--pdeathsig", "KILL", *map(str, command)]
+    # A shell's background job ignores SIGINT, and a server that inherited that would never stop.
+    bound = ["setpriv", "--pdeathsig", "KILL", "env", "--default-signal=INT", *map(str, command)]
     with log.open("w") as file, subprocess.Popen(bound, stdout=file, stderr=file, user=user, process_group=0) as child:
         try:
             process = Process(child, log)

@@ -8,6 +8,7 @@ import time
 import uuid
 from contextlib import ExitStack, closing
 from datetime import datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -82,7 +83,9 @@ class Installation:
         host = self.host.enter_context(started("host", "listening on", WAYBILL, "serve"))
         self.address = re.findall(r"listening on.*?(127\.0\.0\.1:\d+)", host.log.read_text())[0]
         for bundle in Path("partners").iterdir():
-            host.wait_for(f'bundle="{bundle.name}"')
+            # A line about compiling also names the bundle, before it is served or refused.
+            loaded = re.compile(rf'(?m)^(?!.*compil).*bundle="{bundle.name}"')
+            until(bundle.name, partial(lambda line: line.search(host.log.read_text()), loaded))
 
     def stop(self) -> None:
         self.host.close()

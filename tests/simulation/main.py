@@ -11,6 +11,7 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, chdir, redirect_stdout
 from pathlib import Path
 
+from business.life import OrdinaryYear
 from destination import Broken
 from installation import Installation
 from interruptions.life import InterruptedLife
@@ -22,6 +23,8 @@ from servers import ROOT, free_port, postgres, run
 LOGS = ROOT / "target/simulation"
 # The seeds that end in one of these digits live through interrupted deliveries.
 INTERRUPTED = (2, 5, 7, 9)
+# Those that end in this digit live through a year of ordinary business.
+ORDINARY = 4
 # With tables this small, planning takes most of the time.
 QUICK = ("plan_cache_mode = force_generic_plan", "jit = off", "fsync = off")
 
@@ -44,6 +47,12 @@ def create_template(server: str) -> None:
     run(sys.executable, ROOT / "tests/tools/sql_sources.py", "apply", url)
 
 
+def life_of(seed: int, waybill: Installation, stack: ExitStack) -> Life | InterruptedLife | OrdinaryYear:
+    if seed % 10 == ORDINARY:
+        return OrdinaryYear(waybill, stack, seed)
+    return InterruptedLife(waybill, stack, seed) if seed % 10 in INTERRUPTED else Life(waybill, seed)
+
+
 def live(server: str, last_start: float, seed: int, fault: str | None) -> bool | None:
     """Returns whether the seed is clean, or has found the fault that was put in. Returns None if it is too late to begin."""
     if time.monotonic() > last_start:
@@ -54,7 +63,7 @@ def live(server: str, last_start: float, seed: int, fault: str | None) -> bool |
     Path(name).mkdir()
     with chdir(name), (LOGS / f"{name}.log").open("w", buffering=1) as log, redirect_stdout(log), ExitStack() as stack:
         waybill = Installation(stack, f"{server}/{name}", seed)
-        life = InterruptedLife(waybill, stack, seed) if seed % 10 in INTERRUPTED else Life(waybill, seed)
+        life = life_of(seed, waybill, stack)
         try:
             if mutant:
                 mutant.apply(life.waybill)
