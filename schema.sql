@@ -1904,6 +1904,10 @@ CREATE TABLE row_balances (
     has_failed boolean DEFAULT false NOT NULL,
     -- Why the last balance did not run all queries to their end.
     why_incomplete text,
+    -- When a balance of 0.5.0 found changed rows. It is no longer used.
+    keys_doubted_at timestamp with time zone,
+    -- How many of them had another amount. It is no longer used.
+    changed_amounts bigint DEFAULT 0 NOT NULL,
     -- The counts and sums of the sentence, for each query. It has no key of a row.
     figures jsonb
 );
@@ -2508,10 +2512,15 @@ CREATE TABLE withdrawn_rows (
     -- The digest of the row's key.
     key uuid NOT NULL,
     -- The batch that found the row first.
-    batch_id bigint NOT NULL
+    batch_id bigint NOT NULL,
+    -- The batches that owed the row. Null if only balances had seen it.
+    owed_by int8multirange,
+    -- If it returns beyond the lookback, a person decides, because it was late already or may have been sent since.
+    needs_decision boolean NOT NULL
 );
 ALTER TABLE withdrawn_rows ADD CONSTRAINT withdrawn_rows_pkey PRIMARY KEY (key);
 CREATE INDEX ix_withdrawn_rows_batch ON withdrawn_rows USING btree (batch_id);
+CREATE INDEX ix_withdrawn_rows_owed ON withdrawn_rows USING btree (upper(owed_by)) WHERE (owed_by IS NOT NULL);
 
 -- Requests to the API that need a bundle or a partner's secrets, on their way to a worker and back. A row is deleted
 -- when its answer is read.

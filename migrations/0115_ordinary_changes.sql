@@ -1,12 +1,18 @@
 CREATE TABLE withdrawn_rows (
     key uuid PRIMARY KEY,
-    batch_id bigint NOT NULL
+    batch_id bigint NOT NULL,
+    owed_by int8multirange,
+    needs_decision boolean NOT NULL
 );
+CREATE INDEX ix_withdrawn_rows_owed ON withdrawn_rows (upper(owed_by)) WHERE owed_by IS NOT NULL;
 CREATE INDEX ix_withdrawn_rows_batch ON withdrawn_rows (batch_id);
 COMMENT ON TABLE withdrawn_rows IS
     'Rows that were due and left their query before they were sent. They are not owed, but are sent if they return.';
 COMMENT ON COLUMN withdrawn_rows.key IS 'The digest of the row''s key.';
 COMMENT ON COLUMN withdrawn_rows.batch_id IS 'The batch that found the row first.';
+COMMENT ON COLUMN withdrawn_rows.owed_by IS 'The batches that owed the row. Null if only balances had seen it.';
+COMMENT ON COLUMN withdrawn_rows.needs_decision IS
+    'If it returns beyond the lookback, a person decides, because it was late already or may have been sent since.';
 
 CREATE TABLE changed_rows (
     key uuid PRIMARY KEY,
@@ -50,7 +56,8 @@ COMMENT ON COLUMN row_records.last_answer IS 'True if the last question about th
 
 -- The next balance records each changed amount in changed_rows. Other changes no longer need a person.
 UPDATE row_balances SET due_at = least(due_at, clock_timestamp()) WHERE keys_doubted_at IS NOT NULL;
-ALTER TABLE row_balances DROP COLUMN keys_doubted_at, DROP COLUMN changed_amounts;
+COMMENT ON COLUMN row_balances.keys_doubted_at IS 'When a balance of 0.5.0 found changed rows. It is no longer used.';
+COMMENT ON COLUMN row_balances.changed_amounts IS 'How many of them had another amount. It is no longer used.';
 
 -- A host recognizes a snooze of 0.5.0 by the wording of its finding, which has lost this sentence.
 UPDATE acknowledged_findings AS snooze

@@ -7,6 +7,7 @@ DROP FUNCTION balance_rows(bigint,boolean,uuid[],bigint[],numeric[],text[]);
 DROP FUNCTION cancel_part(export_jobs,text,text);
 DROP FUNCTION end_login_turn(uuid,uuid,bytea,jsonb);
 DROP FUNCTION purge_rows(bigint,integer,boolean);
+DROP FUNCTION take_rows(bigint,integer,uuid[],bigint[]);
 
 CREATE OR REPLACE FUNCTION number_was_freed(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -642,18 +643,27 @@ BEGIN
         FROM destinations
         WHERE id = (SELECT destination_id FROM row_records WHERE id = of_record);
     END IF;
-    RETURN least(
-        watermark(of_record, scope),
-        (
-            SELECT greatest(owed_since, clear_of_purge(known))
-            FROM row_records AS known
-            WHERE id = of_record AND owed_since IS NOT NULL
-        )
-    );
+    RETURN least(watermark(of_record, scope), owed_since);
 END $$;
 COMMENT ON FUNCTION delivered_until IS 'The watermark, or an earlier time if the query must reach back for owed rows.';
 REVOKE ALL ON FUNCTION delivered_until FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION delivered_until TO waybill_api, waybill_worker;
+
+CREATE OR REPLACE FUNCTION reach_back_for(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+    UPDATE row_batches AS origin
+    SET since = least(origin.since, found.horizon)
+    FROM (
+        SELECT batch_id, min((SELECT min(horizon) FROM row_batches WHERE id IN (batch_id, seen_by))) AS horizon
+        FROM (
+            SELECT DISTINCT batch_id, seen_by FROM row_debts WHERE key = ANY (keys) AND why IN ('late', 'unsure')
+        ) AS debt
+        GROUP BY batch_id
+    ) AS found
+    WHERE origin.id = found.batch_id;
+END $$;
+COMMENT ON FUNCTION reach_back_for IS 'Lets a query look for these late rows as far back as the balance did.';
+REVOKE ALL ON FUNCTION reach_back_for FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION keep_rows(of_record integer) RETURNS interval LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -666,12 +676,33 @@ END $$;
 COMMENT ON FUNCTION keep_rows IS 'How long a ledger keeps its rows. Null if it keeps them forever.';
 REVOKE ALL ON FUNCTION keep_rows FROM PUBLIC;
 
+CREATE OR REPLACE FUNCTION clear_of_purge(known row_records) RETURNS timestamptz LANGUAGE sql STABLE
+    RETURN (known).purged_until + (statement_timestamp() - (known).purged_until) / 2;
+COMMENT ON FUNCTION clear_of_purge IS
+    'With an earlier :delivered_until, a row that the ledger lacks may have been purged. It lies half of the way to '
+    'the forgotten rows, because the query subtracts a margin.';
+REVOKE ALL ON FUNCTION clear_of_purge FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION reaches_behind_purge(known row_records, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN known.purged_until IS NOT NULL
+        AND known.send <> 'all'
+        AND scope <> ALL (known.scopes_past_purge)
+        AND watermark(known.id, scope) = 'epoch';
+END $$;
+COMMENT ON FUNCTION reaches_behind_purge IS
+    'True if a new scope would begin in 1970, where it may meet forgotten rows, and no person has allowed that.';
+REVOKE ALL ON FUNCTION reaches_behind_purge FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION withdraw_rows(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
-    WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING key, batch_id),
+    PERFORM reach_back_for(keys);
+    WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING *),
     remembered AS (
-        INSERT INTO withdrawn_rows (key, batch_id) TABLE ended
-        ON CONFLICT (key) DO UPDATE SET batch_id = excluded.batch_id
+        INSERT INTO withdrawn_rows (key, batch_id, owed_by, needs_decision)
+        SELECT key, batch_id, CASE WHEN balanced_by IS NULL THEN owed_by END, why = 'late' FROM ended
+        ON CONFLICT (key) DO UPDATE
+        SET batch_id = excluded.batch_id, owed_by = excluded.owed_by, needs_decision = excluded.needs_decision
     )
     UPDATE row_batches SET withdrawn_at = clock_timestamp() WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM ended));
 END $$;
@@ -693,7 +724,7 @@ BEGIN
           AND balanced_by < own.id
           AND seen_by < own.id
           AND carried_by IS NULL
-          AND why = 'due'
+          AND (why = 'due' OR (why = 'late' AND own.horizon <= (SELECT horizon FROM row_batches WHERE id = batch_id)))
         LIMIT 250000
     ) AS unseen
     HAVING count(*) > 0;
@@ -712,14 +743,17 @@ BEGIN
         RETURN NULL;
     END IF;
     WITH ended AS (DELETE FROM withdrawn_rows WHERE key = ANY (keys) RETURNING *)
-    SELECT array_agg(key), array_agg(DISTINCT batch_id) INTO found_keys, origins FROM ended;
+    SELECT array_agg(key) FILTER (WHERE NOT needs_decision), array_agg(DISTINCT batch_id)
+    INTO found_keys, origins
+    FROM ended;
     UPDATE row_batches AS origin
     SET withdrawn_at = NULL
     WHERE id = ANY (origins) AND (SELECT true FROM withdrawn_rows WHERE batch_id = origin.id LIMIT 1) IS NULL;
     RETURN found_keys;
 END $$;
 COMMENT ON FUNCTION end_withdrawals IS
-    'Returns those of these rows that were withdrawn, or null. The caller must take them, or record them as owed.';
+    'Returns those of these rows that were withdrawn and need no decision, or null. The caller must take all of them, '
+    'or record them as owed.';
 REVOKE ALL ON FUNCTION end_withdrawals FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION withdrawn_since(of_record integer, scope bytea) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
@@ -2140,7 +2174,7 @@ BEGIN
     RETURN coalesce(coalesce(batch.built_at, batch.began_at) < before, false)
         AND NOT installation_is_held()
         AND NOT (standing_of_batch(batch)).is_open
-        -- The query reaches back for owed rows, and would meet the forgotten ones.
+        -- The query reaches back for owed rows, and could no longer tell late rows from forgotten ones.
         AND NOT EXISTS (
             SELECT FROM row_batches AS origin
             WHERE record_id = batch.record_id
@@ -2226,7 +2260,16 @@ BEGIN
     DELETE FROM reread_rows WHERE key = ANY (keys);
     DELETE FROM row_labels WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     DELETE FROM row_amounts WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
-    UPDATE row_records SET purged_until = greatest(purged_until, own.began_at, last_read) WHERE id = own.record_id;
+    -- Builds that recorded nothing may have read these rows for longer, so a balance must not take them for unsent.
+    UPDATE row_records
+    SET purged_until = greatest(purged_until, own.began_at, last_read),
+        checked_since = greatest(checked_since, (
+            SELECT began_at
+            FROM row_batches
+            WHERE keys IS NOT NULL AND record_id = own.record_id AND id > named AND is_whole AND reads_since IS NULL
+            ORDER BY id DESC LIMIT 1
+        ))
+    WHERE id = own.record_id;
 END $$;
 COMMENT ON FUNCTION purge_rows IS
     'Purges or counts one chunk that rows_to_purge has named. Amounts and labels go even where the key is kept. The '
@@ -2248,9 +2291,9 @@ BEGIN
     END IF;
     INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon)
     SELECT of_record, 'balance', known.send, false, scope, (asked ->> 'period_end')::timestamptz,
-           watermark(of_record, scope), least(next, greatest(wanted, clear_of_purge(known)))
-    FROM delivered_until(of_record, scope) AS next,
-         least(clock_timestamp() - reach, withdrawn_since(of_record, scope)) AS wanted
+           usual, least(usual, greatest(wanted, clear_of_purge(known)))
+    FROM watermark(of_record, scope) AS usual,
+         least(clock_timestamp() - reach, delivered_until(of_record, scope)) AS wanted
     RETURNING * INTO own;
     RETURN jsonb_build_object('batch', own.id, 'delivered_until', own.since, 'horizon', own.horizon,
                               'stops_at_purge', coalesce(clear_of_purge(known) > clock_timestamp() - reach, false));
@@ -2259,6 +2302,42 @@ COMMENT ON FUNCTION begin_balance IS
     'Begins the balance of one query with one scope. Null while the record waits for a person.';
 REVOKE ALL ON FUNCTION begin_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION begin_balance TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION begin_search(named bigint) RETURNS TABLE (batch bigint, back_to timestamptz)
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+    SELECT FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon, began_at)
+    SELECT record_id, kind, send, is_open, scope_digest, period_end, since, sought.earliest, began_at
+    FROM row_batches AS own,
+         LATERAL (
+             SELECT least(
+                 min(horizon), withdrawn_since(own.record_id, own.scope_digest),
+                 delivered_until(own.record_id, own.scope_digest)
+             ) AS earliest
+             FROM row_batches AS origin
+             WHERE record_id = own.record_id
+               AND scope_digest = own.scope_digest
+               AND has_debts
+               AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person AND why = 'late' LIMIT 1)
+         ) AS sought
+    WHERE id = named AND sought.earliest < horizon
+    RETURNING id, horizon
+$$;
+COMMENT ON FUNCTION begin_search IS
+    'Continues a balance beyond its horizon, if owed or withdrawn rows lie further back. The search considers no other '
+    'rows, so it can also go past a purge.';
+REVOKE ALL ON FUNCTION begin_search FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION begin_search TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION sought_rows(keys uuid[]) RETURNS uuid[]
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+    SELECT ARRAY(
+        SELECT key FROM row_debts WHERE key = ANY (keys) UNION ALL SELECT key FROM withdrawn_rows WHERE key = ANY (keys)
+    )
+$$;
+COMMENT ON FUNCTION sought_rows IS 'Those of these rows that are owed or withdrawn.';
+REVOKE ALL ON FUNCTION sought_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION sought_rows TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION balance_rows(
     named bigint, is_ordinary boolean, keys uuid[], digests bigint[], amounts numeric[], currencies text[],
@@ -2279,6 +2358,7 @@ DECLARE
     owed_currencies text[];
     changed uuid[];
     changes bigint[];
+    unpriced uuid[];
     come_back uuid[];
 BEGIN
     WITH judged AS MATERIALIZED (
@@ -2338,11 +2418,14 @@ BEGIN
         FROM priced,
              LATERAL (
                  SELECT (sent).amount IS NOT NULL
-                     AND ((sent).amount, (sent).currency) IS DISTINCT FROM (amount, currency) AS has_other_amount
+                     -- A currency is empty while the query names none, and naming one changes no amount.
+                     AND ((sent).amount IS DISTINCT FROM amount OR nullif((sent).currency, '') <> nullif(currency, ''))
+                     AS has_other_amount
              ) AS compared
         WHERE standing <> 'on_its_way' AND (has_other_amount OR reused_at IS NOT NULL)
     )
     SELECT unsent.*, suspect.*, ARRAY(SELECT place FROM edited WHERE reused_at IS NOT NULL),
+           ARRAY(SELECT keys[place] FROM priced WHERE needs_ledger AND (sent).amount IS NULL),
            ARRAY(
                SELECT place
                FROM judged
@@ -2374,10 +2457,10 @@ BEGIN
            (
                SELECT coalesce(jsonb_object_agg(place, ARRAY[(sent).amount::text, (sent).currency]), '{}')
                FROM edited
-               WHERE has_other_amount
+               WHERE has_other_amount AND reused_at IS NULL
            )
-    INTO owed, versions, owed_amounts, owed_currencies, changed, changes, reused_places, found_places, tallies,
-        changed_amounts
+    INTO owed, versions, owed_amounts, owed_currencies, changed, changes, reused_places, unpriced, found_places,
+        tallies, changed_amounts
     FROM (
         SELECT array_agg(keys[place]), array_agg(digests[place]), array_agg(amount), array_agg(currency)
         FROM priced
@@ -2390,7 +2473,7 @@ BEGIN
         FROM edited
         WHERE reused_at IS NOT NULL OR (own.send = 'once' AND standing = 'delivered')
     ) AS suspect;
-    PERFORM note_changed_rows(own.record_id, keys, changed, changes);
+    PERFORM note_changed_rows(own.record_id, keys, unpriced, changed, changes);
     IF owed IS NULL THEN
         RETURN;
     END IF;
@@ -2411,9 +2494,8 @@ BEGIN
     UPDATE row_batches
     SET has_debts = true
     WHERE id = named AND NOT has_debts AND (SELECT true FROM row_debts WHERE batch_id = named LIMIT 1);
-    -- If the ledger may have forgotten that it sent a row, a person decides even about one that was withdrawn.
     come_back := end_withdrawals(own.record_id, owed);
-    PERFORM make_due(come_back) WHERE come_back IS NOT NULL AND reason = 'late';
+    PERFORM make_due(come_back) WHERE come_back IS NOT NULL;
     PERFORM follow_debts(own.record_id, owed);
 END $$;
 COMMENT ON FUNCTION balance_rows IS
@@ -2430,25 +2512,29 @@ DECLARE
     report row_batches;
     reason text;
     unsent uuid[];
+    reported uuid[];
     versions bigint[];
+    is_past_purge boolean;
 BEGIN
-    SELECT CASE WHEN own.since < checked_since THEN 'unsure' ELSE 'late' END
-    INTO reason
-    FROM row_records
+    SELECT CASE WHEN own.since < checked_since THEN 'unsure' ELSE 'late' END,
+           coalesce(own.since < clear_of_purge(known), false)
+    INTO reason, is_past_purge
+    FROM row_records AS known
     WHERE id = own.record_id
     FOR NO KEY UPDATE;
     -- A row that was reported before keeps waiting, even if its values have changed.
-    SELECT array_agg(key), array_agg(digests[place])
-    INTO unsent, versions
-    FROM verdicts_on_offer(own, keys, digests) AS one
-    WHERE verdict IN ('take', 'defer')
-      AND coalesce(
-          (SELECT why = 'late' FROM row_debts WHERE key = one.key),
-          (SELECT reason = 'unsure' FROM withdrawn_rows WHERE key = one.key),
-          true
-      );
-    IF unsent IS NULL THEN
-        RETURN '{}';
+    -- Past a purge, a row that the ledger lacks has most likely been sent, so it is left out without a report.
+    SELECT array_agg(key), array_agg(key) FILTER (WHERE must_wait OR NOT is_past_purge),
+           array_agg(digests[place]) FILTER (WHERE must_wait OR NOT is_past_purge)
+    INTO unsent, reported, versions
+    FROM verdicts_on_offer(own, keys, digests) AS one,
+         coalesce(
+             (SELECT why = 'late' FROM row_debts WHERE key = one.key),
+             (SELECT needs_decision FROM withdrawn_rows WHERE key = one.key)
+         ) AS must_wait
+    WHERE verdict IN ('take', 'defer') AND must_wait IS NOT FALSE;
+    IF reported IS NULL THEN
+        RETURN coalesce(unsent, '{}');
     END IF;
     INSERT INTO row_batches (
         record_id, kind, send, is_open, scope_digest, period_end, since, horizon, built_at, has_debts
@@ -2460,7 +2546,7 @@ BEGIN
     RETURNING * INTO report;
     INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by, balanced_by)
     SELECT DISTINCT ON (key) key, report.id, (SELECT span_of(report)), digest, reason, report.id, report.id
-    FROM unnest(unsent, versions) AS one (key, digest)
+    FROM unnest(reported, versions) AS one (key, digest)
     ON CONFLICT (key) DO UPDATE
     SET digest = excluded.digest;
     RETURN unsent;
@@ -2510,15 +2596,18 @@ $$;
 COMMENT ON FUNCTION creation_limit IS 'A row that was created after this time cannot be one that the batch has taken.';
 REVOKE ALL ON FUNCTION creation_limit FROM PUBLIC;
 
-CREATE OR REPLACE FUNCTION note_changed_rows(of_record integer, compared uuid[], keys uuid[], digests bigint[]) RETURNS void
-LANGUAGE plpgsql SET enable_seqscan = off AS $$
+CREATE OR REPLACE FUNCTION note_changed_rows(of_record integer, compared uuid[], unpriced uuid[], keys uuid[], digests bigint[])
+RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     IF keys IS NULL AND (SELECT true FROM changed_rows WHERE record_id = of_record LIMIT 1) IS NULL THEN
         RETURN;
     END IF;
     PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    -- Once a purge has removed the amount that was sent, nothing shows that its change was undone.
     DELETE FROM changed_rows
-    WHERE key = ANY (ARRAY(SELECT key FROM changed_rows WHERE key = ANY (compared) EXCEPT SELECT unnest(keys)));
+    WHERE key = ANY (ARRAY(
+        SELECT key FROM changed_rows WHERE key = ANY (compared) EXCEPT SELECT unnest(keys || unpriced)
+    ));
     INSERT INTO changed_rows AS earlier (key, record_id, digest)
     SELECT DISTINCT ON (key) key, of_record, digest FROM unnest(keys, digests) AS one (key, digest)
     ON CONFLICT (key) DO UPDATE
@@ -2529,6 +2618,16 @@ COMMENT ON FUNCTION note_changed_rows IS
     'Records which of the rows that a balance has compared need a person. A change that is already known keeps its '
     'time, so that a snooze still covers it.';
 REVOKE ALL ON FUNCTION note_changed_rows FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION make_due(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+    PERFORM reach_back_for(keys);
+    UPDATE row_debts SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
+    WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held');
+END $$;
+COMMENT ON FUNCTION make_due IS
+    'Lets late and held rows go into the next file, whose query then reaches back as far as the balance did.';
+REVOKE ALL ON FUNCTION make_due FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION withdraw_missing_rows(named uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -2562,7 +2661,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
               ELSE needs_person AND why IN ('late', 'unsure', 'held')
           END
         UNION ALL
-        SELECT key FROM withdrawn_rows WHERE is_due AND key = ANY (keys)
+        SELECT key FROM withdrawn_rows WHERE is_due AND key = ANY (keys) AND NOT needs_decision
     )
 $$;
 COMMENT ON FUNCTION owed_among IS
@@ -2787,7 +2886,7 @@ BEGIN
             )
             SELECT known.id, 'skip', person, why, known.send, clock_timestamp(), false,
                    decode(known.question_about, 'hex'),
-                   greatest(max(delivered_until(known.id, scope_digest)), known.purged_until)
+                   greatest(max(watermark(known.id, scope_digest)), known.purged_until)
             FROM (
                 SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = known.id AND covers_until IS NOT NULL
             ) AS earlier;
@@ -2860,16 +2959,7 @@ GRANT EXECUTE ON FUNCTION what_has_changed TO waybill_api, waybill_corrector, wa
 CREATE OR REPLACE FUNCTION same_question(destination uuid) RETURNS TABLE (other uuid, ledger integer, question text, about text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT its.destination_id, its.id, own.question, own.question_about
-    FROM row_records AS own,
-         LATERAL (
-             SELECT one.*
-             FROM readers_of_source(destination, own.query) AS reader
-             JOIN row_records AS one ON (destination_id, one.query) = (reader.destination, reader.query)
-             UNION
-             SELECT *
-             FROM row_records
-             WHERE question = 'other_source' AND question_about = own.question_about
-         ) AS its
+    FROM row_records AS own, row_records AS its
     WHERE own.destination_id = destination
       AND own.retired_at IS NULL
       AND its.retired_at IS NULL
@@ -2991,6 +3081,47 @@ END $$;
 COMMENT ON FUNCTION follow_row_rules IS
     'Gives each query with a row_key its record, and retires the records of the others.';
 
+CREATE OR REPLACE FUNCTION confirm_rows(destination uuid) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF installation_is_held() THEN
+        RETURN false;
+    END IF;
+    -- A withdrawn row may have come back and been sent in the time that the ledger lacks.
+    UPDATE withdrawn_rows
+    SET needs_decision = true
+    WHERE batch_id = ANY (ARRAY(
+        SELECT origin.id
+        FROM (SELECT * FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE) AS known
+        JOIN row_batches AS origin ON record_id = known.id AND withdrawn_at IS NOT NULL
+        WHERE why_rows_wait(destination) IN ('restored', 'earlier_files')
+    ));
+    UPDATE row_records AS known
+    SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline,
+        checked_since = CASE
+            WHEN wait_of_record(known) IN ('restored', 'earlier_files') THEN 'infinity'
+            ELSE checked_since
+        END,
+        restored_after = CASE
+            WHEN wait_of_record(known) = 'restored' THEN (SELECT max(id) FROM row_batches)
+            ELSE restored_after
+        END
+    FROM database_history() AS here
+    WHERE destination_id = destination AND retired_at IS NULL;
+    PERFORM wake_job(id)
+    FROM (
+        SELECT id
+        FROM export_jobs
+        WHERE destination_id = destination AND status = 'Queued'
+        ORDER BY created_at LIMIT 1000
+    ) AS waiting;
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION confirm_rows IS
+    'Records a person''s word that the records of a destination lack no row that has left. False during a hold.';
+REVOKE ALL ON FUNCTION confirm_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION confirm_rows TO waybill_api;
+
 CREATE OR REPLACE FUNCTION release_rows(of_record integer, keys uuid[], person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
@@ -3082,6 +3213,62 @@ COMMENT ON FUNCTION release_unconfirmed_rows IS
     'Marks some unconfirmed rows of a set that was given up for resending. It is called until it returns 0.';
 REVOKE ALL ON FUNCTION release_unconfirmed_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_unconfirmed_rows TO waybill_api;
+
+CREATE OR REPLACE FUNCTION owed_rows_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+DECLARE
+    batches row_batches[] := ARRAY(SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one);
+    -- What an earlier build owes may now wait in this job's own file or set, which is not a later file.
+    own_batches bigint[] := ARRAY(
+        SELECT batch.id
+        FROM unnest(batches) AS batch
+        WHERE (SELECT created_at FROM export_jobs WHERE id = batch.job_id) <= own.created_at
+    );
+BEGIN
+    RETURN jsonb_build_object(
+        'state', (delivery_state(own.tenant_id, owed_key(own))).state,
+        'dropped', (SELECT coalesce(sum(rows_dropped), 0) FROM unnest(batches)),
+        'withdrawn', (
+            SELECT count(DISTINCT key)
+            FROM unnest(batches) AS batch,
+                 LATERAL (
+                     SELECT * FROM withdrawn_rows WHERE upper(owed_by) > batch.id AND owed_by @> batch.id OFFSET 0
+                 ) AS gone
+            WHERE batch.record_id = (SELECT record_id FROM row_batches WHERE id = gone.batch_id)
+        ),
+        'has_counted', EXISTS (
+            SELECT FROM unnest(batches) AS batch
+            JOIN row_records AS known ON known.id = batch.record_id
+            WHERE counts_debts AND rows_taken > 0 AND retired_at IS NULL
+        ),
+        'is_known', (SELECT coalesce(bool_or(built_at IS NOT NULL), false) FROM unnest(batches))
+    ) || (
+        SELECT jsonb_build_object(
+            'counts', coalesce(jsonb_object_agg(why, count), '{}'),
+            'surplus', coalesce(sum(surplus), 0)
+        )
+        FROM (
+            SELECT why, count(*), count(*) FILTER (WHERE is_surplus) AS surplus
+            FROM (
+                SELECT
+                    coalesce(
+                        min(why) FILTER (WHERE needs_person),
+                        CASE WHEN bool_and(is_carried) THEN 'on_its_way' ELSE 'due' END
+                    ) AS why,
+                    bool_and(is_surplus) AS is_surplus
+                FROM unnest(batches) AS batch, rows_owed_by(batch) AS debt
+                WHERE needs_person
+                   OR NOT is_carried
+                   OR (
+                       SELECT batch_id = ANY (own_batches) FROM row_entries WHERE key = debt.key AND is_current
+                   ) IS NOT TRUE
+                GROUP BY key
+            ) AS owed
+            GROUP BY why
+        ) AS counted
+    );
+END $$;
+COMMENT ON FUNCTION owed_rows_of IS 'How many rows a job''s delivery owes, by the reason.';
+REVOKE ALL ON FUNCTION owed_rows_of FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION unknown_rows(keys uuid[]) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -3484,7 +3671,8 @@ COMMENT ON FUNCTION begin_rows IS
 REVOKE ALL ON FUNCTION begin_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION begin_rows TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION take_rows(named bigint, first integer, keys uuid[], digests bigint[]) RETURNS integer[]
+CREATE OR REPLACE FUNCTION take_rows(named bigint, first integer, keys uuid[], digests bigint[], too_old uuid[] DEFAULT '{}')
+RETURNS integer[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     own row_batches;
@@ -3505,7 +3693,7 @@ BEGIN
         RETURN NULL;
     END IF;
     is_in_debt := EXISTS (SELECT FROM row_batches WHERE record_id = own.record_id AND has_debts);
-    takes_all_new := own.repeats IS NULL AND own.max_rows IS NULL
+    takes_all_new := own.repeats IS NULL AND own.max_rows IS NULL AND too_old = '{}'
                      AND NOT (is_in_debt AND EXISTS (
                          SELECT FROM row_batches AS origin WHERE record_id = own.record_id AND has_debts
                            AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person
@@ -3544,7 +3732,7 @@ BEGIN
                            true
                        ) AS fits
             FROM verdicts_on_offer(own, keys, digests)
-            WHERE verdict IS NOT NULL
+            WHERE verdict IS NOT NULL AND (verdict = 'hold' OR key NOT IN (SELECT unnest(too_old)))
         ) AS judged;
         PERFORM add_debts(own, array_agg(keys[place]), array_agg(digests[place]), 'due', true)
         FROM unnest(owed) AS place
@@ -3575,7 +3763,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION take_rows IS
     'Offers the next rows of a query to a batch, and returns the positions of those that it has taken. Null if the '
-    'batch takes no more.';
+    'batch takes no more. It leaves out too_old, the result of report_old_rows.';
 REVOKE ALL ON FUNCTION take_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION take_rows TO waybill_worker;
 

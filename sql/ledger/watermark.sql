@@ -54,14 +54,7 @@ BEGIN
         FROM destinations
         WHERE id = (SELECT destination_id FROM row_records WHERE id = of_record);
     END IF;
-    RETURN least(
-        watermark(of_record, scope),
-        (
-            SELECT greatest(owed_since, clear_of_purge(known))
-            FROM row_records AS known
-            WHERE id = of_record AND owed_since IS NOT NULL
-        )
-    );
+    RETURN least(watermark(of_record, scope), owed_since);
 END $$;
 COMMENT ON FUNCTION delivered_until IS 'The watermark, or an earlier time if the query must reach back for owed rows.';
 REVOKE ALL ON FUNCTION delivered_until FROM PUBLIC;
@@ -75,6 +68,22 @@ END $$;
 COMMENT ON FUNCTION reach_back_to IS
     'Sets :delivered_until back to before a batch that did not arrive, and whose rows do not become debts.';
 REVOKE ALL ON FUNCTION reach_back_to FROM PUBLIC;
+
+CREATE FUNCTION reach_back_for(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+    UPDATE row_batches AS origin
+    SET since = least(origin.since, found.horizon)
+    FROM (
+        SELECT batch_id, min((SELECT min(horizon) FROM row_batches WHERE id IN (batch_id, seen_by))) AS horizon
+        FROM (
+            SELECT DISTINCT batch_id, seen_by FROM row_debts WHERE key = ANY (keys) AND why IN ('late', 'unsure')
+        ) AS debt
+        GROUP BY batch_id
+    ) AS found
+    WHERE origin.id = found.batch_id;
+END $$;
+COMMENT ON FUNCTION reach_back_for IS 'Lets a query look for these late rows as far back as the balance did.';
+REVOKE ALL ON FUNCTION reach_back_for FROM PUBLIC;
 
 CREATE FUNCTION keep_rows(of_record integer) RETURNS interval LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -90,8 +99,8 @@ REVOKE ALL ON FUNCTION keep_rows FROM PUBLIC;
 CREATE FUNCTION clear_of_purge(known row_records) RETURNS timestamptz LANGUAGE sql STABLE
     RETURN (known).purged_until + (statement_timestamp() - (known).purged_until) / 2;
 COMMENT ON FUNCTION clear_of_purge IS
-    'How far back Waybill moves :delivered_until after a purge: half of the way to the forgotten rows, because the '
-    'query subtracts a margin.';
+    'With an earlier :delivered_until, a row that the ledger lacks may have been purged. It lies half of the way to '
+    'the forgotten rows, because the query subtracts a margin.';
 REVOKE ALL ON FUNCTION clear_of_purge FROM PUBLIC;
 
 CREATE FUNCTION reaches_behind_purge(known row_records, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -99,7 +108,7 @@ BEGIN
     RETURN known.purged_until IS NOT NULL
         AND known.send <> 'all'
         AND scope <> ALL (known.scopes_past_purge)
-        AND delivered_until(known.id, scope) = 'epoch';
+        AND watermark(known.id, scope) = 'epoch';
 END $$;
 COMMENT ON FUNCTION reaches_behind_purge IS
     'True if a new scope would begin in 1970, where it may meet forgotten rows, and no person has allowed that.';

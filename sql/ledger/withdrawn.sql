@@ -4,10 +4,13 @@
 
 CREATE FUNCTION withdraw_rows(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
-    WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING key, batch_id),
+    PERFORM reach_back_for(keys);
+    WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING *),
     remembered AS (
-        INSERT INTO withdrawn_rows (key, batch_id) TABLE ended
-        ON CONFLICT (key) DO UPDATE SET batch_id = excluded.batch_id
+        INSERT INTO withdrawn_rows (key, batch_id, owed_by, needs_decision)
+        SELECT key, batch_id, CASE WHEN balanced_by IS NULL THEN owed_by END, why = 'late' FROM ended
+        ON CONFLICT (key) DO UPDATE
+        SET batch_id = excluded.batch_id, owed_by = excluded.owed_by, needs_decision = excluded.needs_decision
     )
     UPDATE row_batches SET withdrawn_at = clock_timestamp() WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM ended));
 END $$;
@@ -29,7 +32,7 @@ BEGIN
           AND balanced_by < own.id
           AND seen_by < own.id
           AND carried_by IS NULL
-          AND why = 'due'
+          AND (why = 'due' OR (why = 'late' AND own.horizon <= (SELECT horizon FROM row_batches WHERE id = batch_id)))
         LIMIT 250000
     ) AS unseen
     HAVING count(*) > 0;
@@ -48,14 +51,17 @@ BEGIN
         RETURN NULL;
     END IF;
     WITH ended AS (DELETE FROM withdrawn_rows WHERE key = ANY (keys) RETURNING *)
-    SELECT array_agg(key), array_agg(DISTINCT batch_id) INTO found_keys, origins FROM ended;
+    SELECT array_agg(key) FILTER (WHERE NOT needs_decision), array_agg(DISTINCT batch_id)
+    INTO found_keys, origins
+    FROM ended;
     UPDATE row_batches AS origin
     SET withdrawn_at = NULL
     WHERE id = ANY (origins) AND (SELECT true FROM withdrawn_rows WHERE batch_id = origin.id LIMIT 1) IS NULL;
     RETURN found_keys;
 END $$;
 COMMENT ON FUNCTION end_withdrawals IS
-    'Returns those of these rows that were withdrawn, or null. The caller must take them, or record them as owed.';
+    'Returns those of these rows that were withdrawn and need no decision, or null. The caller must take all of them, '
+    'or record them as owed.';
 REVOKE ALL ON FUNCTION end_withdrawals FROM PUBLIC;
 
 -- Most withdrawn rows never return, so without a limit each search would come to read the source's whole history.

@@ -44,7 +44,7 @@ BEGIN
     RETURN coalesce(coalesce(batch.built_at, batch.began_at) < before, false)
         AND NOT installation_is_held()
         AND NOT (standing_of_batch(batch)).is_open
-        -- The query reaches back for owed rows, and would meet the forgotten ones.
+        -- The query reaches back for owed rows, and could no longer tell late rows from forgotten ones.
         AND NOT EXISTS (
             SELECT FROM row_batches AS origin
             WHERE record_id = batch.record_id
@@ -131,7 +131,16 @@ BEGIN
     DELETE FROM reread_rows WHERE key = ANY (keys);
     DELETE FROM row_labels WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     DELETE FROM row_amounts WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
-    UPDATE row_records SET purged_until = greatest(purged_until, own.began_at, last_read) WHERE id = own.record_id;
+    -- Builds that recorded nothing may have read these rows for longer, so a balance must not take them for unsent.
+    UPDATE row_records
+    SET purged_until = greatest(purged_until, own.began_at, last_read),
+        checked_since = greatest(checked_since, (
+            SELECT began_at
+            FROM row_batches
+            WHERE keys IS NOT NULL AND record_id = own.record_id AND id > named AND is_whole AND reads_since IS NULL
+            ORDER BY id DESC LIMIT 1
+        ))
+    WHERE id = own.record_id;
 END $$;
 COMMENT ON FUNCTION purge_rows IS
     'Purges or counts one chunk that rows_to_purge has named. Amounts and labels go even where the key is kept. The '

@@ -15,9 +15,9 @@ BEGIN
     END IF;
     INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon)
     SELECT of_record, 'balance', known.send, false, scope, (asked ->> 'period_end')::timestamptz,
-           watermark(of_record, scope), least(next, greatest(wanted, clear_of_purge(known)))
-    FROM delivered_until(of_record, scope) AS next,
-         least(clock_timestamp() - reach, withdrawn_since(of_record, scope)) AS wanted
+           usual, least(usual, greatest(wanted, clear_of_purge(known)))
+    FROM watermark(of_record, scope) AS usual,
+         least(clock_timestamp() - reach, delivered_until(of_record, scope)) AS wanted
     RETURNING * INTO own;
     RETURN jsonb_build_object('batch', own.id, 'delivered_until', own.since, 'horizon', own.horizon,
                               'stops_at_purge', coalesce(clear_of_purge(known) > clock_timestamp() - reach, false));
@@ -26,6 +26,42 @@ COMMENT ON FUNCTION begin_balance IS
     'Begins the balance of one query with one scope. Null while the record waits for a person.';
 REVOKE ALL ON FUNCTION begin_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION begin_balance TO waybill_worker;
+
+CREATE FUNCTION begin_search(named bigint) RETURNS TABLE (batch bigint, back_to timestamptz)
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+    SELECT FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon, began_at)
+    SELECT record_id, kind, send, is_open, scope_digest, period_end, since, sought.earliest, began_at
+    FROM row_batches AS own,
+         LATERAL (
+             SELECT least(
+                 min(horizon), withdrawn_since(own.record_id, own.scope_digest),
+                 delivered_until(own.record_id, own.scope_digest)
+             ) AS earliest
+             FROM row_batches AS origin
+             WHERE record_id = own.record_id
+               AND scope_digest = own.scope_digest
+               AND has_debts
+               AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person AND why = 'late' LIMIT 1)
+         ) AS sought
+    WHERE id = named AND sought.earliest < horizon
+    RETURNING id, horizon
+$$;
+COMMENT ON FUNCTION begin_search IS
+    'Continues a balance beyond its horizon, if owed or withdrawn rows lie further back. The search considers no other '
+    'rows, so it can also go past a purge.';
+REVOKE ALL ON FUNCTION begin_search FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION begin_search TO waybill_worker;
+
+CREATE FUNCTION sought_rows(keys uuid[]) RETURNS uuid[]
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+    SELECT ARRAY(
+        SELECT key FROM row_debts WHERE key = ANY (keys) UNION ALL SELECT key FROM withdrawn_rows WHERE key = ANY (keys)
+    )
+$$;
+COMMENT ON FUNCTION sought_rows IS 'Those of these rows that are owed or withdrawn.';
+REVOKE ALL ON FUNCTION sought_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION sought_rows TO waybill_worker;
 
 CREATE FUNCTION balance_rows(
     named bigint, is_ordinary boolean, keys uuid[], digests bigint[], amounts numeric[], currencies text[],
@@ -46,6 +82,7 @@ DECLARE
     owed_currencies text[];
     changed uuid[];
     changes bigint[];
+    unpriced uuid[];
     come_back uuid[];
 BEGIN
     WITH judged AS MATERIALIZED (
@@ -105,11 +142,14 @@ BEGIN
         FROM priced,
              LATERAL (
                  SELECT (sent).amount IS NOT NULL
-                     AND ((sent).amount, (sent).currency) IS DISTINCT FROM (amount, currency) AS has_other_amount
+                     -- A currency is empty while the query names none, and naming one changes no amount.
+                     AND ((sent).amount IS DISTINCT FROM amount OR nullif((sent).currency, '') <> nullif(currency, ''))
+                     AS has_other_amount
              ) AS compared
         WHERE standing <> 'on_its_way' AND (has_other_amount OR reused_at IS NOT NULL)
     )
     SELECT unsent.*, suspect.*, ARRAY(SELECT place FROM edited WHERE reused_at IS NOT NULL),
+           ARRAY(SELECT keys[place] FROM priced WHERE needs_ledger AND (sent).amount IS NULL),
            ARRAY(
                SELECT place
                FROM judged
@@ -141,10 +181,10 @@ BEGIN
            (
                SELECT coalesce(jsonb_object_agg(place, ARRAY[(sent).amount::text, (sent).currency]), '{}')
                FROM edited
-               WHERE has_other_amount
+               WHERE has_other_amount AND reused_at IS NULL
            )
-    INTO owed, versions, owed_amounts, owed_currencies, changed, changes, reused_places, found_places, tallies,
-        changed_amounts
+    INTO owed, versions, owed_amounts, owed_currencies, changed, changes, reused_places, unpriced, found_places,
+        tallies, changed_amounts
     FROM (
         SELECT array_agg(keys[place]), array_agg(digests[place]), array_agg(amount), array_agg(currency)
         FROM priced
@@ -157,7 +197,7 @@ BEGIN
         FROM edited
         WHERE reused_at IS NOT NULL OR (own.send = 'once' AND standing = 'delivered')
     ) AS suspect;
-    PERFORM note_changed_rows(own.record_id, keys, changed, changes);
+    PERFORM note_changed_rows(own.record_id, keys, unpriced, changed, changes);
     IF owed IS NULL THEN
         RETURN;
     END IF;
@@ -178,9 +218,8 @@ BEGIN
     UPDATE row_batches
     SET has_debts = true
     WHERE id = named AND NOT has_debts AND (SELECT true FROM row_debts WHERE batch_id = named LIMIT 1);
-    -- If the ledger may have forgotten that it sent a row, a person decides even about one that was withdrawn.
     come_back := end_withdrawals(own.record_id, owed);
-    PERFORM make_due(come_back) WHERE come_back IS NOT NULL AND reason = 'late';
+    PERFORM make_due(come_back) WHERE come_back IS NOT NULL;
     PERFORM follow_debts(own.record_id, owed);
 END $$;
 COMMENT ON FUNCTION balance_rows IS
@@ -197,25 +236,29 @@ DECLARE
     report row_batches;
     reason text;
     unsent uuid[];
+    reported uuid[];
     versions bigint[];
+    is_past_purge boolean;
 BEGIN
-    SELECT CASE WHEN own.since < checked_since THEN 'unsure' ELSE 'late' END
-    INTO reason
-    FROM row_records
+    SELECT CASE WHEN own.since < checked_since THEN 'unsure' ELSE 'late' END,
+           coalesce(own.since < clear_of_purge(known), false)
+    INTO reason, is_past_purge
+    FROM row_records AS known
     WHERE id = own.record_id
     FOR NO KEY UPDATE;
     -- A row that was reported before keeps waiting, even if its values have changed.
-    SELECT array_agg(key), array_agg(digests[place])
-    INTO unsent, versions
-    FROM verdicts_on_offer(own, keys, digests) AS one
-    WHERE verdict IN ('take', 'defer')
-      AND coalesce(
-          (SELECT why = 'late' FROM row_debts WHERE key = one.key),
-          (SELECT reason = 'unsure' FROM withdrawn_rows WHERE key = one.key),
-          true
-      );
-    IF unsent IS NULL THEN
-        RETURN '{}';
+    -- Past a purge, a row that the ledger lacks has most likely been sent, so it is left out without a report.
+    SELECT array_agg(key), array_agg(key) FILTER (WHERE must_wait OR NOT is_past_purge),
+           array_agg(digests[place]) FILTER (WHERE must_wait OR NOT is_past_purge)
+    INTO unsent, reported, versions
+    FROM verdicts_on_offer(own, keys, digests) AS one,
+         coalesce(
+             (SELECT why = 'late' FROM row_debts WHERE key = one.key),
+             (SELECT needs_decision FROM withdrawn_rows WHERE key = one.key)
+         ) AS must_wait
+    WHERE verdict IN ('take', 'defer') AND must_wait IS NOT FALSE;
+    IF reported IS NULL THEN
+        RETURN coalesce(unsent, '{}');
     END IF;
     INSERT INTO row_batches (
         record_id, kind, send, is_open, scope_digest, period_end, since, horizon, built_at, has_debts
@@ -227,7 +270,7 @@ BEGIN
     RETURNING * INTO report;
     INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by, balanced_by)
     SELECT DISTINCT ON (key) key, report.id, (SELECT span_of(report)), digest, reason, report.id, report.id
-    FROM unnest(unsent, versions) AS one (key, digest)
+    FROM unnest(reported, versions) AS one (key, digest)
     ON CONFLICT (key) DO UPDATE
     SET digest = excluded.digest;
     RETURN unsent;

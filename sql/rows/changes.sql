@@ -20,15 +20,18 @@ $$;
 COMMENT ON FUNCTION creation_limit IS 'A row that was created after this time cannot be one that the batch has taken.';
 REVOKE ALL ON FUNCTION creation_limit FROM PUBLIC;
 
-CREATE FUNCTION note_changed_rows(of_record integer, compared uuid[], keys uuid[], digests bigint[]) RETURNS void
-LANGUAGE plpgsql SET enable_seqscan = off AS $$
+CREATE FUNCTION note_changed_rows(of_record integer, compared uuid[], unpriced uuid[], keys uuid[], digests bigint[])
+RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     IF keys IS NULL AND (SELECT true FROM changed_rows WHERE record_id = of_record LIMIT 1) IS NULL THEN
         RETURN;
     END IF;
     PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    -- Once a purge has removed the amount that was sent, nothing shows that its change was undone.
     DELETE FROM changed_rows
-    WHERE key = ANY (ARRAY(SELECT key FROM changed_rows WHERE key = ANY (compared) EXCEPT SELECT unnest(keys)));
+    WHERE key = ANY (ARRAY(
+        SELECT key FROM changed_rows WHERE key = ANY (compared) EXCEPT SELECT unnest(keys || unpriced)
+    ));
     INSERT INTO changed_rows AS earlier (key, record_id, digest)
     SELECT DISTINCT ON (key) key, of_record, digest FROM unnest(keys, digests) AS one (key, digest)
     ON CONFLICT (key) DO UPDATE

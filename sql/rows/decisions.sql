@@ -103,16 +103,7 @@ GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
 
 CREATE FUNCTION make_due(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
-    UPDATE row_batches AS origin
-    SET since = least(origin.since, found.horizon)
-    FROM (
-        SELECT batch_id, min((SELECT min(horizon) FROM row_batches WHERE id IN (batch_id, seen_by))) AS horizon
-        FROM (
-            SELECT DISTINCT batch_id, seen_by FROM row_debts WHERE key = ANY (keys) AND why IN ('late', 'unsure')
-        ) AS debt
-        GROUP BY batch_id
-    ) AS found
-    WHERE origin.id = found.batch_id;
+    PERFORM reach_back_for(keys);
     UPDATE row_debts SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
     WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held');
 END $$;
@@ -152,7 +143,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
               ELSE needs_person AND why IN ('late', 'unsure', 'held')
           END
         UNION ALL
-        SELECT key FROM withdrawn_rows WHERE is_due AND key = ANY (keys)
+        SELECT key FROM withdrawn_rows WHERE is_due AND key = ANY (keys) AND NOT needs_decision
     )
 $$;
 COMMENT ON FUNCTION owed_among IS

@@ -256,7 +256,7 @@ BEGIN
             )
             SELECT known.id, 'skip', person, why, known.send, clock_timestamp(), false,
                    decode(known.question_about, 'hex'),
-                   greatest(max(delivered_until(known.id, scope_digest)), known.purged_until)
+                   greatest(max(watermark(known.id, scope_digest)), known.purged_until)
             FROM (
                 SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = known.id AND covers_until IS NOT NULL
             ) AS earlier;
@@ -329,16 +329,7 @@ GRANT EXECUTE ON FUNCTION what_has_changed TO waybill_api, waybill_corrector, wa
 CREATE FUNCTION same_question(destination uuid) RETURNS TABLE (other uuid, ledger integer, question text, about text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT its.destination_id, its.id, own.question, own.question_about
-    FROM row_records AS own,
-         LATERAL (
-             SELECT one.*
-             FROM readers_of_source(destination, own.query) AS reader
-             JOIN row_records AS one ON (destination_id, one.query) = (reader.destination, reader.query)
-             UNION
-             SELECT *
-             FROM row_records
-             WHERE question = 'other_source' AND question_about = own.question_about
-         ) AS its
+    FROM row_records AS own, row_records AS its
     WHERE own.destination_id = destination
       AND own.retired_at IS NULL
       AND its.retired_at IS NULL

@@ -140,6 +140,15 @@ BEGIN
     IF installation_is_held() THEN
         RETURN false;
     END IF;
+    -- A withdrawn row may have come back and been sent in the time that the ledger lacks.
+    UPDATE withdrawn_rows
+    SET needs_decision = true
+    WHERE batch_id = ANY (ARRAY(
+        SELECT origin.id
+        FROM (SELECT * FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE) AS known
+        JOIN row_batches AS origin ON record_id = known.id AND withdrawn_at IS NOT NULL
+        WHERE why_rows_wait(destination) IN ('restored', 'earlier_files')
+    ));
     UPDATE row_records AS known
     SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline,
         checked_since = CASE

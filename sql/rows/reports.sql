@@ -14,6 +14,14 @@ BEGIN
     RETURN jsonb_build_object(
         'state', (delivery_state(own.tenant_id, owed_key(own))).state,
         'dropped', (SELECT coalesce(sum(rows_dropped), 0) FROM unnest(batches)),
+        'withdrawn', (
+            SELECT count(DISTINCT key)
+            FROM unnest(batches) AS batch,
+                 LATERAL (
+                     SELECT * FROM withdrawn_rows WHERE upper(owed_by) > batch.id AND owed_by @> batch.id OFFSET 0
+                 ) AS gone
+            WHERE batch.record_id = (SELECT record_id FROM row_batches WHERE id = gone.batch_id)
+        ),
         'has_counted', EXISTS (
             SELECT FROM unnest(batches) AS batch
             JOIN row_records AS known ON known.id = batch.record_id

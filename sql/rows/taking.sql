@@ -258,7 +258,8 @@ COMMENT ON FUNCTION compare_with_earlier_files IS
     'Counts the rows of waiting files that the source still has, and forgets versions that a restore has put in doubt.';
 REVOKE ALL ON FUNCTION compare_with_earlier_files FROM PUBLIC;
 
-CREATE FUNCTION take_rows(named bigint, first integer, keys uuid[], digests bigint[]) RETURNS integer[]
+CREATE FUNCTION take_rows(named bigint, first integer, keys uuid[], digests bigint[], too_old uuid[] DEFAULT '{}')
+RETURNS integer[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     own row_batches;
@@ -279,7 +280,7 @@ BEGIN
         RETURN NULL;
     END IF;
     is_in_debt := EXISTS (SELECT FROM row_batches WHERE record_id = own.record_id AND has_debts);
-    takes_all_new := own.repeats IS NULL AND own.max_rows IS NULL
+    takes_all_new := own.repeats IS NULL AND own.max_rows IS NULL AND too_old = '{}'
                      AND NOT (is_in_debt AND EXISTS (
                          SELECT FROM row_batches AS origin WHERE record_id = own.record_id AND has_debts
                            AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person
@@ -318,7 +319,7 @@ BEGIN
                            true
                        ) AS fits
             FROM verdicts_on_offer(own, keys, digests)
-            WHERE verdict IS NOT NULL
+            WHERE verdict IS NOT NULL AND (verdict = 'hold' OR key NOT IN (SELECT unnest(too_old)))
         ) AS judged;
         PERFORM add_debts(own, array_agg(keys[place]), array_agg(digests[place]), 'due', true)
         FROM unnest(owed) AS place
@@ -349,7 +350,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION take_rows IS
     'Offers the next rows of a query to a batch, and returns the positions of those that it has taken. Null if the '
-    'batch takes no more.';
+    'batch takes no more. It leaves out too_old, the result of report_old_rows.';
 REVOKE ALL ON FUNCTION take_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION take_rows TO waybill_worker;
 

@@ -91,6 +91,8 @@ def ordinary_changes(partner: Partner) -> Iterator[str]:
     yield "late rows are sent while those are withdrawn"
     partner.add(days_ago=10)
     balance()
+    # The second one starts later, and so searches beyond its horizon for what the first has found.
+    balance()
     decide("partner", "balance", partner.name, "--send")
     partner.export(partner.size)
 

@@ -36,7 +36,7 @@ MUTANTS = {
     "a return counts by its id alone": Mutant("payments_named", "sum(sent.amount)::text", "NULL::text", "sums", 503),
     "a retry sends the whole set": Mutant("release_rows", "PERFORM make_due(keys);", WHOLE_SET, "once", 18),
     "a row that is put on hold stays owed": Mutant("withdraw_unseen_rows", "why = 'due'", "false", "quiet", 4),
-    "a row that was on hold is forgotten": Mutant("balance_rows", "reason = 'late'", "false", "quiet", 4),
+    "a row that was on hold is forgotten": Mutant("balance_rows", "come_back IS NOT NULL", "false", "quiet", 4),
     "a purge forgets keys that are still read": Mutant("purge_rows", ">= read_before", "IS NULL", "once", 4),
     "a shipped order looks like a new one": Mutant("creation_limit", "batch.latest_creation", "''", "quiet", 4),
 }

@@ -37,7 +37,6 @@ use waybill_spool::Spool;
 use waybill_store::{self as store, CheckedServer, FinishedCheck, Pool, ServerFindings, StoreError, Write};
 use waybill_telemetry::log::error_chain;
 
-use self::end::describe_end;
 use super::health::DestinationHealth;
 use super::lease_keeper::LeaseHandle;
 use super::retry::retry_while_unavailable;
@@ -457,26 +456,7 @@ impl AttemptRecord for JobRecord {
     }
 
     fn finish<'a>(&'a self, end: &'a AttemptEnd) -> BoxFuture<'a, LastWrite> {
-        Box::pin(async move {
-            let last_write = self.write_end(end).await;
-            // Renewals end right after the last write, or the next one would mistake that write for a takeover.
-            self.lease.finish().await;
-            match &last_write {
-                LastWrite::Written(status) => {
-                    tracing::info!(job = %self.job, attempt = %self.attempt, key = self.key, to = %status, why = %describe_end(end), "attempt ended");
-                }
-                LastWrite::NotOwner => {
-                    tracing::warn!(job = %self.job, attempt = %self.attempt, why = %describe_end(end), "the job was taken over; its row was left unchanged");
-                }
-                LastWrite::Unwritten { why } if why == HELD_AFTER_RESTORE => {
-                    tracing::warn!(job = %self.job, attempt = %self.attempt, key = self.key, why, saw = %describe_end(end), "attempt ended; its outcome will be recorded when the job leaves recovery mode");
-                }
-                LastWrite::Unwritten { why } => {
-                    tracing::error!(job = %self.job, attempt = %self.attempt, why, "the attempt's end could not be recorded; recovery takes over");
-                }
-            }
-            last_write
-        })
+        Box::pin(self.end_attempt(end))
     }
 }
 

@@ -37,7 +37,7 @@ pub fn in_words(owed: &StillOwed, tenant: Uuid, destination: Uuid) -> String {
         .map(|(count, noun, advice)| format!("Still owed: {}. {advice}", counted(*count, noun)))
         .collect();
     let summary = if lines.is_empty() {
-        "No job, row or period is recorded as owed."
+        "No job, row or period is recorded as owed. Rows that are new since the last file or balance are not counted."
     } else {
         "Each of these needs attention until it is settled or given up. Nothing can be sent while the partner is \
          retired."

@@ -13,7 +13,7 @@ pub const fn why_owed(why: WhyOwed) -> &'static str {
         WhyOwed::Held => "on hold",
         WhyOwed::Missing => "no longer returned by the query",
         WhyOwed::Late => "older than the query's lookback",
-        WhyOwed::Unsure => "possibly already sent before a restore or a change of row key",
+        WhyOwed::Unsure => "possibly already sent before a restore, a purge or a change of row key",
         WhyOwed::Due => "waiting to be sent",
         WhyOwed::OnItsWay => "in a later file that is not confirmed yet",
     }
@@ -39,6 +39,16 @@ pub fn owed(counts: &BTreeMap<WhyOwed, u64>) -> Option<String> {
     };
     let reasons = counts.iter().map(in_words).collect::<Vec<_>>().join(", ");
     (all > 0).then(|| format!("{} {} owed ({reasons}).", counted(all, "row"), if all == 1 { "is" } else { "are" }))
+}
+
+/// Warns that a delivery has rows which no decision about it covers any more.
+pub fn withdrawn(rows: u64) -> Option<String> {
+    (rows > 0).then(|| {
+        format!(
+            "{} left the query unsent, and will be sent if found again. Only `waybill row skip --keys` prevents that.",
+            counted(rows, "row")
+        )
+    })
 }
 
 /// An exact decimal with its currency, such as `-174,689.23 EUR`.

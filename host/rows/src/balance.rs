@@ -1,5 +1,6 @@
 //! A balance runs a query twice in one snapshot: as the next job would, and back to a horizon. A row that only the second
-//! run returns, and that no file has, would never leave by itself.
+//! run returns, and that no file has, would never leave by itself. If owed or withdrawn rows lie beyond the horizon, a third
+//! run searches for those alone.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, OnceLock};
@@ -25,7 +26,7 @@ use waybill_telemetry::log::error_chain;
 use crate::asked::asked;
 use crate::notes::lag_in_words;
 use crate::skip::SkipError;
-use crate::taken::{RowsError, open, wait_after};
+use crate::taken::{RowsError, name_rows, open, wait_after};
 
 const DESCRIBE_WITHIN: Duration = Duration::from_secs(20);
 const MOST_SCOPES: usize = 100;
@@ -83,6 +84,14 @@ pub struct BalancedQuery {
     /// Why it has not read all the rows that it should have.
     #[serde(skip)]
     pub why_incomplete: Option<String>,
+}
+
+/// How far back one run of the query reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Ordinary,
+    ToHorizon,
+    Search,
 }
 
 pub struct Balance<'a> {
@@ -149,9 +158,20 @@ impl Balance<'_> {
             ..BalancedQuery::default()
         };
         let snapshot = self.destination.in_one_snapshot(self.spool);
-        self.pass(&snapshot, begun.batch, begun.delivered_until, true, &mut balanced).await?;
+        self.pass(&snapshot, begun.batch, begun.delivered_until, Pass::Ordinary, &mut balanced).await?;
         if horizon.is_some_and(|horizon| horizon < begun.delivered_until) {
-            self.pass(&snapshot, begun.batch, begun.horizon, false, &mut balanced).await?;
+            self.pass(&snapshot, begun.batch, begun.horizon, Pass::ToHorizon, &mut balanced).await?;
+        }
+        if balanced.not_checked.is_empty()
+            && horizon.is_some()
+            && let Some(search) = balance::begin_search(self.pool, begun.batch).await?
+        {
+            let mut searched = BalancedQuery { scope: balanced.scope.clone(), ..BalancedQuery::default() };
+            self.pass(&snapshot, search.batch, Timestamp(search.back_to), Pass::Search, &mut searched).await?;
+            balanced.not_checked = searched.not_checked;
+            if balanced.not_checked.is_empty() {
+                balance::finish(self.pool, search.batch).await?;
+            }
         }
         if balanced.not_checked.is_empty() {
             balanced.withdrawn = balance::finish(self.pool, begun.batch).await?;
@@ -175,7 +195,7 @@ impl Balance<'_> {
         snapshot: &Destination,
         batch: i64,
         since: Timestamp,
-        is_ordinary: bool,
+        pass: Pass,
         balanced: &mut BalancedQuery,
     ) -> Result<(), SkipError> {
         let Record { query: name, row_key, secret, .. } = self.record;
@@ -183,7 +203,7 @@ impl Balance<'_> {
         let counter = Arc::new(Counter {
             pool: self.pool.clone(),
             batch,
-            is_ordinary,
+            pass,
             tallies: Mutex::default(),
             changed: Mutex::default(),
             reused: Mutex::default(),
@@ -222,7 +242,7 @@ impl Balance<'_> {
 struct Counter {
     pool: Pool,
     batch: i64,
-    is_ordinary: bool,
+    pass: Pass,
     tallies: Mutex<Vec<RowTally>>,
     changed: Mutex<ChangedAmounts>,
     reused: Mutex<ReusedKeys>,
@@ -239,7 +259,7 @@ impl Counter {
             currencies: &amounts.currencies,
             creation_times: &offer.creation_times(),
         };
-        let mut chunk = balance::compare(&self.pool, self.batch, self.is_ordinary, &rows).await?;
+        let mut chunk = balance::compare(&self.pool, self.batch, self.pass == Pass::Ordinary, &rows).await?;
         self.tallies.lock().await.extend(chunk.tallies);
         if !chunk.reused_places.is_empty() {
             let mut reused = self.reused.lock().await;
@@ -265,16 +285,29 @@ impl Counter {
             }
             changed.rows.truncate(MOST_LISTED_ROWS);
         }
-        if chunk.found_places.is_empty() {
+        let found = chunk.found_places.iter().filter_map(|place| offer.keys.get(place - 1)).copied().collect();
+        name_rows(&self.pool, self.batch, offer, &found).await
+    }
+
+    async fn search(&self, offer: &RowOffer) -> Result<(), StoreError> {
+        fn only<T: Copy>(all: &[T], is_sought: &[bool]) -> Vec<T> {
+            all.iter().zip(is_sought).filter(|(_, is_sought)| **is_sought).map(|(one, _)| *one).collect()
+        }
+        let sought: HashSet<_> = balance::sought(&self.pool, &offer.keys).await?.into_iter().collect();
+        if sought.is_empty() {
             return Ok(());
         }
-        let (places, mut names) = (chunk.found_places.into_iter().collect::<HashSet<_>>(), BTreeMap::new());
-        for ((key, words), place) in offer.keys.iter().zip(offer.words()).zip(1..) {
-            if places.contains(&place) && !words.iter().any(|word| word.contains('\0')) {
-                names.insert(*key, words);
-            }
-        }
-        balance::name_rows(&self.pool, self.batch, &names).await
+        let (amounts, is_sought) =
+            (offer.amounts(), offer.keys.iter().map(|key| sought.contains(key)).collect::<Vec<_>>());
+        let rows = ComparedRows {
+            keys: &only(&offer.keys, &is_sought),
+            digests: &only(&offer.digests, &is_sought),
+            amounts: &only(&amounts.values, &is_sought),
+            currencies: &only(&amounts.currencies, &is_sought),
+            creation_times: &only(&offer.creation_times(), &is_sought),
+        };
+        balance::compare(&self.pool, self.batch, false, &rows).await?;
+        name_rows(&self.pool, self.batch, offer, &sought).await
     }
 }
 
@@ -293,6 +326,9 @@ impl RowTaker for Counter {
     }
 
     fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
-        Box::pin(async move { self.count(offer).await.map(|()| Vec::new()).map_err(|error| error_chain(&error)) })
+        Box::pin(async move {
+            let compared = if self.pass == Pass::Search { self.search(offer).await } else { self.count(offer).await };
+            compared.map(|()| Vec::new()).map_err(|error| error_chain(&error))
+        })
     }
 }

@@ -201,6 +201,22 @@ pub(crate) async fn open(pool: &Pool, batch: i64, origin: &Origin, key_type: &st
     opened.await.map_err(|error| error_chain(&error))
 }
 
+/// Stores the values of these keys with those of the rows that are owed or refused, so that people can list them.
+pub(crate) async fn name_rows(
+    pool: &Pool,
+    batch: i64,
+    offer: &RowOffer,
+    keys: &HashSet<Uuid>,
+) -> Result<(), StoreError> {
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let names: BTreeMap<_, _> = (offer.keys.iter().copied().zip(offer.words()))
+        .filter(|(key, words)| keys.contains(key) && !words.concat().contains('\0'))
+        .collect();
+    balance::name_rows(pool, batch, &names).await
+}
+
 pub(crate) const fn wait_after(opening: Opening) -> Option<RowsError> {
     match opening {
         Opening::Open => None,
@@ -219,21 +235,16 @@ struct StoredBatch {
 }
 
 impl StoredBatch {
-    /// Beyond the usual lookback, a build takes only rows that are owed. The others wait for a person, under their keys.
-    async fn report_old_rows(&self, offer: &RowOffer) -> Result<(), StoreError> {
+    /// Beyond the usual lookback, a build takes only rows that are owed or withdrawn. This returns the others, and
+    /// stores the keys of those that wait for a person.
+    async fn report_old_rows(&self, offer: &RowOffer) -> Result<Vec<Uuid>, StoreError> {
         let (keys, digests) = &offer.old;
         if keys.is_empty() {
-            return Ok(());
+            return Ok(Vec::new());
         }
-        let reported: HashSet<_> =
-            balance::report_old_rows(&self.pool, self.id, keys, digests).await?.into_iter().collect();
-        if reported.is_empty() {
-            return Ok(());
-        }
-        let names: BTreeMap<_, _> = (offer.keys.iter().copied().zip(offer.words()))
-            .filter(|(key, words)| reported.contains(key) && !words.concat().contains('\0'))
-            .collect();
-        balance::name_rows(&self.pool, self.id, &names).await
+        let too_old = balance::report_old_rows(&self.pool, self.id, keys, digests).await?;
+        name_rows(&self.pool, self.id, offer, &too_old.iter().copied().collect()).await?;
+        Ok(too_old)
     }
 
     /// Rows beyond the usual lookback do not count, because the query stops reaching back to them once they are purged.
@@ -247,9 +258,10 @@ impl StoredBatch {
     }
 
     async fn store(&self, offer: &RowOffer) -> Result<Vec<u32>, RowsError> {
-        self.report_old_rows(offer).await?;
-        let taken =
-            rows::take(&self.pool, self.id, offer.first, &offer.keys, &offer.digests).await?.ok_or(RowsError::Lost)?;
+        let too_old = self.report_old_rows(offer).await?;
+        let taken = rows::take(&self.pool, self.id, offer.first, &offer.keys, &offer.digests, &too_old)
+            .await?
+            .ok_or(RowsError::Lost)?;
         self.note_rereads(offer, &taken).await?;
         let times = offer.creation_times();
         let latest = taken.iter().filter_map(|position| times.get((position - offer.first) as usize)).max();

@@ -35,8 +35,7 @@ class Shop(Destination):
         super().__init__(waybill, TENANTS[0], "", Path("inbox", name).resolve(), seed)
         self.name, self.table, self.settings = name, f"source.{name}", Path("partners", name, "destinations.toml")
         self.sends_changes, self.skips_holds = "changes" in QUERIES[name], "--sql" in QUERIES[name]
-        # A search for a row that was on hold cannot reach back past a purge, so it keeps its rows.
-        self.is_purged = name != "refunds" and self.random.random() < 0.7
+        self.is_purged = self.random.random() < 0.7
         self.rows: dict[int, Row] = {}
         self.received: dict[int, dict[str, str]] = {}
         self.files: set[str] = set()

@@ -170,7 +170,7 @@ async fn many_rows_of_a_failed_file_are_taken_back_after_the_planner_has_seen_no
                 other => assert!(matches!(other, Beginning::Again)),
             }
         };
-        let taken = rows::take(&acme.worker, batch, 0, &keys, &digests).await?.unwrap();
+        let taken = rows::take(&acme.worker, batch, 0, &keys, &digests, &[]).await?.unwrap();
         assert!(taken.len() == keys.len() && rows::finish(&acme.worker, batch, 33_000, true).await?);
         acme.publish(super::fixture::Build { of, taken }, outcome).await?;
         sqlx::query("ANALYZE row_entries, row_debts").execute(&acme.admin).await?;

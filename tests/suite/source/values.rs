@@ -107,12 +107,14 @@ async fn source_times_without_a_form_are_an_error_and_no_short_file() -> anyhow:
 #[tokio::test]
 async fn source_a_type_without_a_form_is_refused_by_its_column() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
-    for (sql, of) in [("array[1, 2]", "INT4[]"), ("interval '1 day'", "INTERVAL"), ("point(1, 2)", "POINT")] {
+    for (sql, of, advice) in [
+        ("array[1, 2]", "INT4[]", "to_json("),
+        ("1::money", "MONEY", "::numeric"),
+        ("interval '1 day'", "INTERVAL", "cast it to text"),
+        ("point(1, 2)", "POINT", "cast it to text"),
+    ] {
         let sentence = refusal(&database, &format!("select 1 as id, {sql} as shape where :tenant is not null")).await?;
-        assert!(
-            sentence.contains("\"shape\"") && sentence.contains(of) && sentence.contains("cast it to text"),
-            "{sentence}"
-        );
+        assert!(sentence.contains("\"shape\"") && sentence.contains(of) && sentence.contains(advice), "{sentence}");
     }
     Ok(())
 }

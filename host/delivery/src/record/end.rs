@@ -16,7 +16,28 @@ use super::{HELD_AFTER_RESTORE, JobRecord};
 use crate::retry::retry_while_unavailable;
 
 impl JobRecord {
-    pub(super) async fn write_end(&self, end: &AttemptEnd) -> LastWrite {
+    pub(super) async fn end_attempt(&self, end: &AttemptEnd) -> LastWrite {
+        let last_write = self.write_end(end).await;
+        // Renewals end right after the last write, or the next one would mistake that write for a takeover.
+        self.lease.finish().await;
+        match &last_write {
+            LastWrite::Written(status) => {
+                tracing::info!(job = %self.job, attempt = %self.attempt, key = self.key, to = %status, why = %describe_end(end), "attempt ended");
+            }
+            LastWrite::NotOwner => {
+                tracing::warn!(job = %self.job, attempt = %self.attempt, why = %describe_end(end), "the job was taken over; its row was left unchanged");
+            }
+            LastWrite::Unwritten { why } if why == HELD_AFTER_RESTORE => {
+                tracing::warn!(job = %self.job, attempt = %self.attempt, key = self.key, why, saw = %describe_end(end), "attempt ended; its outcome will be recorded when the job leaves recovery mode");
+            }
+            LastWrite::Unwritten { why } => {
+                tracing::error!(job = %self.job, attempt = %self.attempt, why, "the attempt's end could not be recorded; recovery takes over");
+            }
+        }
+        last_write
+    }
+
+    async fn write_end(&self, end: &AttemptEnd) -> LastWrite {
         let is_asked_to_wait = self.health.share_asked_wait(self.destination, &self.account).await;
         match end {
             AttemptEnd::Nothing { why } => LastWrite::Unwritten { why: why.clone() },
@@ -172,7 +193,7 @@ fn last_write<T>(attempt: Uuid, written: Result<Write<T>, StoreError>, status: i
     }
 }
 
-pub(super) fn describe_end(end: &AttemptEnd) -> String {
+fn describe_end(end: &AttemptEnd) -> String {
     match end {
         AttemptEnd::Stopped { during } => format!("stopped while {during}"),
         AttemptEnd::Failed { reason, cause } => format!("{reason}: {cause}"),

@@ -220,6 +220,12 @@ fn checked_decision(
         return refuse("RowsOwed", wording::obstacle(Obstacle::RefusedSiblings));
     }
     let rows = facts.at_stake().count;
+    if let Some(text) = found.rows.as_ref().and_then(|rows| crate::row_words::withdrawn(rows.owed.withdrawn))
+        && rows == 0
+        && decision == Some(RowsDecision::WrittenOff)
+    {
+        return refuse("RowsMovedOn", &format!("Nothing was written off. {text}"));
+    }
     if found.job.status == Status::Completed && rows == 0 && !found.has_undecided_rows() {
         return refuse(
             "AlreadyDelivered",

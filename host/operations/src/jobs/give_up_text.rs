@@ -94,6 +94,7 @@ pub(super) fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -
     if owed.surplus > 0 {
         text += &format!(" Still owed, because they were not in its file: {}.", counted(owed.surplus, "row"));
     }
+    text.extend(crate::row_words::withdrawn(owed.withdrawn).map(|sentence| format!(" {sentence}")));
     if !owed.is_known {
         text += " The build was interrupted, so rows that it had not read still go into the next file.";
     }

@@ -128,8 +128,10 @@ pub(crate) const KINDS: [Kind; 26] = [
         code: "rows_held",
         badge: "Ledger needs review",
         headline: "Jobs are blocked until a ledger is confirmed",
-        meaning: "The ledger may be missing rows that were already sent. Skip those rows, then confirm the ledger.",
-        advice: "Jobs are blocked because sent rows may be missing from the ledger. Ask the partner for the keys of \
+        meaning: "The ledger may be missing rows that were already sent. After a restore, recover the database \
+                  first. If this item remains, skip those rows, then confirm the ledger.",
+        advice: "Jobs are blocked because sent rows may be missing from the ledger. After a restore, first run \
+                 `waybill database recover`. If this finding remains, ask the partner for the keys of \
                  the rows they received, and add the keys of rows that you wrote off (`waybill partner show` counts \
                  those). Record them with `waybill row skip DESTINATION --keys FILE`, then run `waybill partner \
                  resume DESTINATION --rows-complete --reason WHY`.",

@@ -131,7 +131,7 @@ pub(super) const fn general_cause(state: FileState) -> Option<&'static str> {
         FileState::RowsRefused => Some("The partner has the file, and refused some of its rows."),
         FileState::RowsOwed => Some("Some rows are still owed, and will not be sent until you act."),
         FileState::RowsToFollow => Some("Some rows are still owed, and will go into a later file."),
-        FileState::RowsSettled => Some("All its rows were delivered in other files or written off."),
+        FileState::RowsSettled => Some("All its rows were delivered in other files, written off or withdrawn."),
         FileState::Unknown => Some("The partner may or may not have this file."),
         FileState::Missing => Some("No job was created for it."),
         FileState::Overdue => Some("It was not delivered by its deadline."),

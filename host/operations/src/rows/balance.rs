@@ -45,12 +45,15 @@ impl BalancedRows {
 
     fn advice_on_changes(&self) -> String {
         let is_listed = self.queries.iter().any(|one| one.changed_amounts.count + one.reused_keys.count > 0);
-        let older =
-            if is_listed { "" } else { "An earlier balance found changed rows. Use `--back` to list older rows. " };
+        let older = if is_listed {
+            ""
+        } else {
+            "An earlier balance found changed rows. They are older (see `--back`), purged or deleted by now. "
+        };
         format!(
             "{older}Use `waybill row resend` only for a new row under an old key, because the partner gets its full \
              amount. Settle other differences with the partner, then accept them with `waybill doctor snooze \
-             balance_failed --matching {}/changed_rows --for 100y --reason WORDS`.",
+             balance_failed --matching {}/changed_rows --for 100y --reason WORDS`. Later changes are still reported.",
             self.destination
         )
     }
@@ -98,7 +101,7 @@ fn reused_keys(balanced: &BalancedQuery) -> impl Iterator<Item = String> {
     let reused = &balanced.reused_keys;
     let lines = reused.keys.iter().map(|key| {
         format!(
-            "  The row with the key {} was created after that key was sent or skipped.",
+            "  The row with the key {} has a later creation time than the one that was sent or skipped.",
             bounded(&key.join(", "), 200)
         )
     });

@@ -12,6 +12,7 @@ use crate::verbs::wording;
 /// The rows that such a decision covers.
 pub struct MissedRows {
     sends: bool,
+    is_retired: bool,
     present: Rows,
     /// They are to be sent, but the query no longer returns them.
     absent: Rows,
@@ -24,7 +25,8 @@ impl MissedRows {
         }
         records_in_force(pool, tenant, destination, None).await?;
         let [present, absent] = waybill_store::verbs::missed_rows(pool, destination, sends).await?;
-        Ok(Self { sends, present, absent })
+        let is_retired = crate::destinations::is_retired(pool, destination).await?;
+        Ok(Self { sends, is_retired, present, absent })
     }
 
     pub fn all(&self) -> Rows {
@@ -34,8 +36,13 @@ impl MissedRows {
     /// Says what the decision does. The words serve for its plan and for its result.
     pub fn in_words(&self) -> String {
         let (present, absent) = (wording::rows(&self.present), wording::rows(&self.absent));
-        let of_present = if self.sends {
-            format!("The next job will look back far enough to include {present}. Wait for it, or create one now.")
+        let of_present = if self.sends && self.is_retired {
+            format!("The partner is retired, so {present} can be sent only if you resume it.")
+        } else if self.sends {
+            format!(
+                "The next job will look back far enough to include {present}, as the last balance saw them. It sends \
+                 their current values. Wait for it, or create one now."
+            )
         } else {
             format!("Written off, and excluded from later files even if the query returns them: {present}.")
         };

@@ -48,7 +48,7 @@ pub fn in_words(report: &CheckReport, destination: &Destination, manifest: &Mani
     if !not_asked.is_empty() {
         lines.push(String::new());
         lines.push(format!(
-            "QueryNotAsked: the database of {} of {} could not be reached; jobs that need it return to the queue, with nothing sent. Follow the advice above, then check again: waybill partner check {} --as YOU",
+            "QueryNotAsked: the database of {} of {} could not be asked; jobs that need it return to the queue, with nothing sent. Follow the advice above, then check again: waybill partner check {} --as YOU",
             not_asked.join(" and of "),
             destination.name,
             destination.id

@@ -103,6 +103,33 @@ pub async fn begin(
     Ok(run!(pool, "begin_balance", query.fetch_one)?.0)
 }
 
+/// The part of a balance that looks beyond its horizon.
+pub struct Search {
+    pub batch: i64,
+    pub back_to: time::OffsetDateTime,
+}
+
+/// `None` if no owed or withdrawn row lies beyond the horizon of this balance.
+pub async fn begin_search(pool: &Pool, batch: i64) -> Result<Option<Search>, StoreError> {
+    let query = sqlx::query_as!(
+        Search,
+        r#"-- store::begin_search
+           SELECT batch AS "batch!", back_to AS "back_to!" FROM begin_search($1)"#,
+        batch
+    );
+    run!(pool, "begin_search", query.fetch_optional)
+}
+
+/// Those of these rows that are owed or withdrawn.
+pub async fn sought(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::sought_rows
+           SELECT sought_rows($1) AS "keys!""#,
+        keys
+    );
+    run!(pool, "sought_rows", query.fetch_one)
+}
+
 /// `is_ordinary` says that the next run would return these rows.
 pub async fn compare(
     pool: &Pool,
@@ -124,7 +151,7 @@ pub async fn compare(
     Ok(run!(pool, "balance_rows", query.fetch_one)?.0)
 }
 
-/// Keeps a build from taking those of these rows that are neither sent nor owed, and returns them.
+/// Returns those of these rows that are neither sent nor owed, which a build must not take.
 pub async fn report_old_rows(pool: &Pool, batch: i64, keys: &[Uuid], digests: &[i64]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::report_old_rows

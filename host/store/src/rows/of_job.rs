@@ -56,6 +56,9 @@ pub struct OwedByDelivery {
     pub surplus: u64,
     /// How many fewer rows its builder reported than it got.
     pub dropped: u64,
+    /// The rows that have left the query and are no longer owed. They are sent if they come back.
+    #[serde(default)]
+    pub withdrawn: u64,
     /// False until one of its builds has read all its rows.
     pub is_known: bool,
     /// It has taken rows, and the record in use knows which of them are owed.

@@ -109,21 +109,23 @@ pub async fn begin(pool: &Pool, new: &NewBatches<'_>) -> Result<Beginning, Store
 }
 
 /// Offers rows to a batch, and returns the positions of those that it has taken. `first` is the number of rows that were
-/// offered before. `None` means that the batch takes no more. It cannot be repeated.
+/// offered before, and `too_old` are left out. `None` means that the batch takes no more. It cannot be repeated.
 pub async fn take(
     pool: &Pool,
     batch: i64,
     first: u32,
     keys: &[Uuid],
     digests: &[i64],
+    too_old: &[Uuid],
 ) -> Result<Option<Vec<u32>>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::take_rows
-         SELECT take_rows($1, $2, $3, $4)",
+         SELECT take_rows($1, $2, $3, $4, $5)",
         batch,
         first.cast_signed(),
         keys,
-        digests
+        digests,
+        too_old
     );
     let taken = run!(pool, "take_rows", query.fetch_one)?;
     Ok(taken.map(|positions| positions.into_iter().map(i32::cast_unsigned).collect()))

@@ -26,19 +26,19 @@ async fn row_01_a_new_ledger_asks_before_it_sends_to_a_server_that_has_its_bundl
 async fn a_yes_covers_only_the_same_query_and_cannot_be_contradicted() -> anyhow::Result<()> {
     let (acme, moved) = (SftpPartner::new(&[KEEPS]).await?, Database::fresh().await?);
     // They share a folder and a pattern of names, which must not make one take another's files for earlier ones.
-    acme.ok("mkdir out; echo $DB >source.url");
+    acme.ok("mkdir out; for name in one two other; do echo $DB >$name.url; done");
     for (name, kind) in [("one", "customer"), ("two", "customer"), ("other", "invoice")] {
         acme.ok(&format!(
             "waybill partner add {name} --tenant {name} --to out --file-name 'export-{{key}}.csv' --no-check \
-             --from-file $PWD/source.url --all-rows --row-key id --sql \"SELECT 1 AS id, '{kind}' AS kind\""
+             --from-file $PWD/{name}.url --all-rows --row-key id --sql \"SELECT 1 AS id, '{kind}' AS kind\""
         ));
     }
     let _host = acme.serve(&["one", "two", "other"]).await?;
     let partner = |command: &str, name: &str| acme.run(&format!("waybill partner {command} {name} --tenant {name}"));
     for name in ["one", "two", "other"] {
         partner("run --wait", name).says(0, &[]);
+        std::fs::write(acme.path(&format!("{name}.url")), moved.url())?;
     }
-    std::fs::write(acme.path("source.url"), moved.url())?;
     partner("run --wait", "one").says(4, &[]);
     partner("resume --answer yes --reason moved", "one").says(0, &["2 destinations", "two, one"]);
     partner("run --wait", "two").says(0, &[]);

@@ -22,9 +22,10 @@ async fn pass_lookback(acme: &SftpPartner, time: &str) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn row_03_a_new_row_that_is_put_on_hold_needs_nobody_and_is_sent_when_it_returns() -> anyhow::Result<()> {
     for daily_balance in ["balance = '30d'", ""] {
-        let acme = quiet(with_margin("once", "", daily_balance).await?);
+        let acme = quiet(with_margin("once", "", &format!("{daily_balance}\nkeep_rows = '20d'")).await?);
         let _host = acme.host().await?;
         acme.delivered("a").await?;
+        sql(&acme, "UPDATE source.payments SET at = now()");
         add(&acme, 3);
         acme.run("waybill partner balance acme").says(0, &["1 owed"]);
         set_amount(&acme, 3, 0);
@@ -32,14 +33,17 @@ async fn row_03_a_new_row_that_is_put_on_hold_needs_nobody_and_is_sent_when_it_r
         acme.run("waybill partner balance acme").says(0, &["0 owed", "1 row left the query"]);
         acme.until("waybill status", GREEN).await?;
 
+        pass_lookback(&acme, "5 days").await?;
         pass_lookback(&acme, "50 days").await?;
+        acme.run("waybill purge --admin-url $DB").says(0, &["history of 2 rows"]);
         set_amount(&acme, 3, 10);
         if !daily_balance.is_empty() {
-            acme.run("waybill partner balance acme").says(0, &["1 owed"]).omits(&["left the query"]);
+            acme.run("waybill partner balance acme").says(0, &["1 row is owed"]).omits(&["left the query"]);
         }
-        acme.run("waybill partner preview acme").says(0, &["3,10"]);
+        acme.run("waybill partner preview acme").says(0, &["1 row,", "3,10"]);
         assert_eq!(next_file(&acme, "c").await?, [3]);
         assert_eq!(next_file(&acme, "d").await?, [0; 0]);
+        acme.ok("waybill partner balance acme");
     }
     Ok(())
 }
@@ -52,6 +56,8 @@ async fn a_row_that_a_build_saw_needs_a_decision_when_it_leaves_and_can_be_sent_
     set_amount(&acme, 2, 0);
     assert_eq!(next_file(&acme, "b").await?, [1]);
     acme.run("waybill job give-up a --rows owed --reason 'on hold'").says(0, &["no further reminder"]);
+    acme.run("waybill job give-up a --rows written-off --reason cash").says(4, &["row skip"]);
+    acme.run("waybill job explain a").says(0, &["1 row left the query"]).omits(&["or written off"]);
     acme.until("waybill status", GREEN).await?;
 
     // A balance finds row 5 first, and a build then has no room for it.
@@ -68,6 +74,56 @@ async fn a_row_that_a_build_saw_needs_a_decision_when_it_leaves_and_can_be_sent_
     sql(&acme, "UPDATE source.payments SET amount = 10");
     acme.ok("waybill partner balance acme");
     assert_eq!(next_file(&acme, "e").await?, [2, 5]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_late_row_needs_a_person_only_while_the_query_returns_it() -> anyhow::Result<()> {
+    let acme = with_margin("once", "", "").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    sql(&acme, "INSERT INTO source.payments VALUES (3, 0, now() - interval '10 days')");
+    for (amount, back, code) in [(7, "30d", 4), (7, "1d", 4), (0, "1d", 0), (7, "1d", 4)] {
+        set_amount(&acme, 3, amount);
+        acme.run(&format!("waybill partner balance acme --back {back}")).says(code, &[]);
+    }
+    assert_eq!(next_file(&acme, "b").await?, [0; 0]);
+    acme.ok("waybill partner balance acme --send --reason late");
+    assert_eq!(next_file(&acme, "c").await?, [3]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_balance_does_not_offer_to_send_rows_that_were_purged_soon_after_keep_rows_was_set() -> anyhow::Result<()> {
+    let acme = with_margin("once", "", "balance = '90d'").await?;
+    acme.edit(DESTINATIONS, "'1 day'", "'30 days'");
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    pass_lookback(&acme, "45 days").await?;
+    let _host = edited(&acme, host, "balance =", "keep_rows = '40d'\nbalance =").await?;
+    acme.delivered("b").await?;
+    acme.run("waybill purge --admin-url $DB").says(0, &["history of 2 rows"]);
+    acme.run("waybill partner balance acme").says(4, &["possibly already sent"]);
+    acme.run("waybill partner balance acme --send --reason late").says(0, &["NothingToDecide"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn naming_a_currency_changes_no_amount_and_a_purge_settles_no_changed_one() -> anyhow::Result<()> {
+    let acme = with_margin("once", "amount = 'amount'", "balance = '90d'\nkeep_rows = '40d'").await?;
+    acme.edit(DESTINATIONS, "AND amount > 0", "OR true");
+    acme.edit(DESTINATIONS, "id, amount", "id, amount, at");
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    let _host = edited(&acme, host, "row_key =", "currency = 'EUR'\nrow_key =").await?;
+    sql(&acme, "UPDATE source.payments SET at = now()");
+    let needs_person = || acme.ok("waybill partner balance acme --json").json()["has_keys_in_doubt"] == true;
+    assert!(!needs_person());
+    set_amount(&acme, 1, 99);
+    assert!(needs_person());
+    pass_lookback(&acme, "45 days").await?;
+    acme.run("waybill purge --admin-url $DB").says(0, &["2 older keys"]);
+    assert!(needs_person());
     Ok(())
 }
 
@@ -122,7 +178,7 @@ async fn prb_02_a_sent_row_needs_a_person_only_for_a_new_amount_or_a_reused_key(
     acme.delivered("b").await?;
     sql(&acme, "DELETE FROM source.payments WHERE id = 3");
     add(&acme, 3);
-    needs_person("key 3 was created after");
+    needs_person("key 3 has a later creation time");
     acme.ok("waybill row resend acme 3 --reason 'a new payment'");
     assert_eq!(next_file(&acme, "c").await?, [3]);
     acme.until("waybill status", GREEN).await.map(drop)

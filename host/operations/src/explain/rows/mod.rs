@@ -94,6 +94,10 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
                 .to_owned(),
         );
     }
+    // Another note says that the withdrawn rows can still be sent.
+    if record.has_settled_rows() && record.rows.as_ref().is_some_and(|rows| rows.owed.withdrawn > 0) {
+        return None;
+    }
     if let Some(later) = later_delivery(record) {
         return Some(format!(
             "None of its rows are still owed. See the later delivery {}.",

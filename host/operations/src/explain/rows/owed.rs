@@ -108,7 +108,7 @@ pub fn owed_by_delivery(owed: &OwedByDelivery) -> Vec<String> {
             counted(owed.dropped, "row")
         )
     });
-    row_words::owed(&owed.counts).into_iter().chain(dropped).collect()
+    row_words::owed(&owed.counts).into_iter().chain(dropped).chain(row_words::withdrawn(owed.withdrawn)).collect()
 }
 
 pub(super) fn notes(rows: &RowsOfJob) -> Vec<String> {

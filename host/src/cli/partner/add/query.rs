@@ -26,7 +26,7 @@ use crate::cli::arguments::UsageError;
 pub(super) const ADDRESS_FILE: &str = "database-url";
 pub(super) const NOT_WRITTEN: &str = "\nNo bundle was written.";
 const KEY_QUESTION: &str = "Which columns identify a row? (such as id, or order_id, line)";
-const DESCRIBE_WITHIN: Duration = Duration::from_secs(20);
+pub(super) const DESCRIBE_WITHIN: Duration = Duration::from_secs(20);
 /// This is half of the size that `destinations.toml` may have.
 const LONGEST_QUERY_BYTES: u64 = 512 << 10;
 
