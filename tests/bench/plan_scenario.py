@@ -283,7 +283,9 @@ def pieces(partner: Partner) -> Iterator[str]:
 
 
 def incomplete_sets(partner: Partner) -> Iterator[str]:
-    yield "a set stops before its manifest"
+    yield "the second set stops before its manifest"
+    partner.add()
+    partner.export(partner.size)
     keys = partner.add()
     partner.occupy_next_name("-manifest")
     first = partner.export(partner.size, "Failed")
