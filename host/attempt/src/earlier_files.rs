@@ -18,8 +18,7 @@ pub(super) async fn check(context: &AttemptContext, record: &dyn AttemptRecord) 
     if manifest.api().is_some() || !context.destination.version().rows.withholds() {
         return Ok(());
     }
-    let patterns: Vec<_> =
-        manifest.final_patterns(context.destination.zips()).iter().filter_map(recognizable).collect();
+    let patterns: Vec<_> = manifest.data_patterns(context.destination.zips()).iter().filter_map(recognizable).collect();
     if patterns.is_empty() || !record.has_new_ledger().await? {
         return Ok(());
     }

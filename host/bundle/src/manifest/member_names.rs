@@ -10,7 +10,7 @@ use waybill_rules::job::names::{NamePattern, Parts, check_name, fold_name};
 use waybill_rules::job::portable_name;
 
 use super::component_file::ComponentFile;
-use super::component_file::member::{MOST_FILES, Member};
+use super::component_file::member::{MOST_FILES, Member, MemberContent};
 use super::component_file::split::Split;
 use super::{FILE, Manifest};
 use crate::document::{Document, DocumentError};
@@ -45,10 +45,20 @@ impl Manifest {
 
     /// The patterns of the final names: one for each member, or `names.final` for a single file or an archive.
     pub fn final_patterns(&self, is_archive: bool) -> Vec<NamePattern> {
+        self.patterns_of(is_archive, |_| true)
+    }
+
+    /// The same without a set's manifests and triggers, which many senders name alike.
+    pub fn data_patterns(&self, is_archive: bool) -> Vec<NamePattern> {
+        self.patterns_of(is_archive, |member| matches!(member.content, MemberContent::Data(_)))
+    }
+
+    fn patterns_of(&self, is_archive: bool, is_wanted: fn(&Member) -> bool) -> Vec<NamePattern> {
         if is_archive || self.members().is_empty() {
             return vec![self.names.final_name.clone()];
         }
-        self.members().iter().filter_map(|member| NamePattern::parse(&member.name.with_stars()).ok()).collect()
+        let members = self.members().iter().filter(|member| is_wanted(member));
+        members.filter_map(|member| NamePattern::parse(&member.name.with_stars()).ok()).collect()
     }
 
     /// Checks the names that a destination with these settings gets. The error is a sentence without a place.
