@@ -18,6 +18,8 @@ from .line import unreliable
 # The name of each bundle, and whether it has a ledger.
 BUNDLES = {"invoices": False, "credits": False, "customers": True, "products": True}
 RECENT_DELIVERIES = 3
+# After a lost connection, one job probes the server. The others may wait for its lease and then for their next wake-up.
+SECONDS_FOR_A_PROBE = 60 + 15
 
 
 class InterruptedLife:
@@ -84,7 +86,7 @@ class InterruptedLife:
         return has_acted
 
     def compare(self) -> None:
-        deadline = time.monotonic() + SECONDS_TO_NOTICE
+        deadline = time.monotonic() + SECONDS_FOR_A_PROBE + SECONDS_TO_NOTICE
         while True:
             self.waybill.wait_until_idle()
             for importer in self.importers:
