@@ -25,6 +25,57 @@ REVOKE ALL ON FUNCTION number_was_freed FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION number_was_freed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+CREATE OR REPLACE FUNCTION replace_parts(second answers) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    old_parts bigint[] := ARRAY(SELECT id FROM answer_parts WHERE answer_id = second.rereads);
+    written_off bigint[];
+    last_number integer;
+BEGIN
+    -- A write-off covers the parts from before it.
+    -- Their refusals stay, so that no later reading makes those rows due again.
+    written_off := ARRAY(
+        SELECT id
+        FROM answer_parts
+        WHERE id = ANY (old_parts)
+          AND refusals > 0
+          AND coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id)) <= refusals_given_up_at(job_id)
+    );
+    -- Refusals that are only read again raise no problem. They keep their time, so that a write-off still covers them.
+    -- record_differences has reset the count of each job that has a new refusal.
+    UPDATE answer_parts AS part
+    SET refused_at = (
+        SELECT max(coalesce(earlier.refused_at, (SELECT read_at FROM answers WHERE id = second.rereads)))
+        FROM answer_parts AS earlier
+        WHERE earlier.job_id = part.job_id
+          AND earlier.answer_id = second.rereads
+          AND earlier.id <> ALL (written_off)
+          AND earlier.refusals > 0
+    )
+    WHERE part.answer_id = second.id
+      AND part.refusals > 0
+      AND (SELECT known.refusals FROM job_answers AS known WHERE known.job_id = part.job_id) > 0;
+    UPDATE answer_rows AS said SET row_key = (SELECT max(row_key) FROM findings_about(said.row_digest))
+    WHERE part_id = ANY (ARRAY(SELECT id FROM answer_parts WHERE answer_id = second.id)) AND row_key = '{}';
+    DELETE FROM answer_notices WHERE part_id = ANY (old_parts);
+    DELETE FROM answer_rows
+    WHERE part_id = ANY (old_parts) AND NOT (part_id = ANY (written_off) AND result = 'refused');
+    DELETE FROM answer_parts AS part
+    WHERE id = ANY (old_parts) AND NOT EXISTS (SELECT FROM answer_rows WHERE part_id = part.id OFFSET 0);
+    UPDATE answer_parts AS part
+    SET grouped_by = 'written off ' || id, file_result = 'received', file_code = NULL, file_reason = NULL,
+        counted_rows = NULL, counted_accepted = NULL, counted_pending = NULL, counted_refused = NULL,
+        (named_rows, refusals) = (SELECT count(*), count(*) FROM answer_rows WHERE part_id = part.id)
+    WHERE id = ANY (written_off);
+    last_number := (SELECT coalesce(max(number), 0) FROM answer_parts WHERE answer_id = second.rereads);
+    UPDATE answer_parts SET answer_id = second.rereads, number = number + last_number WHERE answer_id = second.id;
+    UPDATE answers
+    SET rules = second.rules, reader = second.reader, reader_digest = second.reader_digest, notices = NULL,
+        text_upload_id = second.text_upload_id
+    WHERE id = second.rereads;
+END $$;
+COMMENT ON FUNCTION replace_parts IS 'Gives an answer the parts of its second reading.';
+REVOKE ALL ON FUNCTION replace_parts FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION best_fits(answer answers, jobs uuid[]) RETURNS uuid[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
     period_began timestamptz := answer.listed_at - make_interval(secs => (answer.rules ->> 'period_seconds')::float8);

@@ -235,6 +235,20 @@ BEGIN
           AND refusals > 0
           AND coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id)) <= refusals_given_up_at(job_id)
     );
+    -- Refusals that are only read again raise no problem. They keep their time, so that a write-off still covers them.
+    -- record_differences has reset the count of each job that has a new refusal.
+    UPDATE answer_parts AS part
+    SET refused_at = (
+        SELECT max(coalesce(earlier.refused_at, (SELECT read_at FROM answers WHERE id = second.rereads)))
+        FROM answer_parts AS earlier
+        WHERE earlier.job_id = part.job_id
+          AND earlier.answer_id = second.rereads
+          AND earlier.id <> ALL (written_off)
+          AND earlier.refusals > 0
+    )
+    WHERE part.answer_id = second.id
+      AND part.refusals > 0
+      AND (SELECT known.refusals FROM job_answers AS known WHERE known.job_id = part.job_id) > 0;
     UPDATE answer_rows AS said SET row_key = (SELECT max(row_key) FROM findings_about(said.row_digest))
     WHERE part_id = ANY (ARRAY(SELECT id FROM answer_parts WHERE answer_id = second.id)) AND row_key = '{}';
     DELETE FROM answer_notices WHERE part_id = ANY (old_parts);

@@ -55,3 +55,21 @@ async fn a_file_that_was_misread_as_refused_is_not_sent_again() -> anyhow::Resul
     assert_eq!((ids(&acme, "b"), state(&acme, "a").as_str()), (vec![3], "delivered"));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_row_that_is_written_off_after_a_second_reading_is_not_sent_with_a_later_refusal() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    read_answers(&acme, "builtin = 'csv'\nname = 'out/*'\nrefused = ['N']", BY_FILE)?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    answer(&acme, "1", "file,row,result,reason\na,1,N,\n").await?;
+    acme.until("waybill status", "refused 1 row").await?;
+    revise(&acme, "refused = ['N']", "refused = ['N', 'X']").await?;
+    acme.ok("waybill job give-up a --rows written-off --reason 'paid by hand'");
+
+    answer(&acme, "2", "file,row,result,reason\na,2,N,\n").await?;
+    acme.ok("waybill job retry a --reason corrected");
+    acme.delivered("again").await?;
+    assert_eq!(ids(&acme, "again"), [2]);
+    Ok(())
+}
