@@ -156,7 +156,7 @@ async fn plg_01_each_query_is_prepared_by_its_database_and_none_is_run() -> anyh
             "query away and of query unset",
             "127.0.0.1:1/none",
             "CONTRADICTS  query money: ",
-            "to text",
+            "::numeric",
             "agrees       query rows",
             "does not contradict",
         ],

@@ -273,6 +273,6 @@ async fn each_example_names_what_it_needs_and_delivers_with_the_senders_own_deta
         .says(0, &[r#"B "&" {{ B }}"#, "9876543210", "0000001250"])
         .omits(&["ALDER", "091000019"]);
     installation.run("cat edi/*.edi").says(0, &["GS*IB*HARBOR*ALDER*", "LIN*1*SK*A-1~", "SE*6*0001~"]);
-    installation.run("waybill partner run us --wait").says(4, &["The export is empty"]);
+    installation.run("waybill partner run us --wait").says(0, &["The export is empty"]);
     Ok(())
 }

@@ -316,9 +316,10 @@ async fn values_and_amounts_of_pieces_reach_only_a_downloader_and_a_purge_keeps_
     acme.until(&format!("waybill purge --admin-url $DB; psql $DB -Atc \"{left}\""), "left|0").await?;
     has_no_content(&acme.ok("pg_dump --data-only --exclude-schema source $DB").stdout);
     acme.server.collect("/order-CANARYC.csv");
-    sql(&acme, "DELETE FROM source.pay WHERE id <> 'CANARYC'");
+    // This is a new key, but many servers would take its file for the earlier one.
+    sql(&acme, "INSERT INTO source.pay VALUES ('CANARYc', 1)");
     acme.run(&format!("{RUN} wed")).says(4, &["0 of 1 delivered, 1 failed"]);
-    assert_eq!(acme.server.appearances("/order-CANARYC.csv").len(), 1);
+    assert_eq!(["/order-CANARYC.csv", "/order-CANARYc.csv"].map(|name| acme.server.appearances(name).len()), [1, 0]);
     acme.host.logs("order-***.csv").await?;
     has_no_content(&acme.host.log());
     Ok(())
