@@ -51,6 +51,7 @@ EXEMPT = {
         end_report has_unknown_age replace_unreadable_answer retire_incomplete_answer""",
     "They mask the names of some jobs, and read no rows.": "piece_masks without_value",
     "It looks one row up by its key.": "holder_of_row",
+    "It reads the last entry of an index.": "rows_changed_at",
     "It lists the rows of a wholly refused file once.": "record_differences",
     "They are about jobs and batches, and not their rows.": """abandon_skip claim_balance guard_partly_accepted
         note_dropped_rows note_earlier_files note_latest_creation has_new_ledger reach_back_to""",
