@@ -101,6 +101,8 @@ def give_up(importer: Importer, job: str) -> None:
     """The operator asks the partner what they do with the files of an incomplete set, if the plan names any."""
     path, key = f"/v1/jobs/{job}/actions/give-up", importer.get(f"/v1/jobs/{job}")["delivery_key"].split("/")[0]
     terms = {"rows": "owed"} if importer.has_ledger else {}
+    # A complete set is given up only to decide about rows that it has left out.
+    is_complete = state_of(importer, key) == "delivered"
     named = importer.post(path, **terms, dry_run=True)["plan"].get("delivered_files", [])
     if importer.has_ledger and importer.awaits_manifest and named:
         terms["rows"] = "all_owed"
@@ -108,7 +110,7 @@ def give_up(importer: Importer, job: str) -> None:
     importer.closed.add(key)
     importer.work()
     arrived = [file.name for file in importer.files() if file.name.rpartition("-")[0] == key]
-    if named != arrived:
+    if named != arrived and not (is_complete and f"{key}-manifest.csv" in arrived):
         raise Broken(f"advice: {importer.folder.name} has {arrived} of {key}, and the plan names {named}")
     # Without a ledger, nothing can send the rest of a set that may have begun to arrive, so the operator hands it over.
     is_partial = not importer.has_ledger and state_of(importer, key) == "partial"
