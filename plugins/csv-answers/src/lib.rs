@@ -100,6 +100,16 @@ fn each_line(
             }
             continue;
         }
+        if options.other_records.iter().any(|other| record.fields.first().is_some_and(|first| first.is(other))) {
+            // A single field may be the beginning of a line of the table.
+            if !record.has_line_break && (options.ends_with_line_break || record.fields.len() == 1) {
+                let line = record.line;
+                return Err(
+                    format!("the file seems to be cut off in line {line}: ask the partner for all of it").into()
+                );
+            }
+            continue;
+        }
         match &mut table {
             Some(table) => take(table, &record)?,
             None if options.header => table = Some(Table::new(options, &record)?),

@@ -12,6 +12,7 @@
 //! | `delimiter` | one ASCII character, or `tab` | the most frequent of comma, semicolon, tab and vertical bar in the first line |
 //! | `quotes` | `yes` or `no`: a quotation mark at the start of a field begins a quoted field | `yes`, unless the field would then contain whole lines of the table |
 //! | `skip_lines` | the number of lines before the table, without blank ones | `0` |
+//! | `other_records` | the first fields of lines to ignore, separated by commas | none |
 //! | `trailer` | the first fields of the lines after the table, separated by commas. The last one must end the file | none |
 //! | `total_count`, `accepted_count`, `refused_count` | the text before the partner's count, in a skipped line or a trailer. `T:3` is the third field of the trailer `T` | none |
 //! | `ends_with_line_break` | `yes` or `no`: a file whose last line has no line break counts as truncated | `yes` for a list of refused rows without a trailer, otherwise `no` |
@@ -26,6 +27,7 @@ pub struct Options {
     pub line_column: Option<String>,
     pub by_position: bool,
     pub trailers: Vec<String>,
+    pub other_records: Vec<String>,
     pub result_column: Option<String>,
     pub reason_columns: Vec<String>,
     pub delivery_column: Option<String>,
@@ -46,6 +48,7 @@ impl Options {
             "delimiter",
             "line_column",
             "trailer",
+            "other_records",
         ];
         let mut all = Vec::from(texts.map(Declaration::text));
         all.extend(COUNTS.map(|(setting, _)| Declaration::text(setting)));
@@ -68,8 +71,10 @@ impl Options {
             }
         };
         let result_column = columns("result_column", &[])?.pop();
-        let trailers = settings.setting_or("trailer", "").split(',').map(str::trim).filter(|name| !name.is_empty());
-        let trailers: Vec<_> = trailers.map(str::to_owned).collect();
+        let [trailers, other_records] = ["trailer", "other_records"].map(|setting| {
+            let types = settings.setting_or(setting, "").split(',').map(str::trim).filter(|name| !name.is_empty());
+            types.map(str::to_owned).collect::<Vec<_>>()
+        });
         // In a list of refused rows, a key that is cut off would refuse another row.
         let ends_with_line_break =
             settings.yes_or_no("ends_with_line_break", result_column.is_none() && trailers.is_empty())?;
@@ -78,6 +83,7 @@ impl Options {
             line_column: columns("line_column", &[])?.pop(),
             by_position: settings.yes_or_no("by_position", false)?,
             trailers,
+            other_records,
             result_column,
             reason_columns: columns("reason_columns", &[',', '\n'])?,
             delivery_column: columns("delivery_column", &[])?.pop(),

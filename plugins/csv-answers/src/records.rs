@@ -28,7 +28,7 @@ pub struct Records<'a> {
     answer: &'a mut Answer,
     parser: Reader,
     delimiter: u8,
-    /// The number of fields in the first record.
+    /// A line with this many fields looks like a record. It is the first record's number, unless there are several types.
     width: Option<usize>,
     quotes: Option<bool>,
     /// Where the parser puts its own copy of a field, which nothing reads.
@@ -44,7 +44,8 @@ impl<'a> Records<'a> {
         };
         let mut parser = ReaderBuilder::new().delimiter(delimiter).quoting(options.quotes != Some(false)).build();
         parser.set_line(answer.line_number() + 1);
-        Ok(Self { answer, parser, delimiter, quotes: options.quotes, width: None, unused: vec![0; 4096] })
+        let width = (!options.other_records.is_empty()).then_some(1);
+        Ok(Self { answer, parser, delimiter, quotes: options.quotes, width, unused: vec![0; 4096] })
     }
 
     /// The next record that has more than blanks and separators.

@@ -127,3 +127,26 @@ fn a_summary_needs_no_table_if_its_counts_leave_no_refusal() {
         "row 1: error refused | counts 3 | counts 2 accepted"
     );
 }
+
+#[test]
+fn other_records_are_ignored_unless_they_could_hide_a_result() {
+    let typed = &[("header", "no"), ("result_column", "3"), ("other_records", "HEAD, NOTE")][..];
+    let keyed = [typed, &[("row_columns", "2")]].concat();
+    let file = "HEAD,today\nROW,1,ok\nNOTE,1,error,more\nNOTES,2,error\nNOTE,2";
+    assert_eq!(read(file, &keyed), "row 1: ok accepted | row 2: error refused");
+    assert_eq!(
+        read(file, &[typed, &[("by_position", "yes")]].concat()),
+        "position 1 of 2: ok accepted | position 2 of 2: error refused"
+    );
+    assert_eq!(read(",NOTE,error\n", &keyed), "row NOTE: error refused");
+    for (file, more, expected) in [
+        ("ROW,1,ok\nNOTE", None, "cut off in line 2"),
+        ("ROW,1,ok\nNOTE,1", Some(("ends_with_line_break", "yes")), "cut off in line 2"),
+        ("ROW,1,ok\nEND\nNOTE,1\n", Some(("trailer", "END")), "line 3 follows a trailer"),
+        ("ROW,1,ok\nNOTE,\"Big\nROW,2,error,24\"\n", None, "a quote in line 2 joins lines"),
+        ("HEAD,today\n", None, "the file has no table"),
+    ] {
+        let found = read(file, &[keyed.as_slice(), more.as_slice()].concat());
+        assert!(found.starts_with("fails") && found.contains(expected), "{file:?}: {found}");
+    }
+}

@@ -22,7 +22,11 @@ pub(super) fn derive(
 ) -> Result<NamePattern, DocumentError> {
     if members_are_files(members, options) {
         let patterns = members.iter().map(|member| member.name.with_stars());
-        let pattern = patterns.reduce(|one, other| covering(&one, &other)).unwrap_or_default();
+        let pattern = if depths_differ(members) {
+            below_shared_folder(&patterns.collect::<Vec<_>>())
+        } else {
+            patterns.reduce(|one, other| covering(&one, &other)).unwrap_or_default()
+        };
         return parse(pattern).map_err(|what| document.fault(&["member", "0", "name"], what));
     }
     if destination.builtin().is_none() {
@@ -41,6 +45,25 @@ fn members_are_files(members: &[Member], options: &BTreeMap<String, String>) -> 
     !members.is_empty() && !asks_for_zip(options.iter())
 }
 
+/// True if no one pattern can match the names of all files, because a `*` does not cross folders.
+pub(super) fn needs_several_patterns(members: &[Member], options: &BTreeMap<String, String>) -> bool {
+    members_are_files(members, options) && depths_differ(members)
+}
+
+fn depths_differ(members: &[Member]) -> bool {
+    let mut depths = members.iter().map(|member| member.name.with_stars().matches('/').count());
+    depths.next().is_some_and(|first| depths.any(|depth| depth != first))
+}
+
+/// Stands in for patterns of different depth. It begins with the folder that they share, which identifies the receiver.
+/// It always has a `*` for a folder, so that nothing lists one folder and concludes that it has seen all files.
+fn below_shared_folder(patterns: &[String]) -> String {
+    let first = patterns.first().map_or("", String::as_str);
+    let mut folders = first.rmatch_indices('/').filter_map(|(at, _)| first.get(..=at));
+    let shared = folders.find(|folder| patterns.iter().all(|pattern| pattern.starts_with(folder)));
+    format!("{}*/*", shared.unwrap_or_default())
+}
+
 /// Keeps the folders that two patterns share, and has a `*` for the rest.
 fn covering(one: &str, other: &str) -> String {
     let parts = one.split('/').zip(other.split('/'));
@@ -55,6 +78,12 @@ fn parse(mut pattern: String) -> Result<NamePattern, String> {
 }
 
 impl Manifest {
+    /// The pattern that the names of this member's files must match, unless they are packed into an archive.
+    pub fn pattern_of(&self, member: &Member) -> NamePattern {
+        let own = self.has_pattern_per_member.then(|| parse(member.name.with_stars()));
+        own.and_then(Result::ok).unwrap_or_else(|| self.names.final_name.clone())
+    }
+
     /// Compares a destination's setting `name` with the pattern. It fails if no job's name can match, and returns a
     /// warning if that depends on the job.
     #[doc(hidden)]
@@ -135,6 +164,24 @@ mod tests {
             (&format!("{members}options = {{ compress = 'zip', name = '{{key}}.zip' }}"), "{key}.zip"),
         ] {
             assert_eq!(manifest(text).names.final_name.to_string(), pattern);
+        }
+    }
+
+    #[test]
+    fn members_in_folders_of_different_depth_each_have_their_own_pattern() {
+        for (data, list, own, stored) in [
+            ("data/input/A/{date}{serial}.csv", "data/manifest/{key}", "data/input/A/*.csv", "data/*/*"),
+            ("in/{key}.csv", "in/lists/{key}", "in/{key}.csv", "in/*/*"),
+            ("{date:%Y/%m}/{key}", "{key}.list", "*/*/{key}", "*/*"),
+        ] {
+            let members = format!("member = [{{ name = '{data}', query = 'a' }}, {{ name = '{list}', list = {{}} }}]");
+            let set = manifest(&members);
+            let patterns: Vec<_> = set.members().iter().map(|member| set.pattern_of(member).to_string()).collect();
+            assert_eq!(patterns, [own, list]);
+            assert_eq!(set.names.final_name.to_string(), stored);
+
+            let written = Manifest::parse(&format!("partner = 'a'\nnames.final = '{own}'\n{members}"));
+            assert!(written.unwrap_err().to_string().contains("remove `final`"), "{data}");
         }
     }
 

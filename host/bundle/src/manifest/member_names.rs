@@ -130,7 +130,7 @@ impl Manifest {
     }
 
     fn check_member_name(&self, member: &Member, is_archive: bool) -> Result<(), String> {
-        let (written, pattern) = (member.name.as_str(), &self.names.final_name);
+        let (written, pattern) = (member.name.as_str(), self.pattern_of(member));
         let sample = member.name.sample(KEY, &[("part", "1".to_owned())])?;
         check_name(&sample).map_err(|error| error.to_string())?;
         if sample.contains(['*', '{', '}']) {
@@ -144,7 +144,7 @@ impl Manifest {
         }
         if !pattern.matches(&sample, Parts { key: KEY, ..Parts::default() }) {
             return Err(format!(
-                "the member's name {written:?} does not match `final` under [names], {:?}; change one of them. `*` matches every name without a folder, and `in/*` every name in the folder `in`",
+                "the member's name {written:?} does not match `final` under [names], {:?}; change one of them, or remove `final` to allow the names of all members. A `*` does not match across folders",
                 pattern.to_string()
             ));
         }

@@ -59,6 +59,9 @@ pub struct Manifest {
     pub sha256: Sha256,
     #[serde(skip)]
     members: Vec<member::Member>,
+    /// The members' own names are the allowed patterns, and `names.final` shows only the folder that they share.
+    #[serde(skip)]
+    has_pattern_per_member: bool,
     #[serde(skip)]
     answers: Vec<AnswerTerms>,
     #[serde(skip)]
@@ -87,7 +90,7 @@ impl Serialize for Manifest {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct NamePatterns {
-    /// What every final name matches.
+    /// What every final name matches. A set in folders of different depth has a pattern for each member instead.
     #[serde(rename = "final")]
     pub final_name: NamePattern,
     /// The name under which a file is sent before it is published.
@@ -182,6 +185,8 @@ impl Manifest {
         }
         let destination = written.destination.check(World::Destination, &["destination"], &document)?;
         let answers = written.answers.check(&document)?;
+        let has_pattern_per_member =
+            written.names.final_name.is_none() && final_name::needs_several_patterns(&members, &written.options);
         let names = NamePatterns {
             final_name: match written.names.final_name {
                 Some(pattern) => pattern,
@@ -196,6 +201,7 @@ impl Manifest {
             part: written.part,
             builder,
             members,
+            has_pattern_per_member,
             answers,
             api: written.api.map(Box::new),
             reads_all,

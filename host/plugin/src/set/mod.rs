@@ -159,7 +159,7 @@ impl<'a> SetBuild<'a> {
         // An error must not quote the value of a piece.
         let (name, shown) = (fill(self.value.as_deref().unwrap_or_default())?, fill("***")?);
         check_name(&name).map_err(|error| invalid(error.to_string().replace(&name, &shown)))?;
-        let pattern = &self.bundle.manifest.names.final_name;
+        let pattern = self.bundle.manifest.pattern_of(member);
         if !self.is_archive && !pattern.matches(&name, Parts { key: &self.values.key, ..Parts::default() }) {
             return Err(invalid(format!("the name {shown} does not match names.final of partner.toml, {pattern}")));
         }

@@ -78,6 +78,10 @@ pub(super) struct OAuthClient {
 pub(super) struct TokenTerms {
     pub fields: BTreeMap<String, String>,
     pub headers: BTreeMap<String, String>,
+    /// The headers whose values are secrets. Only the issuer gets them.
+    pub secret_headers: BTreeMap<String, SecretRef>,
+    /// The fields are sent as a JSON object, and not as a form.
+    pub is_json: bool,
     /// Without it, the token is a bearer token.
     pub token_header: Option<String>,
 }

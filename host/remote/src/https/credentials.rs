@@ -63,6 +63,8 @@ pub(super) struct Issuer {
     terms: TokenTerms,
     secret: Option<String>,
     secret_fields: BTreeMap<String, String>,
+    /// The secrets of `oauth_headers`.
+    secret_headers: Header,
     signer: Signer,
     /// It is empty if the account has no second token.
     second: Header,
@@ -184,6 +186,26 @@ fn in_form(text: &str) -> String {
     form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
+/// The text as it stands between the quotes of a JSON string.
+fn in_json(text: &str) -> String {
+    let quoted = Value::from(text).to_string();
+    quoted.get(1..quoted.len() - 1).unwrap_or(text).to_owned()
+}
+
+/// The body of a request for a token. `signed` has the fields that the plugin adds, encoded as a form.
+fn json_object(fields: &[(&str, &str)], signed: &str) -> Result<String, NoReply> {
+    let mut object: serde_json::Map<String, Value> =
+        fields.iter().map(|&(name, value)| (name.to_owned(), Value::from(value))).collect();
+    for (name, value) in form_urlencoded::parse(signed.as_bytes()) {
+        if object.insert(name.to_string(), Value::from(value)).is_some() {
+            return Err(NoReply::Misconfigured(format!(
+                "the plugin sets {name:?}, although the request for a token has it already; remove it from destinations.toml"
+            )));
+        }
+    }
+    Ok(Value::Object(object).to_string())
+}
+
 impl Issuer {
     fn new(
         account: &ApiAccount,
@@ -195,8 +217,12 @@ impl Issuer {
         let secret = settings.secret.as_ref().map(SecretRef::read).transpose()?;
         let secret_fields = settings.secret_fields.iter().map(|(name, place)| Ok((name.clone(), place.read()?)));
         let secret_fields = secret_fields.collect::<Result<BTreeMap<_, _>, ConnectError>>()?;
+        let mut secret_headers = Header::default();
+        for (name, place) in &terms.secret_headers {
+            secret_headers = secret_headers.and(&Header::token(Some(name), read_token(place)?));
+        }
         let signer = Signer::of(account, url)?;
-        let credentials = (id, &secret, &secret_fields, signer.identity());
+        let credentials = (id, &secret, &secret_fields, &secret_headers.fields, signer.identity());
         let identity = format!("{:?}", (url, scope, secret_in_body, &terms.fields, &terms.headers, credentials));
         Ok(Self {
             client: Client::new(account, url, "oauth_url", limits)?,
@@ -204,6 +230,7 @@ impl Issuer {
             terms: terms.clone(),
             secret,
             secret_fields,
+            secret_headers,
             signer,
             second,
             shares_origin: url.origin == account.url.origin,
@@ -243,11 +270,16 @@ impl Issuer {
     async fn ask(&self) -> Result<ApiReply, NoReply> {
         let mut call = self.request()?;
         // The plugin sees the headers, so the secret ones are added afterwards.
-        let signature = self.signer.sign_login(&mut call).await?;
+        let mut signature = self.signer.sign_login(&mut call).await?;
+        // A plugin that adds fields cannot have signed the body, so the body may still change.
+        if self.terms.is_json && !signature.form_fields.is_empty() {
+            let added = std::mem::take(&mut signature.form_fields);
+            call.body = vec![literal(json_object(&self.fields(), &added)?.into())];
+        }
         if self.shares_origin {
             self.second.add_to(&mut call)?;
         }
-        self.client_login().add_to(&mut call)?;
+        self.client_login().and(&self.secret_headers).add_to(&mut call)?;
         signature.add_to(&mut call)?;
         let at = &self.settings.url;
         let mut reply = self.client.send(call).await.map_err(|failure| match failure {
@@ -261,13 +293,23 @@ impl Issuer {
     }
 
     fn request(&self) -> Result<Call, NoReply> {
-        let OAuthClient { id, scope, secret_in_body, .. } = &self.settings;
         let mut call = Call::bare("POST", String::new()).map_err(|error| unusable(&error))?;
         let usual = [("Content-Type", "application/x-www-form-urlencoded"), ("Accept", "application/json")];
         let further = self.terms.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         for (name, value) in usual.into_iter().chain(further) {
             call.set_header(name, value).map_err(|error| unusable(&error))?;
         }
+        let body = if self.terms.is_json {
+            json_object(&self.fields(), "")?
+        } else {
+            form_urlencoded::Serializer::new(String::new()).extend_pairs(self.fields()).finish()
+        };
+        call.body.push(literal(body.into()));
+        Ok(call)
+    }
+
+    fn fields(&self) -> Vec<(&str, &str)> {
+        let OAuthClient { id, scope, secret_in_body, .. } = &self.settings;
         let grant = if self.secret_fields.contains_key(REFRESH_TOKEN) { REFRESH_TOKEN } else { "client_credentials" };
         let mut fields = vec![("grant_type", grant)];
         fields.extend(scope.as_deref().map(|scope| ("scope", scope)));
@@ -279,8 +321,7 @@ impl Issuer {
             fields.retain(|(ours, _)| ours != name);
             fields.push((name, value));
         }
-        call.body.push(literal(form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish().into()));
-        Ok(call)
+        fields
     }
 
     /// It is empty if the client has no secret, or sends it in the form.
@@ -292,8 +333,9 @@ impl Issuer {
     }
 
     fn quotes_secret(&self, text: &str) -> bool {
-        let of_form = self.secret.iter().chain(self.secret_fields.values()).flat_map(|one| [one.clone(), in_form(one)]);
-        let mut sent = of_form.chain(self.client_login().and(&self.second).secrets);
+        let of_body = self.secret.iter().chain(self.secret_fields.values());
+        let of_body = of_body.flat_map(|one| [one.clone(), in_form(one), in_json(one)]);
+        let mut sent = of_body.chain(self.client_login().and(&self.second).and(&self.secret_headers).secrets);
         sent.any(|secret| text.contains(&secret.trim().chars().take(QUOTED_CHARACTERS).collect::<String>()))
     }
 
@@ -307,7 +349,8 @@ impl Issuer {
             );
         }
         let client = id.as_ref().map_or_else(|| "our login".to_owned(), |id| format!("the client {id:?}"));
-        let fields = secret_fields.iter().map(|(name, place)| format!("`{name}` in {}", place.place()));
+        let named = secret_fields.iter().chain(&self.terms.secret_headers);
+        let fields = named.map(|(name, place)| format!("`{name}` in {}", place.place()));
         let secrets: Vec<_> = secret.iter().map(|secret| format!("the {secret}")).chain(fields).collect();
         let with = if secrets.is_empty() { "its key in `request_keys`".to_owned() } else { secrets.join(" and ") };
         format!(
@@ -351,4 +394,16 @@ impl Issuer {
 
 fn unusable(error: &RemoteError) -> NoReply {
     NoReply::Misconfigured(format!("the credentials cannot be sent: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plugin_adds_fields_to_a_json_login_and_replaces_none() {
+        let body = |signed| json_object(&[("scope", "a \"b\"")], signed).ok();
+        assert_eq!(body("assertion=x%2By").as_deref(), Some(r#"{"assertion":"x+y","scope":"a \"b\""}"#));
+        assert_eq!(body("scope=all"), None);
+    }
 }

@@ -49,7 +49,7 @@ pub(crate) struct WrittenApi {
     #[serde(default)]
     oauth_fields: BTreeMap<String, WrittenField>,
     #[serde(default)]
-    oauth_headers: BTreeMap<String, String>,
+    oauth_headers: BTreeMap<String, WrittenField>,
     second_token_header: Option<String>,
     second_token_file: Option<PathBuf>,
     second_token_env: Option<String>,
@@ -66,7 +66,7 @@ pub(crate) struct WrittenApi {
     proxy_password_env: Option<String>,
 }
 
-/// A value of `oauth_fields`.
+/// A value of `oauth_fields` or `oauth_headers`.
 #[derive(Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
 enum WrittenField {
@@ -93,7 +93,7 @@ impl Settings for WrittenApi {
                 "there are two ways to log in: keep one of a user, a token and OAuth; for a further secret header, set second_token_header and second_token_file",
             ));
         }
-        let (token_terms, second_token) = (self.token_terms()?, self.second_token(login.is_some(), bundle)?);
+        let (token_terms, second_token) = (self.token_terms(bundle)?, self.second_token(login.is_some(), bundle)?);
         let key = WrittenSecret::new(self.client_key_file.as_deref(), self.client_key_env.as_deref());
         let client_certificate = match (&self.client_certificate_file, key.key("client_key", bundle)?) {
             (None, None) => None,
@@ -159,7 +159,8 @@ impl WrittenApi {
         let is_complete = if secret.is_some() {
             self.oauth_client.is_some()
         } else {
-            !secret_fields.is_empty() || !self.request_keys.is_empty()
+            let has_secret_header = !secrets_in("oauth_headers", &self.oauth_headers, bundle)?.is_empty();
+            !secret_fields.is_empty() || has_secret_header || !self.request_keys.is_empty()
         };
         match &self.oauth_url {
             None if !has_options && secret.is_none() && self.oauth_client.is_none() => Ok(None),
@@ -173,54 +174,47 @@ impl WrittenApi {
             }))),
             _ => Err(SettingFault::new(
                 "url",
-                "OAuth needs `oauth_url` and a credential: `oauth_client` with oauth_secret_file or oauth_secret_env, a secret in `oauth_fields`, or `request_keys` for a JWT; add what is missing",
+                "OAuth needs `oauth_url` and a credential: `oauth_client` with oauth_secret_file or oauth_secret_env, a secret in `oauth_fields` or `oauth_headers`, or `request_keys` for a JWT; add what is missing",
             )),
         }
     }
 
     fn secret_fields(&self, bundle: &Path) -> Result<BTreeMap<String, SecretRef>, SettingFault> {
-        let wrong = |what: &str| Err(SettingFault::new("oauth_fields", what));
-        let mut secrets = BTreeMap::new();
-        for (name, value) in &self.oauth_fields {
-            let place = match value {
-                WrittenField::File { file } => SecretRef::PasswordFile(bundle.join(file)),
-                WrittenField::Variable { env } => SecretRef::PasswordEnv(env.clone()),
-                WrittenField::Text(_) if SECRET_FIELDS.contains(&name.as_str()) => {
-                    return wrong(&format!(
-                        r#"`{name}` would put a secret into this file; move it to a file of its own, and write {name} = {{ file = "PATH" }} (for `partner add`: --oauth-field-file)"#
-                    ));
-                }
-                WrittenField::Text(_) => continue,
-                WrittenField::Other(_) => {
-                    return wrong(
-                        r#"each value of `oauth_fields` must be a text, { file = "PATH" } or { env = "NAME" }"#,
-                    );
-                }
-            };
-            secrets.insert(name.clone(), place);
+        if let Some(name) = texts_in(&self.oauth_fields).keys().find(|name| SECRET_FIELDS.contains(&name.as_str())) {
+            let what = format!(
+                r#"`{name}` would put a secret into this file; move it to a file of its own, and write {name} = {{ file = "PATH" }} (for `partner add`: --oauth-field-file)"#
+            );
+            return Err(SettingFault::new("oauth_fields", what));
         }
-        Ok(secrets)
+        secrets_in("oauth_fields", &self.oauth_fields, bundle)
     }
 
-    fn token_terms(&self) -> Result<TokenTerms, SettingFault> {
+    fn token_terms(&self, bundle: &Path) -> Result<TokenTerms, SettingFault> {
+        const KEY: &str = "oauth_headers";
         self.token_header.iter().try_for_each(|name| check_header("token_header", name))?;
-        for (name, value) in &self.oauth_headers {
-            check_header("oauth_headers", name)?;
-            let what = if name.eq_ignore_ascii_case("authorization") {
-                "the host builds the Authorization header from `oauth_client` and its secret; remove it here"
-            } else if !value.is_ascii() || value.contains(char::is_control) {
+        let (headers, mut is_json) = (texts_in(&self.oauth_headers), false);
+        for name in self.oauth_headers.keys() {
+            let value = headers.get(name).map_or("", String::as_str);
+            let what = if !value.is_ascii() || value.contains(char::is_control) {
                 "each value of `oauth_headers` must be one line of ASCII"
-            } else {
+            } else if name.eq_ignore_ascii_case("authorization") {
+                "the host builds the Authorization header from `oauth_client` and its secret; remove it here"
+            } else if !name.eq_ignore_ascii_case("content-type") {
+                check_header(KEY, name)?;
                 continue;
+            } else if value.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json")) {
+                is_json = true;
+                continue;
+            } else {
+                "Content-Type in `oauth_headers` can only be application/json; remove it to send the fields as a form"
             };
-            return Err(SettingFault::new("oauth_headers", what));
+            return Err(SettingFault::new(KEY, what));
         }
-        let plain = self.oauth_fields.iter().filter_map(|(name, value)| {
-            if let WrittenField::Text(text) = value { Some((name.clone(), text.clone())) } else { None }
-        });
         Ok(TokenTerms {
-            fields: plain.collect(),
-            headers: self.oauth_headers.clone(),
+            fields: texts_in(&self.oauth_fields),
+            headers,
+            secret_headers: secrets_in(KEY, &self.oauth_headers, bundle)?,
+            is_json,
             token_header: self.token_header.clone(),
         })
     }
@@ -242,6 +236,37 @@ impl WrittenApi {
             _ => Err(incomplete("a second token", "`second_token_header`", "second_token")),
         }
     }
+}
+
+/// The values that are written in the table itself.
+fn texts_in(table: &BTreeMap<String, WrittenField>) -> BTreeMap<String, String> {
+    let texts = table.iter().filter_map(|(name, value)| {
+        if let WrittenField::Text(text) = value { Some((name.clone(), text.clone())) } else { None }
+    });
+    texts.collect()
+}
+
+/// The values that the table refers to.
+fn secrets_in(
+    key: &str,
+    table: &BTreeMap<String, WrittenField>,
+    bundle: &Path,
+) -> Result<BTreeMap<String, SecretRef>, SettingFault> {
+    let mut secrets = BTreeMap::new();
+    for (name, value) in table {
+        let place = match value {
+            WrittenField::File { file } => SecretRef::PasswordFile(bundle.join(file)),
+            WrittenField::Variable { env } => SecretRef::PasswordEnv(env.clone()),
+            WrittenField::Text(_) => continue,
+            WrittenField::Other(_) => {
+                let what =
+                    format!(r#"each value of `{key}` must be a text, {{ file = "PATH" }} or {{ env = "NAME" }}"#);
+                return Err(SettingFault::new(key, what));
+            }
+        };
+        secrets.insert(name.clone(), place);
+    }
+    Ok(secrets)
 }
 
 fn check_header(key: &str, name: &str) -> Result<(), SettingFault> {
@@ -271,6 +296,7 @@ impl Connector for ApiAccount {
         let user = self.login.as_ref().and_then(ApiLogin::user);
         let secret = self.login.iter().flat_map(ApiLogin::secrets).next();
         let secret = secret.or_else(|| self.signing.keys.values().map(|key| &key.secret).next());
+        let secret = secret.or_else(|| self.token_terms.secret_headers.values().next());
         let login = user.zip(secret).map(|(user, secret)| Login {
             user: user.to_owned(),
             secret: secret.clone(),
@@ -309,8 +335,9 @@ impl Connector for ApiAccount {
         let purpose = if has_password { AccountKeyPurpose::Password } else { AccountKeyPurpose::Token };
         let of_login = self.login.iter().flat_map(ApiLogin::secrets).map(|secret| (purpose, secret));
         let of_certificate = self.client_certificate.iter().map(|(_, key)| (AccountKeyPurpose::Login, key));
-        let second = self.second_token.iter().map(|(_, token)| (AccountKeyPurpose::Token, token));
-        let described = of_login.chain(second).chain(of_certificate).map(|(purpose, secret)| AccountKey {
+        let headers = self.second_token.iter().map(|(_, token)| token).chain(self.token_terms.secret_headers.values());
+        let of_headers = headers.map(|token| (AccountKeyPurpose::Token, token));
+        let described = of_login.chain(of_headers).chain(of_certificate).map(|(purpose, secret)| AccountKey {
             kept_in: Some(secret.place()),
             problem: secret.read().err().map(|error| error.to_string()),
             ..AccountKey::new(purpose)

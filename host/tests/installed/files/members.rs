@@ -90,6 +90,27 @@ INSERT INTO public.items VALUES (4, 'Jürg');";
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_files_of_a_set_are_in_folders_of_different_depth() -> anyhow::Result<()> {
+    const MEMBERS: &str = r#"
+[[member]]
+name = "data/input/people/{key}-{part}.csv"
+query = "rows"
+split = { rows = 1 }
+[[member]]
+name = "data/manifest/{key}.txt"
+list = { line = "{rows}" }
+"#;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.edit(MANIFEST, "[options]", "[options]\nmake_directories = 'yes'");
+    make_set(&acme, MEMBERS, &[])?;
+    let _host = acme.host().await?;
+    acme.becomes(&acme.create("a"), "Completed").await?;
+    assert_eq!(text(&acme, "data/input/people/a-2.csv")?, "id,name\r\n2,Jürg\r\n");
+    assert_eq!(text(&acme, "data/manifest/a.txt")?, "1\n1\n");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn parts_stay_within_their_bytes_and_a_set_within_its_limits() -> anyhow::Result<()> {
     const MEMBERS: &str = r#"
 [[member]]

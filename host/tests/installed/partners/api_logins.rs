@@ -50,6 +50,61 @@ async fn a_login_has_further_fields_and_two_secret_headers_that_no_record_shows(
     Ok(())
 }
 
+/// An identity server that takes JSON and a pre-shared key. A refusal quotes what was wrong.
+fn identity_server(request: &Request) -> Reply {
+    let refusal = |quoted: &str| Reply::new(401, json!({"error": "denied", "error_description": quoted}).to_string());
+    let key = request.header("Shared-Key").unwrap_or_default();
+    let body: serde_json::Value = serde_json::from_slice(&request.body).unwrap_or_default();
+    let expected = json!({"grant_type": "client_credentials", "client_id": "us", "client_secret": "a\"canary&1"});
+    if key != "canary-shared" {
+        refusal(key)
+    } else if body != expected || request.header("Content-Type") != Some("application/json") {
+        refusal(&String::from_utf8_lossy(&request.body))
+    } else {
+        Reply::new(200, r#"{"access_token": "canary-issued"}"#)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_login_is_sent_as_json_with_a_secret_header_that_only_the_issuer_gets() -> anyhow::Result<()> {
+    const DESTINATIONS: &str = "partners/tax/destinations.toml";
+    let acme = SftpPartner::new(&[]).await?;
+    let issuer = HttpServer::start(None, |request| std::future::ready(Some(identity_server(&request)))).await?;
+    let api = HttpServer::start(None, |request| {
+        let has_token = request.header("Authorization") == Some("Bearer canary-issued");
+        let status = if has_token && request.header("Shared-Key").is_none() { 201 } else { 401 };
+        std::future::ready(Some(Reply::new(status, "")))
+    })
+    .await?;
+    let set = |file: &str, secret: &str| acme.ok(&format!("umask 077; echo '{secret}' >{file}"));
+    set("client.secret", "a\"canary&2");
+    let options = format!(
+        "--to http://127.0.0.1:{}/imports --delivered 201 --oauth-url http://127.0.0.1:{}/token --oauth-client us \
+         --oauth-secret-file client.secret --oauth-secret-in-body --oauth-header Content-Type=application/json \
+         --oauth-header Shared-Key=unset",
+        api.port(),
+        issuer.port()
+    );
+    acme.add("tax", &options, &[]);
+    acme.edit(DESTINATIONS, "\"unset\"", "{ file = '../../shared.key' }");
+    let check = || acme.run("waybill partner check tax");
+    check().says(4, &["shared.key", "does not exist"]);
+    set("shared.key", "canary-wrong");
+    check().says(4, &["(denied)", "`Shared-Key` in"]).omits(&["canary"]);
+    set("shared.key", "canary-shared");
+    check().says(4, &["(denied)"]).omits(&["canary"]);
+    set("client.secret", "a\"canary&1");
+
+    let host = acme.serve(&["tax"]).await?;
+    acme.becomes(&acme.create_at("tax", "day"), "Completed").await?;
+    assert!(!host.log().contains("canary"), "{}", host.log());
+    host.stop();
+
+    acme.edit(DESTINATIONS, "application/json", "text/xml");
+    check().says(4, &["can only be application/json"]);
+    Ok(())
+}
+
 /// The refresh token says how it is treated. A refusal quotes it.
 fn refreshing(request: &Request) -> Reply {
     if request.target != "/token" {

@@ -154,6 +154,16 @@ fn each_sample_goes_to_its_reader_and_a_fault_names_its_table() -> anyhow::Resul
 }
 
 #[test]
+fn the_csv_reader_ignores_other_record_types() -> anyhow::Result<()> {
+    let bundle = with_a_built_in_reader()?;
+    bundle.write("partner.toml", &format!("{MANIFEST}other_records = 'NOTE'"))?;
+    bundle.write("tests/answers/typed", "type,id,result,why\nROW,1,ok,\nNOTE,1\nROW,2,no,\nNOTE,2,see,our,mail\n")?;
+    bundle.write("tests/answers/typed.findings", "row \"1\" is accepted (ok)\nrow \"2\" is refused (no)\n")?;
+    says(&bundle.test(&["--only", "answers/typed"])?, 0, &["passed, 1 case"]);
+    Ok(())
+}
+
+#[test]
 fn samples_are_unpacked_and_decoded_within_their_limit() -> anyhow::Result<()> {
     let bundle = with_a_built_in_reader()?;
     bundle.write("partner.toml", &MANIFEST.replace("period_", "unpack = 'gzip'\nmost_mib = 1\nperiod_"))?;
