@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use waybill_plugin::AnswerError;
 use waybill_rules::answers::MOST_WORD_BYTES;
+use waybill_rules::answers::identifiers::is_distinctive;
 use waybill_source::RowSecret;
 use waybill_spool::SpoolFile;
 use waybill_store::answers::reading;
@@ -14,9 +15,6 @@ use crate::visit::Visit;
 const BLOCK_BYTES: usize = 128 << 10;
 /// What stands between the values of XML, X12, EDIFACT, JSON and tables.
 const SEPARATORS: &str = "<>*~|,;:+'\"";
-/// Shorter words and numbers, such as codes, amounts and dates, would be ours by chance.
-const SHORTEST_WORD: usize = 4;
-const SHORTEST_NUMBER: usize = 9;
 
 /// Says why the file needs a person, if it does. With `only`, just those reports of an archive are searched.
 pub(crate) async fn why_it_matters(
@@ -74,9 +72,5 @@ fn words_in(text: &str) -> Vec<String> {
     // A key may have a separator of another format in it, so each format's own values are tried too.
     let values = [SEPARATORS, "<>", "\"", "'", "*~", ",", ";", "|"].into_iter().flat_map(between);
     let words = values.flat_map(|value| value.split([' ', '/']).chain([value.trim()]));
-    let is_telling = |word: &&str| {
-        let shortest = if word.bytes().all(|byte| byte.is_ascii_digit()) { SHORTEST_NUMBER } else { SHORTEST_WORD };
-        (shortest..=MOST_WORD_BYTES).contains(&word.len())
-    };
-    words.filter(is_telling).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
+    words.filter(|word| is_distinctive(word)).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
 }

@@ -113,9 +113,11 @@ pub const LOOKED_UP_COLUMNS: [&str; 3] = ["Key", "Status", "Delivery key"];
 pub fn looked_up_cells(row: &LookedUpRow) -> [String; 3] {
     let is_accepted =
         row.standing == RowStanding::Delivered && row.verdict == Some(waybill_rules::answers::AnswerResult::Accepted);
+    let status = if is_accepted { "accepted" } else { standing(row.standing) };
+    let doubt = row.unmatched_answer.map(|answer| format!(", but the answer {answer} awaits a decision"));
     [
         bounded(&row.key.join(", "), 200),
-        if is_accepted { "accepted" } else { standing(row.standing) }.to_owned(),
+        format!("{status}{}", doubt.unwrap_or_default()),
         row.delivery_key.clone().unwrap_or_default(),
     ]
 }

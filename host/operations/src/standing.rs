@@ -109,12 +109,25 @@ fn add(one: Standing, other: Standing) -> Standing {
         answer_with_differences: one.answer_with_differences.or(other.answer_with_differences),
         was_read_differently: one.was_read_differently || other.was_read_differently,
         has_unplaced_doubts: one.has_unplaced_doubts || other.has_unplaced_doubts,
+        unknown_rows: one.unknown_rows + other.unknown_rows,
+        unmatched_parts: one.unmatched_parts + other.unmatched_parts,
+        possible_returns: one.possible_returns + other.possible_returns,
+        unmatched_answer: one.unmatched_answer.or(other.unmatched_answer),
     }
 }
 
 fn summary(standing: &Standing) -> String {
     let words = summary_with_silence(standing).unwrap_or_else(|| summary_of_answers(standing));
-    if standing.notices == 0 { words } else { format!("{words}, with {}", counted(standing.notices, "notice")) }
+    let others = [
+        (standing.possible_returns, "possible return"),
+        (standing.unmatched_parts.saturating_sub(standing.possible_returns), "unmatched result"),
+        (standing.notices, "notice"),
+    ];
+    let others = others.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| counted(count, what));
+    match others.reduce(|all, next| format!("{all} and {next}")) {
+        Some(others) => format!("{words}, with {others}"),
+        None => words,
+    }
 }
 
 /// True if the answers leave no row to silence.
@@ -215,6 +228,7 @@ pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
     let silence = standing.silence.filter(|one| (has_rest && one.state == SilenceState::Open) || !is_decided(standing));
     remarks
         .extend(silence.map(|one| silence_in_words(one, if standing.refused_rows == 0 { "it" } else { "the rest" })));
+    remarks.extend(remark_on_unmatched(standing));
     remarks.extend(standing.answer_with_notices.map(|_| "A notice from the partner needs attention.".to_owned()));
     remarks.extend(
         standing
@@ -222,6 +236,12 @@ pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
             .map(|_| "An answer reads differently since the reader changed, and needs review.".to_owned()),
     );
     remarks
+}
+
+pub(crate) fn remark_on_unmatched(standing: &Standing) -> Option<String> {
+    let answer = standing.unmatched_answer?;
+    let what = if standing.possible_returns > 0 { "A possible return" } else { "A result that may be about this file" };
+    Some(format!("{what} awaits a decision in the answer {answer}, and does not count until it is matched."))
 }
 
 fn remarks_on_answers(standing: &Standing) -> Vec<String> {
@@ -247,6 +267,13 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
             counted(refused, "row"),
             grouped(released)
         )),
+    }
+    if standing.unknown_rows > 0 {
+        remarks.push(format!(
+            "The partner quoted {} that no row of the file has. If the template or the builder changes the row_key, \
+             make that change in the query instead.",
+            counted(standing.unknown_rows, "id")
+        ));
     }
     if standing.refused_groups > 0 && standing.result != Some(AnswerResult::Refused) {
         let groups = counted(standing.refused_groups, "group");
@@ -292,6 +319,11 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
 pub(crate) fn advice_on_notices(standing: &Standing) -> Option<String> {
     let answer = standing.answer_with_notices?;
     Some(format!("Read the notice in the answer {answer}, act on it, and dismiss that answer. Do not resend anything."))
+}
+
+pub(crate) fn advice_on_unmatched(standing: &Standing) -> Option<String> {
+    let answer = standing.unmatched_answer?;
+    Some(format!("Review the answer {answer}. Match it if it is about this job, and otherwise dismiss it."))
 }
 
 pub(crate) fn advice_on_differences(standing: &Standing) -> Option<String> {

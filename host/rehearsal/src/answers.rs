@@ -232,6 +232,7 @@ impl SampleRunner<'_> {
     /// amounts, so that their golden files stay valid.
     fn shows(&self, finding: &mut Finding) -> bool {
         match &finding.kind {
+            RecordKind::Entry(entry) if !entry.names_row() => false,
             RecordKind::Entry(entry) if self.terms.warning().is_some() => {
                 let is_return = matches!(entry.kind, EntryKind::Returned | EntryKind::Doubtful);
                 if entry.kind == EntryKind::Returned {

@@ -16,6 +16,9 @@ use super::backend::Backend;
 pub(super) struct NoticeList {
     answer: String,
     part: Option<u32>,
+    /// It also has the records that are no notices.
+    #[serde(skip)]
+    has_all: bool,
     #[serde(flatten)]
     page: Option<Page<AnswerNotice>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -24,10 +27,10 @@ pub(super) struct NoticeList {
 
 impl NoticeList {
     pub async fn read(backend: &Backend, tenant: &Tenant, by: &By, request: ListNotices) -> anyhow::Result<Self> {
-        let (answer, part) = (request.answer.clone(), request.part);
+        let (answer, part, has_all) = (request.answer.clone(), request.part, request.all);
         Ok(match Box::pin(backend.ask(tenant, Some(by), request)).await {
-            Ok(page) => Self { answer, part, page: Some(page), not_shown: None },
-            Err(error) => Self { answer, part, page: None, not_shown: Some(why_not_shown(error)?) },
+            Ok(page) => Self { answer, part, has_all, page: Some(page), not_shown: None },
+            Err(error) => Self { answer, part, has_all, page: None, not_shown: Some(why_not_shown(error)?) },
         })
     }
 
@@ -36,7 +39,7 @@ impl NoticeList {
     }
 
     pub fn in_words(&self) -> String {
-        let what = if self.part.is_some() { "notices" } else { "records to review" };
+        let what = if self.part.is_some() && !self.has_all { "notices" } else { "records to review" };
         let Some(Page { items, next, .. }) = &self.page else {
             return format!("The {what} are not shown, because {}.", self.not_shown.as_deref().unwrap_or_default());
         };
@@ -48,7 +51,7 @@ impl NoticeList {
         });
         let more = next.as_ref().map(|next| match self.part {
             None => format!("There are more. Add --cursor {next}"),
-            Some(_) => format!("There are more notices. `waybill answer show {}` lists them.", self.answer),
+            Some(_) => format!("There are more {what}. `waybill answer show {}` lists them.", self.answer),
         });
         lines.chain(more).fold(format!("The {what}:"), |lines, line| lines + "\n" + &line)
     }

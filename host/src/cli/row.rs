@@ -226,6 +226,7 @@ fn history(row: &FoundRow) -> String {
         text.extend(
             event.partner_reason.iter().map(|reason| format!("\n{:24}Their reason: {}", "", bounded(reason, 400))),
         );
+        text.extend(event.unmatched_in_words().map(|words| format!("\n{:24}{words}", "")));
     }
     text
 }

@@ -37,6 +37,8 @@ fn direction_and_family_decide_whose_return_it_can_be() {
         ("CRDT/RDDT/UPDD", "<RtrInf/>", "other", "other"),
         ("DBIT/ICDT/RRTN", "", "doubtful", "other"),
         ("//", "<RtrInf/>", "doubtful", "doubtful"),
+        ("CRDT/ICDT/ESCT", "<RvslInd>true</RvslInd>", "doubtful", "other"),
+        ("CRDT/ICDT/ESCT", "<RvslInd>true</RvslInd><RtrInf/>", "returned", "other"),
         ("DBIT/ICDT/ESCT", "", "", ""),
         ("CRDT/IDDT/ESDD", "", "", ""),
         ("CRDT/RCDT/ESCT", "", "other", ""),

@@ -77,8 +77,10 @@ impl Operation for FindRow {
         let shows_reasons = !self.without_reasons && context.has_role(AccessRole::Downloader);
         let mut seen = HashSet::new();
         for event in rows.iter_mut().flat_map(|row| &mut row.history) {
-            event.partner_reason.take_if(|_| !shows_reasons);
-            seen.extend(event.job.filter(|_| event.partner_reason.is_some()));
+            if !shows_reasons {
+                event.remove_content();
+            }
+            seen.extend(event.job.filter(|_| event.has_content()));
         }
         for job in seen {
             record_reading(context, job).await?;

@@ -175,7 +175,7 @@ pub(super) async fn of_destination(visit: &Visit<'_>, profile: &DestinationProfi
 
 /// The card on the page of a job that has answers.
 pub(super) async fn of_job(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup> {
-    let Some(standing) = job.standing.as_ref().filter(|standing| standing.result.is_some()) else {
+    let Some(standing) = job.standing.as_ref().filter(|one| one.result.is_some() || one.unmatched_parts > 0) else {
         return Ok(html! {});
     };
     let answered = visit.ask(ListAnswersOfJob { job: job.job.to_string() }).await?;
@@ -198,8 +198,8 @@ pub(super) async fn of_job(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup
         @if standing.has_rows_to_list { section #refused.card { h2 { "Rows that were not accepted" } (refused) } }
         section #answers.card {
             h2 { "Answers: " (standing.summary) }
-            (Table::new(["Fetched", "File", "Result", "Match"], answered.answers.iter().map(row)).markup(""))
-            @if let Some(answer) = standing.answer_with_differences.or(standing.answer_with_notices) { div.buttons { (notices_button(visit, answer)) } }
+            (Table::new(["Fetched", "File", "Result", "Match"], answered.answers.iter().chain(&answered.unmatched).map(row)).markup(""))
+            @if let Some(answer) = standing.answer_with_differences.or(standing.unmatched_answer).or(standing.answer_with_notices) { div.buttons { (notices_button(visit, answer)) } }
         }
     })
 }

@@ -137,6 +137,7 @@ fn accepted(job: &JobSummary, destination: &DestinationProfile) -> Option<Step> 
             Some(AnswerResult::PartlyAccepted) => Tone::Warn,
             Some(AnswerResult::Refused) => Tone::Bad,
             _ if standing.is_overdue || standing.answer_with_notices.is_some() => Tone::Warn,
+            _ if standing.unmatched_parts > 0 => Tone::Warn,
             _ if standing.is_accepted_by_silence() => Tone::Good,
             Some(AnswerResult::Accepted) => Tone::Good,
             Some(AnswerResult::Received) | None => Tone::Busy,

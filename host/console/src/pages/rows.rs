@@ -38,7 +38,7 @@ pub(super) async fn found(visit: &Visit<'_>, search: &str) -> Result<FoundRows> 
             Err(error) => return Err(error),
         }
     }
-    let has_reasons = rows.iter().flat_map(|row| &row.history).any(|event| event.partner_reason.is_some());
+    let has_reasons = rows.iter().flat_map(|row| &row.history).any(RowEvent::has_content);
     Ok(FoundRows { cards: html! { @for row in &rows { (found_row(visit, row)) } }, has_reasons })
 }
 
@@ -49,11 +49,16 @@ fn found_row(visit: &Visit<'_>, row: &FoundRow) -> Markup {
     let tone = match verdict {
         Some(AnswerResult::Refused) => "bad",
         _ if row.arrived_twice => "bad",
+        _ if row.history.iter().any(|event| event.unmatched.is_some()) => "warn",
         Some(AnswerResult::Accepted) => "good",
         _ => "idle",
     };
-    let reason =
-        |event: &RowEvent| html! { @if let Some(reason) = &event.partner_reason { " Their reason: " q { (reason) } } };
+    let reason = |event: &RowEvent| {
+        html! {
+            @if let Some(reason) = &event.partner_reason { " Their reason: " q { (reason) } }
+            @if let Some(words) = event.unmatched_in_words() { " " (words) }
+        }
+    };
     let link =
         |event: &RowEvent| html! { @if let Some(job) = event.job { a href=(visit.job_link(job)) { "Open the job" } } };
     let body = html! {

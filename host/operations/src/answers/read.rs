@@ -48,6 +48,9 @@ pub struct AnswersOfJob {
     pub sentence: String,
     /// The parts of answers that are tied to it: the oldest first, and at most 500.
     pub answers: Vec<AnswerPart>,
+    /// The parts that may be about it, such as possible returns, and wait for a person to match or dismiss them.
+    #[serde(default)]
+    pub unmatched: Vec<AnswerPart>,
 }
 
 /// The tenant's answer whose id begins with `typed`.
@@ -75,11 +78,14 @@ pub async fn of_job(pool: &Pool, job: JobRef) -> Result<AnswersOfJob, OperationE
     let standing = standings.of(job.id);
     let none =
         "No answer is recorded or expected. Only answers that a reader processed or a person added are listed here.";
+    let parts = read::parts(pool, None, &standings.files(job.id), MOST_LISTED).await?;
+    let (answers, unmatched) = parts.into_iter().partition(|part| part.job.is_some());
     Ok(AnswersOfJob {
         job,
         sentence: standing.as_ref().map_or_else(|| none.to_owned(), sentences),
         standing,
-        answers: read::parts(pool, None, &standings.files(job.id), MOST_LISTED).await?,
+        answers,
+        unmatched,
     })
 }
 

@@ -152,7 +152,11 @@ pub fn verdict_in_words(verdict: &RowVerdict) -> (String, String) {
         None | Some([]) => subject,
         Some(key) => format!("{subject} (key {})", key.join(", ")),
     };
-    let remarks = [(verdict.is_disputed, ", but also accepted"), (verdict.is_released, ", marked to be sent again")];
+    let remarks = [
+        (verdict.is_disputed, ", but also accepted"),
+        (verdict.is_released, ", marked to be sent again"),
+        (verdict.is_unknown, ", but no row of the file has this id"),
+    ];
     let remarks: String = remarks.into_iter().filter_map(|(applies, words)| applies.then_some(words)).collect();
     (subject, format!("{} ({}){remarks}", result_in_words(verdict.result), bounded(&verdict.code, WORDS)))
 }

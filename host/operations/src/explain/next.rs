@@ -202,33 +202,35 @@ fn completed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool)
     if corrected {
         return vec![settled_outside()];
     }
-    let first = match (against(partner), partner.awaited) {
-        (Some(answer), _) => format!("The partner {}: ask them what they received.", answer.kind.verb()),
-        (None, Some(awaited)) if awaited.over => {
-            "Ask the partner for the agreed answer, which has not arrived.".to_owned()
-        }
-        (None, Some(awaited)) => {
-            format!(
-                "No action is needed unless the partner's answer reports a problem. Waybill checks for that answer \
-                 until {}.",
-                at(awaited.until)
-            )
-        }
-        (None, None) => match partner
-            .standing
-            .as_ref()
-            .filter(|standing| standing.awaited_until.is_some() || standing.answer_with_notices.is_some())
-        {
-            Some(standing) if standing.is_overdue => "Ask the partner for their decision, which has not arrived.",
-            Some(standing) if standing.answer_with_notices.is_some() => {
-                "Read the partner's notice, then dismiss the answer that contains it. `waybill job answers` shows \
-                 the notice."
+    let first =
+        match (against(partner), partner.awaited) {
+            (Some(answer), _) => format!("The partner {}: ask them what they received.", answer.kind.verb()),
+            (None, Some(awaited)) if awaited.over => {
+                "Ask the partner for the agreed answer, which has not arrived.".to_owned()
             }
-            Some(_) => "Nothing, unless the partner's next answer says otherwise.",
-            None => "No action is needed: the job is done.",
-        }
-        .to_owned(),
-    };
+            (None, Some(awaited)) => {
+                format!(
+                    "No action is needed unless the partner's answer reports a problem. Waybill checks for that answer \
+                 until {}.",
+                    at(awaited.until)
+                )
+            }
+            (None, None) => match partner.standing.as_ref().filter(|one| {
+                one.awaited_until.is_some() || one.answer_with_notices.is_some() || one.unmatched_parts > 0
+            }) {
+                Some(standing) if standing.is_overdue => "Ask the partner for their decision, which has not arrived.",
+                Some(standing) if standing.unmatched_parts > 0 => {
+                    "Match or dismiss the answer that may be about this job. `waybill job answers` shows what it says."
+                }
+                Some(standing) if standing.answer_with_notices.is_some() => {
+                    "Read the partner's notice, then dismiss the answer that contains it. `waybill job answers` shows \
+                 the notice."
+                }
+                Some(_) => "Nothing, unless the partner's next answer says otherwise.",
+                None => "No action is needed: the job is done.",
+            }
+            .to_owned(),
+        };
     let (condition, instruction) = match partner.awaited {
         Some(_) => (Condition::PartnerAnswered, "Check for the answer now."),
         None => (Condition::PartnerMissesFile, "Check their server for the file now."),

@@ -256,7 +256,7 @@ fn answered(answer: Option<&PartnerAnswer>, standing: Option<&Standing>) -> Opti
     }
     if let Some(standing) = standing.filter(|one| one.has_news() && one.result != Some(AnswerResult::Refused)) {
         let has_counts = standing.accepted_rows.is_some_and(|rows| rows > 0) && standing.rows.is_some();
-        let is_whole = has_counts || standing.silence.is_some() || standing.notices > 0;
+        let is_whole = has_counts || standing.silence.is_some() || standing.notices + standing.unmatched_parts > 0;
         return Some(format!("{}{}", standing.summary, if is_whole { "" } else { " by the partner" }));
     }
     let word = match kind? {

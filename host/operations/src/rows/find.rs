@@ -6,9 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::answers::identifiers::with_hyphens;
 use waybill_rules::rows::SendRule;
 use waybill_source::{RowLabel, RowSecret};
-use waybill_store::answers::read::{self as answers, VerdictOfRow};
+use waybill_store::answers::read::{self as answers, UnmatchedRecord, UnmatchedRecords, VerdictOfRow};
 use waybill_store::rows::labels::rows_with_label;
 use waybill_store::rows::records::{self, Carrier, Fate, Record, RowDecision, RowEntry};
 use waybill_store::{self as store, Pool, Timestamp};
@@ -57,8 +58,34 @@ pub struct RowEvent {
     /// Their reason. Only the role downloader gets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partner_reason: Option<String>,
+    /// A record that may be about the row in this file, such as a possible return. `verdict` does not include it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unmatched: Option<UnmatchedRecord>,
     /// The event in words, without its time.
     pub sentence: String,
+}
+
+impl RowEvent {
+    /// True if it has words out of an answer, which only the role downloader may see.
+    pub fn has_content(&self) -> bool {
+        self.partner_reason.is_some() || self.unmatched_in_words().is_some()
+    }
+
+    pub fn remove_content(&mut self) {
+        self.partner_reason = None;
+        if let Some(record) = &mut self.unmatched {
+            (record.quoted, record.reason) = (None, None);
+        }
+    }
+
+    /// What the unmatched record quotes and says, while that is kept.
+    pub fn unmatched_in_words(&self) -> Option<String> {
+        let record = self.unmatched.as_ref()?;
+        let quoted = record.quoted.as_ref().filter(|quoted| !quoted.is_empty()).map(|quoted| quoted.join(", "));
+        let said = quoted.into_iter().chain(record.reason.clone()).reduce(|id, reason| format!("{id}: {reason}"))?;
+        let code = record.code.as_ref().map(|code| format!(" ({code})")).unwrap_or_default();
+        Some(words::bounded(&format!("The unmatched record{code} quotes {said}"), 800))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -86,7 +113,12 @@ pub async fn find(
 ) -> Result<Vec<FoundRow>, OperationError> {
     let mut all = records::of_tenant(pool, tenant, destination).await?;
     all.retain(|record| query.is_none_or(|query| record.query == query));
-    let fitting: Vec<_> = all.iter().filter_map(|one| Some((one, keys::typed(&one.row_key, words)?))).collect();
+    let mut fitting: Vec<_> = all.iter().filter_map(|one| Some((one, keys::typed(&one.row_key, words)?))).collect();
+    // A bank quotes a UUID without its hyphens.
+    let whole: Vec<_> = words.iter().map(|word| with_hyphens(word).unwrap_or_else(|| word.clone())).collect();
+    if whole != words {
+        fitting.extend(all.iter().filter_map(|one| Some((one, keys::typed(&one.row_key, &whole)?))));
+    }
     let mut wanted = Vec::new();
     for (record, key) in &fitting {
         let values: Vec<_> =
@@ -111,8 +143,10 @@ pub async fn find(
         let own: Vec<_> = entries.iter().filter(|entry| entry.key == digest).collect();
         let mut verdicts = HashMap::new();
         let jobs: Vec<_> = own.iter().flat_map(|entry| &entry.carriers).map(|carrier| carrier.job).collect();
+        let unmatched = UnmatchedRecords::read(pool, &jobs, &[digest]).await?;
         for job in jobs {
-            verdicts.insert(job, answers::verdict_of_row(pool, job, digest).await?);
+            let verdict = answers::verdict_of_row(pool, job, digest).await?;
+            verdicts.insert(job, VerdictOfRow { unmatched: unmatched.about(job, digest).cloned(), ..verdict });
         }
         found.extend(told(record, name, &named, &own, &verdicts));
     }
@@ -188,6 +222,7 @@ fn told(
         let Some(verdict) = event.job.and_then(|job| verdicts.get(&job)) else { continue };
         event.sentence.extend(verdict_in_words(verdict).map(|words| format!(" {words}")));
         event.has_notice = verdict.has_notice;
+        event.unmatched.clone_from(&verdict.unmatched);
         (event.verdict, event.partner_code, event.partner_reason) =
             (verdict.result, verdict.code.clone(), verdict.reason.clone());
     }
@@ -204,6 +239,15 @@ fn told(
 }
 
 fn verdict_in_words(verdict: &VerdictOfRow) -> Option<String> {
+    let doubt = verdict.unmatched.as_ref().map(|record| {
+        let what = if record.is_possible_return { "A possible return" } else { "An unmatched record about it" };
+        let name = words::bounded(&record.answer_name, 200);
+        format!("{what} awaits a decision in {name} (answer {}).", record.answer)
+    });
+    result_in_words(verdict).into_iter().chain(doubt).reduce(|result, doubt| format!("{result} {doubt}"))
+}
+
+fn result_in_words(verdict: &VerdictOfRow) -> Option<String> {
     if let Some(silence) = verdict.silence.filter(|_| matches!(verdict.result, None | Some(AnswerResult::Received))) {
         return Some(crate::standing::silence_in_words(silence, "it"));
     }
@@ -267,6 +311,7 @@ fn carried(carrier: &Carrier) -> RowEvent {
         partner_code: None,
         has_notice: false,
         partner_reason: None,
+        unmatched: None,
         sentence,
     }
 }
@@ -291,6 +336,7 @@ fn decided(state: RowState, decision: &RowDecision) -> RowEvent {
         partner_code: None,
         has_notice: false,
         partner_reason: None,
+        unmatched: None,
         sentence,
     }
 }

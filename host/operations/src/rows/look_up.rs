@@ -2,6 +2,7 @@
 
 use uuid::Uuid;
 use waybill_store::Pool;
+use waybill_store::answers::read::UnmatchedRecords;
 use waybill_store::rows::owed::{self, LookedUpRow};
 
 use super::keys;
@@ -31,6 +32,13 @@ pub async fn look_up(
             grouped(MOST_KEYS as u64)
         )));
     }
-    let found = owed::look_up(pool, &keys::digests(&record, &named)).await?;
-    Ok(found.into_iter().zip(named).map(|(row, key)| LookedUpRow { key, ..row }).collect())
+    let digests = keys::digests(&record, &named);
+    let found = owed::look_up(pool, &digests).await?;
+    let jobs: Vec<_> = found.iter().filter_map(|row| row.job).collect();
+    let unmatched = UnmatchedRecords::read(pool, &jobs, &digests).await?;
+    let rows = found.into_iter().zip(named).zip(digests).map(|((row, key), digest)| {
+        let unmatched_answer = row.job.and_then(|job| unmatched.about(job, digest)).map(|one| one.answer);
+        LookedUpRow { key, unmatched_answer, ..row }
+    });
+    Ok(rows.collect())
 }

@@ -4,6 +4,7 @@
 //! answers to a file add up to.
 
 mod choice;
+pub mod identifiers;
 mod pattern;
 pub mod returns;
 pub mod verdict;

@@ -8,6 +8,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::identifiers::{SHORTEST_WORD, is_distinctive};
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BankEntry {
     pub kind: EntryKind,
@@ -19,6 +21,36 @@ pub struct BankEntry {
     pub amount: Option<Amount>,
     /// The amount of the payment, before the bank's charges.
     pub original_amount: Option<Amount>,
+    /// The words of its text that may be identifiers. An entry has them only if it names no row.
+    pub mentions: Vec<String>,
+}
+
+impl BankEntry {
+    pub const fn names_row(&self) -> bool {
+        self.mentions.is_empty()
+    }
+
+    /// The words that may still lead to a payment if none has the identifier `named`. A bank may have rewritten one word
+    /// of that identifier, such as the id beside a trace number.
+    pub fn clues<'a>(&'a self, named: &'a [String]) -> &'a [String] {
+        let is_return = matches!(self.kind, EntryKind::Returned | EntryKind::Doubtful);
+        if is_return && named.len() > 1 { named } else { &self.mentions }
+    }
+
+    /// True if a person should compare the entry with a payment that only this one of its clues names.
+    pub fn may_be_about(&self, clue: &str, payment: &SentPayment) -> bool {
+        let agrees = self.agrees_with(payment);
+        match self.kind {
+            EntryKind::Returned | EntryKind::Doubtful => agrees != Some(false),
+            EntryKind::Possible => agrees == Some(true) || is_distinctive(clue),
+            EntryKind::Other => agrees == Some(true) && clue.len() >= SHORTEST_WORD,
+        }
+    }
+
+    /// It is `None` if either has no amount.
+    fn agrees_with(&self, payment: &SentPayment) -> Option<bool> {
+        Some(payment.amount.as_ref()?.agrees_with(self.original_amount.as_ref().or(self.amount.as_ref())?))
+    }
 }
 
 /// What the bank's own codes say of an entry.
@@ -122,8 +154,7 @@ pub fn match_return(entry: &BankEntry, is_notice: bool, mut sent: Vec<SentPaymen
 
     let closest = sent.iter().map(|one| (one.is_exact, one.is_quoted)).max();
     sent.retain(|one| Some((one.is_exact, one.is_quoted)) == closest);
-    let theirs = entry.original_amount.as_ref().or(entry.amount.as_ref());
-    let agrees = |one: &SentPayment| Some(one.amount.as_ref()?.agrees_with(theirs?));
+    let agrees = |one: &SentPayment| entry.agrees_with(one);
     let fitting: Vec<_> = sent.iter().filter(|one| agrees(one) != Some(false)).cloned().collect();
     let is_proven = |one: &SentPayment| {
         let has_nothing_to_compare = is_notice || (one.amount.is_none() && one.is_exact);
@@ -185,6 +216,7 @@ mod tests {
                 names_us: true,
                 amount: amount(booked),
                 original_amount: amount(original),
+                mentions: Vec::new(),
             };
             let sent = ours.iter().zip(0..).map(|(text, number)| SentPayment {
                 job: Uuid::from_u128(number),

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use waybill_api::requests::answers::{ListAnswersOfJob, ListNotices, ListRefusedRows};
 use waybill_api::requests::fields::{Limit, Page};
-use waybill_operations::answers::{AnswersOfJob, advice_on_keys, result_of_part, verdict_in_words};
+use waybill_operations::answers::{AnswersOfJob, advice_on_keys, part_in_words, result_of_part, verdict_in_words};
 use waybill_operations::words::bounded;
 use waybill_store::answers::read::RowVerdict;
 
@@ -53,11 +53,14 @@ impl Answers {
                 Err(error) => report.rows_not_shown = Some(why_not_shown(error)?),
             }
         }
-        for part in report.answered.answers.iter().filter(|part| part.notices > 0).take(MOST_NOTICE_LISTS) {
+        let with_notices = report.answered.answers.iter().filter(|part| part.notices > 0);
+        let with_records = report.answered.unmatched.iter().filter(|part| part.refused_rows + part.notices > 0);
+        let listed: Vec<_> = with_records.chain(with_notices).take(MOST_NOTICE_LISTS).collect();
+        for part in listed {
             let request = ListNotices {
                 answer: part.answer.to_string(),
                 part: Some(part.part),
-                all: false,
+                all: part.job.is_none(),
                 limit: Limit(limit),
                 cursor: None,
             };
@@ -87,6 +90,12 @@ impl Report {
             paragraphs.extend(next.as_ref().map(|next| format!("There are more rows. Add --cursor {next}")));
         }
         paragraphs.extend(self.rows_not_shown.as_ref().map(|why| format!("The rows are not shown, because {why}.")));
+        let unmatched = self.answered.unmatched.iter().map(|one| {
+            let (name, says) = (bounded(&one.answer_name, 200), result_of_part(one));
+            let (answer, part, why) = (one.answer, one.part, part_in_words(one));
+            format!("Not matched yet:\n  {}  {name}: {says} (answer {answer}, part {part}). {why}", one.fetched_at)
+        });
+        paragraphs.extend(unmatched);
         paragraphs.extend(self.notices.iter().map(NoticeList::in_words));
         paragraphs.dedup();
         paragraphs.join("\n\n")

@@ -1,5 +1,6 @@
 //! Answers as people see them. Only the API's login can read their parts and rows.
 
+use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
 use schemars::JsonSchema;
@@ -236,7 +237,8 @@ pub enum WhyUntied {
     Skipped,
 }
 
-/// The parts of one answer, or those that are tied to some jobs. The untied come first, and the others by their time.
+/// The parts of one answer, with the unmatched first. For jobs, the parts that are matched to them, and then the unmatched
+/// ones that fit them and need a person.
 pub async fn parts(pool: &Pool, answer: Option<Uuid>, jobs: &[Uuid], most: u16) -> Result<Vec<AnswerPart>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::answer_parts
@@ -249,8 +251,10 @@ pub async fn parts(pool: &Pool, answer: Option<Uuid>, jobs: &[Uuid], most: u16) 
                       'fitting_keys', ARRAY(SELECT (SELECT delivery_key FROM export_jobs WHERE id = one) FROM unnest(fitting_jobs) AS one),
                       'decided_because', decided_because, 'why_untied', why_untied, 'fitting_jobs', fitting_jobs) AS "part!: Json<AnswerPart>"
            FROM answer_parts AS part JOIN answers AS answer ON answer.id = part.answer_id
-           WHERE (answer_id = $1 OR job_id = ANY ($2)) AND outcome = 'read' AND grouped_by NOT LIKE 'written off %'
-           ORDER BY job_id IS NOT NULL, listed_at, answer.id, number LIMIT $3"#,
+           WHERE (answer_id = $1 OR job_id = ANY ($2)
+                  OR part.id = ANY (ARRAY(SELECT (fitting.part).id FROM unnest($2) AS job, unmatched_parts(job) AS fitting)))
+             AND outcome = 'read' AND grouped_by NOT LIKE 'written off %'
+           ORDER BY (job_id IS NULL) = ($1 IS NULL), listed_at, answer.id, number LIMIT $3"#,
         answer,
         jobs,
         i64::from(most)
@@ -276,6 +280,9 @@ pub struct RowVerdict {
     pub is_disputed: bool,
     /// It was released, or has left again.
     pub is_released: bool,
+    /// The job's file had no row with this identifier.
+    #[serde(default)]
+    pub is_unknown: bool,
     pub answer: Uuid,
     pub answer_name: String,
 }
@@ -300,12 +307,52 @@ pub struct VerdictOfRow {
     /// The code and the reason are those of a notice.
     #[serde(default)]
     pub has_notice: bool,
+    /// The caller adds it from [`UnmatchedRecords`].
+    #[serde(skip)]
+    pub unmatched: Option<UnmatchedRecord>,
     pub silence: Option<Silence>,
     /// `None` if the partner has not answered.
     pub result: Option<AnswerResult>,
     pub code: Option<String>,
     pub reason: Option<String>,
     pub is_disputed: bool,
+}
+
+/// A record that may be about a row. It counts only once a person has matched it.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct UnmatchedRecord {
+    pub answer: Uuid,
+    pub answer_name: String,
+    pub is_possible_return: bool,
+    /// The partner's word for the result.
+    pub code: Option<String>,
+    /// The identifier that the partner has quoted. Only the role downloader gets it and the reason.
+    pub quoted: Option<Vec<String>>,
+    pub reason: Option<String>,
+}
+
+/// Unmatched records by the job and the row that they may be about. A record without a row is about the whole file.
+#[derive(Debug)]
+pub struct UnmatchedRecords(HashMap<(Uuid, Option<Uuid>), UnmatchedRecord>);
+
+impl UnmatchedRecords {
+    /// Reads the latest record about each of these rows in each of these jobs.
+    pub async fn read(pool: &Pool, jobs: &[Uuid], digests: &[Uuid]) -> Result<Self, StoreError> {
+        let query = sqlx::query!(
+            r#"-- store::unmatched_records
+               SELECT job AS "job!", digest, described AS "described!: Json<UnmatchedRecord>"
+               FROM (SELECT DISTINCT unnest($1::uuid[]) AS job) AS asked, unmatched_records(job)
+               WHERE digest IS NULL OR digest IN (SELECT unnest($2::uuid[])) ORDER BY seen_at"#,
+            jobs,
+            digests
+        );
+        let rows = run!(pool, "unmatched_records", query.fetch_all)?;
+        Ok(Self(rows.into_iter().map(|row| ((row.job, row.digest), row.described.0)).collect()))
+    }
+
+    pub fn about(&self, job: Uuid, digest: Uuid) -> Option<&UnmatchedRecord> {
+        self.0.get(&(job, Some(digest))).or_else(|| self.0.get(&(job, None)))
+    }
 }
 
 pub async fn verdict_of_row(pool: &Pool, job: Uuid, digest: Uuid) -> Result<VerdictOfRow, StoreError> {

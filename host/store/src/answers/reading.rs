@@ -81,7 +81,7 @@ pub async fn begin(pool: &Pool, answer: Uuid, rules: &AnswerRules) -> Result<Opt
 }
 
 /// A finding in the form that `store_findings` takes.
-#[derive(Debug, sqlx::Type)]
+#[derive(Debug, Clone, sqlx::Type)]
 #[sqlx(type_name = "finding")]
 pub struct RecordedFinding {
     /// Its place in the answer.

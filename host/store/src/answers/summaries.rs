@@ -73,6 +73,16 @@ pub struct Standing {
     pub was_read_differently: bool,
     /// An answer has something unclear that may be about any row, so the unnamed rows stay open.
     pub has_unplaced_doubts: bool,
+    /// How many of the refusals quote an identifier that no row of the file has.
+    pub unknown_rows: u64,
+    /// How many parts of answers may be about this file, and wait for a person to match or dismiss them. The other counts
+    /// do not include them.
+    pub unmatched_parts: u64,
+    /// How many of those parts may be returned payments.
+    pub possible_returns: u64,
+    /// The first answer with such a part.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unmatched_answer: Option<Uuid>,
 }
 
 /// What the partner's silence means for the rows that no answer names.
@@ -104,7 +114,7 @@ impl Standing {
 
     /// True if there is more to tell than that an answer is awaited.
     pub const fn has_news(&self) -> bool {
-        self.result.is_some() || self.silence.is_some()
+        self.result.is_some() || self.silence.is_some() || self.unmatched_parts > 0
     }
 }
 

@@ -21,6 +21,8 @@ SELECT jsonb_build_object('asked', asked.id, 'job', job.id, 'standing', jsonb_st
            'awaited_until', awaited.until, 'period_seconds', coalesce(extract(epoch FROM awaited.period)::bigint, asked.period_seconds),
            'silence', silence, 'notices', notices.total, 'answer_with_notices', notices.open_answer,
            'was_read_differently', was_read_differently(job.id), 'has_unplaced_doubts', said.has_unplaced_doubts,
+           'unmatched_parts', unmatched.parts, 'possible_returns', unmatched.possible_returns, 'unmatched_answer', unmatched.first_answer,
+           'unknown_rows', (SELECT count(*) FROM unknown_refused_rows(said.job_id)),
            'answer_with_differences', answer_with_differences(job.id), 'is_overdue', awaited.until < statement_timestamp()))) AS "file!: Json<FileStanding>"
 FROM asked
 CROSS JOIN LATERAL (SELECT asked.id
@@ -33,6 +35,7 @@ LEFT JOIN job_answers AS said ON said.job_id = job.id
 LEFT JOIN LATERAL count_refused_rows(CASE WHEN said.result = 'partly_accepted' AND said.refused_rows > 0 THEN job.id END) AS refused ON true
 LEFT JOIN LATERAL (SELECT was_lost_since(job.publish_intended_at) WHERE refused.releasable > 0) AS lost (since) ON true
 LEFT JOIN LATERAL notices_about(said.job_id) AS notices ON true
+LEFT JOIN LATERAL count_unmatched(job.id) AS unmatched ON true
 LEFT JOIN LATERAL silence_about(CASE WHEN asked.knows_silence THEN job.id END) AS silence ON true
 LEFT JOIN LATERAL (SELECT sent_at + period AS until, period FROM answer_waits(job.destination_id, job.id)
                    WHERE lacks_answer AND job.status IN ('Completed', 'OutcomeUnknown') AND job.purged_at IS NULL
@@ -40,4 +43,4 @@ LEFT JOIN LATERAL (SELECT sent_at + period AS until, period FROM answer_waits(jo
                      AND (job.status = 'Completed' OR NOT EXISTS (
                          SELECT FROM export_attempt_events WHERE job_id = job.id AND detail @> '{"api": {"awaits_result": true}}' OFFSET 0))
                    ORDER BY period LIMIT 1) AS awaited ON true
-WHERE said.job_id IS NOT NULL OR awaited.until IS NOT NULL OR silence IS NOT NULL OR was_read_differently(job.id)
+WHERE said.job_id IS NOT NULL OR awaited.until IS NOT NULL OR silence IS NOT NULL OR unmatched.parts > 0 OR was_read_differently(job.id)

@@ -120,6 +120,9 @@ pub struct LookedUpRow {
     pub delivery_key: Option<String>,
     /// What the partner has answered about it.
     pub verdict: Option<AnswerResult>,
+    /// An answer with a record that may be about it, such as a possible return, and that waits for a person.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unmatched_answer: Option<Uuid>,
 }
 
 /// Leaves `change` empty. [`super::change::read`] has the facts for it.

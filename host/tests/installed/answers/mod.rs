@@ -10,6 +10,7 @@ mod judged;
 mod labels;
 mod notices;
 mod opening;
+mod possible_returns;
 mod records;
 mod rereading;
 mod returns;

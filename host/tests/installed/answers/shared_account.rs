@@ -18,7 +18,7 @@ fn use_released_reader(acme: &SftpPartner, example: &str) -> anyhow::Result<()> 
 }
 
 /// Each entry has its direction, family, sub-family and amount, and then any id and details.
-fn notification(entries: &[&str]) -> String {
+pub(super) fn notification(entries: &[&str]) -> String {
     let entries = entries.iter().map(|entry| {
         let mut words = entry.split(' ');
         let [direction, family, sub_family, amount, id, more] =

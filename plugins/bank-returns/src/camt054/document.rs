@@ -95,6 +95,12 @@ impl Transaction<'_> {
         if inherits { self.entry.get(field) } else { self.own.get(field) }
     }
 
+    /// Its free texts, and those of its entry unless other transactions share them.
+    pub fn remarks(&self) -> Vec<Piece> {
+        let of_entry = (self.is_alone && !std::ptr::eq(self.own, self.entry)).then_some(self.entry);
+        [self.own].into_iter().chain(of_entry).flat_map(|fields| fields.get(Field::Remark)).cloned().collect()
+    }
+
     /// It is `None` also for a field that occurs twice, or that a comment splits.
     pub fn word(&self, field: Field) -> Option<&Piece> {
         let mut pieces = self.pieces(field);

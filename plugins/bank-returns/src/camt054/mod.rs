@@ -88,9 +88,9 @@ impl<'a> Camt054<'a> {
         };
         let is_other_family = is_other_family || is_family(&CARDS_AND_CHEQUES);
         let [is_as_sent, comes_back] = [sent, back].map(|code| transaction.is(Field::Direction, &[code]));
-        let is_marked = transaction.has_return_information()
-            || transaction.is(Field::Reversal, &["true", "1"])
-            || transaction.is(Field::SubFamily, &RETURN_CODES);
+        let is_return = transaction.has_return_information() || transaction.is(Field::SubFamily, &RETURN_CODES);
+        // A bank also reverses an entry in order to book it again, so a reversal alone proves no return.
+        let is_marked = is_return || transaction.is(Field::Reversal, &["true", "1"]);
         let is_elsewhere = is_same(self.account, transaction.account) == Some(false);
         if !is_marked {
             let kind =
@@ -101,7 +101,7 @@ impl<'a> Camt054<'a> {
             if self.payments == Payments::Unstated { EntryKind::Doubtful } else { EntryKind::Other }
         } else if is_elsewhere {
             EntryKind::Possible
-        } else if comes_back && !is_as_sent && !transaction.is(Field::Status, &["PDNG", "FUTR", "INFO"]) {
+        } else if is_return && comes_back && !is_as_sent && !transaction.is(Field::Status, &["PDNG", "FUTR", "INFO"]) {
             EntryKind::Returned
         } else {
             EntryKind::Doubtful
@@ -109,26 +109,44 @@ impl<'a> Camt054<'a> {
     }
 
     fn report(&self, transaction: &Transaction<'_>, kind: EntryKind, findings: &mut Findings) -> Result<(), Failure> {
-        let Some(id) = transaction.word(self.row_id).filter(|id| !id.word.is("NOTPROVIDED")) else {
-            if matches!(kind, EntryKind::Possible | EntryKind::Other) {
-                return Ok(());
-            }
-            let shown =
-                [Field::Amount, Field::Currency, Field::SubFamily, Field::ReasonCode, Field::Reason, Field::Remark];
-            let words = shown.into_iter().flat_map(|field| transaction.pieces(field)).map(|piece| &piece.word);
-            return findings.report_unclear(transaction.name.span().at, words);
-        };
+        let is_return = matches!(kind, EntryKind::Returned | EntryKind::Doubtful);
+        let id = transaction.word(self.row_id).filter(|id| !id.word.is("NOTPROVIDED"));
         // Under the general settings, golden files have the element's name in place of a missing reason.
         let sub_family = transaction.word(Field::SubFamily).filter(|_| self.payments != Payments::Unstated);
         let code = transaction.word(Field::ReasonCode).or(sub_family).map_or(transaction.name, |piece| &piece.word);
-        let message = transaction.word(Field::MessageId).filter(|_| self.reports_message_id);
-        let finding = Finding { delivery: message.map(|id| id.word.trim().span()), ..Finding::row([&id.word], code) };
-        let reasons: Vec<Piece> = transaction.pieces(Field::Reason).cloned().collect();
+        if let Some(id) = id {
+            let message = transaction.word(Field::MessageId).filter(|_| self.reports_message_id);
+            let delivery = message.map(|id| id.word.trim().span());
+            let reasons: Vec<Piece> = transaction.pieces(Field::Reason).cloned().collect();
+            let finding = complete(Finding { delivery, ..Finding::row([&id.word], code) }, &[id], &reasons)?;
+            self.report_entry(transaction, kind, finding, findings)?;
+        } else if is_return {
+            let shown =
+                [Field::Amount, Field::Currency, Field::SubFamily, Field::ReasonCode, Field::Reason, Field::Remark];
+            let words = shown.into_iter().flat_map(|field| transaction.pieces(field)).map(|piece| &piece.word);
+            findings.report_unclear(transaction.name.span().at, words)?;
+        }
+        let remarks = transaction.remarks();
+        if remarks.is_empty() || (is_return && id.is_some()) {
+            return Ok(());
+        }
+        // The host searches the text of an entry that names no row for our ids.
+        let kind = if is_return { EntryKind::Possible } else { kind };
+        self.report_entry(transaction, kind, complete(Finding::file(code), &[], &remarks)?, findings)
+    }
+
+    fn report_entry(
+        &self,
+        transaction: &Transaction<'_>,
+        kind: EntryKind,
+        finding: Finding,
+        findings: &mut Findings,
+    ) -> Result<(), Failure> {
         let amount = |value, currency| {
             let text = |field| transaction.word(field).map(|piece| piece.word.decoded());
             Some(Amount { value: text(value)?, implied_decimals: 0, currency: text(currency) })
         };
-        let statement = Statement { verdict: Some(Verdict::Refused), ..complete(finding, &[id], &reasons)?.into() };
+        let statement = Statement { verdict: Some(Verdict::Refused), ..finding.into() };
         let entry = BankEntry {
             kind,
             key: None,

@@ -197,6 +197,7 @@ fn completed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     after_an_answer(record, steps)
         .or_else(|| record.partner.alert.as_ref().map(|alert| in_own_words(&alert.step())))
         .or_else(|| is_overdue.then(|| ("Ask the partner for their answer.".to_owned(), None)))
+        .or_else(|| Some((crate::standing::advice_on_unmatched(partner.standing.as_ref()?)?, None)))
         .or_else(|| Some((crate::standing::advice_on_notices(partner.standing.as_ref()?)?, None)))
 }
 

@@ -1,5 +1,6 @@
 //! Checks the form of one finding, and looks up what its result means.
 
+use waybill_rules::answers::identifiers::mentioned_in;
 use waybill_rules::answers::returns::{Amount, BankEntry, EntryKind};
 use waybill_rules::answers::{
     AnswerResult, Finding, MOST_REASON_CHARACTERS, MOST_WORD_BYTES, RecordKind, Subject, means_warning,
@@ -71,9 +72,7 @@ pub(super) fn check(mut found: reported::Finding, number: u64, meanings: &Meanin
         Some(Review::Notice) => Some(statement(found, true, at, meanings)?),
         Some(Review::Unclear) => unclear(reason(found.reason)),
         Some(Review::Skipped) => skipped(found, at, meanings).unwrap_or_else(|why| unclear(Some(why))),
-        Some(Review::Entry(entry)) => {
-            bank_entry(found, entry, at, meanings).map_or_else(|why| unclear(Some(why)), Some)
-        }
+        Some(Review::Entry(entry)) => bank_entry(found, entry, at, meanings).unwrap_or_else(|why| unclear(Some(why))),
     })
 }
 
@@ -164,15 +163,25 @@ fn skipped(found: reported::Finding, at: Location, meanings: &Meanings) -> Resul
     Ok(Some(Finding { kind: RecordKind::Skipped, result: meaning.unwrap_or(AnswerResult::Accepted), ..finding }))
 }
 
+/// Returns `None` for an entry that names no row, and whose text cannot quote one.
 fn bank_entry(
     found: reported::Finding,
     entry: reported::BankEntry,
     at: Location,
     meanings: &Meanings,
-) -> Result<Finding, String> {
+) -> Result<Option<Finding>, String> {
     let is_notice = found.verdict == Some(Verdict::Accepted);
-    let finding = statement(found, is_notice, at, meanings)?;
-    if !matches!(finding.subject, Subject::Row(_)) {
+    let is_only_text = matches!(found.subject, reported::Subject::File)
+        && matches!(entry.kind, reported::EntryKind::Possible | reported::EntryKind::Other);
+    // The whole text is searched, although only its beginning is kept as the reason.
+    let mentions = if is_only_text { Vec::from_iter(mentioned_in(&found.reason.join(" "))) } else { Vec::new() };
+    if is_only_text && mentions.is_empty() {
+        return Ok(None);
+    }
+    let mut finding = statement(found, is_notice, at, meanings)?;
+    if is_only_text {
+        finding.subject = Subject::Row(Vec::new());
+    } else if !matches!(finding.subject, Subject::Row(_)) {
         return Err(by_the_reader("a bank entry that does not refer to a row"));
     }
     let amount = |reported::Amount { value, implied_decimals, currency }| -> Result<Amount, String> {
@@ -190,6 +199,7 @@ fn bank_entry(
         names_us: entry.names_us,
         amount: entry.amount.map(amount).transpose()?,
         original_amount: entry.original_amount.map(amount).transpose()?,
+        mentions,
     };
-    Ok(Finding { kind: RecordKind::Entry(Box::new(entry)), ..finding })
+    Ok(Some(Finding { kind: RecordKind::Entry(Box::new(entry)), ..finding }))
 }

@@ -1,0 +1,58 @@
+//! Finds our identifiers where a partner has not repeated them exactly.
+
+use std::collections::BTreeSet;
+
+use uuid::Uuid;
+
+use super::MOST_WORD_BYTES;
+
+/// Shorter words and numbers, such as codes, amounts and dates, would be ours by chance.
+pub(super) const SHORTEST_WORD: usize = 4;
+const SHORTEST_NUMBER: usize = 9;
+/// What banks write around an identifier, as in `EREF+INV-7`.
+const SEPARATORS: &str = "+:;,=#()'\"";
+
+/// True if a word is unlikely to equal one of our identifiers by chance.
+pub fn is_distinctive(word: &str) -> bool {
+    let shortest = if word.bytes().all(|byte| byte.is_ascii_digit()) { SHORTEST_NUMBER } else { SHORTEST_WORD };
+    (shortest..=MOST_WORD_BYTES).contains(&word.len())
+}
+
+/// Restores a UUID whose hyphens were removed so that it fits a field.
+pub fn with_hyphens(word: &str) -> Option<String> {
+    let uuid = Some(word).filter(|word| word.len() == 32).and_then(|word| Uuid::try_parse(word).ok())?;
+    let text = uuid.hyphenated().to_string();
+    Some(if word.bytes().any(|byte| byte.is_ascii_uppercase()) { text.to_ascii_uppercase() } else { text })
+}
+
+/// The identifiers that a bank's free text may quote. Each has a digit, and the bank may have written it in capitals.
+pub fn mentioned_in(text: &str) -> BTreeSet<String> {
+    let words = text.split_whitespace().flat_map(|word| word.split(|one| SEPARATORS.contains(one)).chain([word]));
+    words
+        .flat_map(|word| word.split('/').chain([word]))
+        .map(|word| word.trim_matches(|one: char| !one.is_alphanumeric()))
+        .filter(|word| word.len() <= MOST_WORD_BYTES && word.bytes().any(|byte| byte.is_ascii_digit()))
+        .flat_map(|word| [word.to_owned(), word.to_lowercase()])
+        .flat_map(|word| with_hyphens(&word).into_iter().chain([word]))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_identifier_is_found_between_a_banks_marks() {
+        for (text, id) in [
+            ("RUECKUEBERWEISUNG EREF+INV-2027-0002 AC04", "INV-2027-0002"),
+            ("/EREF/INV-7/REMI/closed", "INV-7"),
+            ("Return of INV/2027/7.", "INV/2027/7"),
+            ("RETURN (EMP-77A)", "emp-77a"),
+            ("EREF:0B6E6A526D3F4A8E9D0C3F6D1C9A00F1", "0b6e6a52-6d3f-4a8e-9d0c-3f6d1c9a00f1"),
+        ] {
+            assert!(mentioned_in(text).contains(id), "{text}");
+        }
+        assert!(mentioned_in("Thank you").is_empty());
+        assert!(!mentioned_in("INV-70").contains("INV-7"));
+    }
+}

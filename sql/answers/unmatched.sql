@@ -1,0 +1,93 @@
+-- What waits for a person's match counts for no job, but shows on every job and row that it may be about.
+
+CREATE FUNCTION unmatched_parts(of_job uuid)
+RETURNS TABLE (part answer_parts, answer_name text, listed_at timestamptz, lists_returns boolean)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
+BEGIN
+    RETURN QUERY
+    SELECT fitting.one, answer.name, answer.listed_at, answer.rules ? 'reads_returns'
+    FROM answers AS answer,
+         LATERAL (
+             SELECT one
+             FROM answer_parts AS one
+             WHERE answer_id = answer.id AND job_id IS NULL AND of_job = ANY (fitting_jobs)
+             OFFSET 0
+         ) AS fitting
+    WHERE answer.destination_id = (SELECT destination_id FROM export_jobs WHERE id = of_job)
+      AND answer.listed_at > (SELECT delivery_authorized_at FROM export_jobs WHERE id = of_job)
+      AND answer.needs_person
+      AND answer.outcome = 'read';
+END $$;
+COMMENT ON FUNCTION unmatched_parts IS
+    'The parts that fit a job but are matched to none, in answers that nobody has dismissed.';
+REVOKE ALL ON FUNCTION unmatched_parts FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION unmatched_parts TO waybill_api;
+
+CREATE FUNCTION count_unmatched(of_job uuid, OUT parts bigint, OUT possible_returns bigint, OUT first_answer uuid)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    SELECT count(*), count(*) FILTER (WHERE lists_returns AND (part).refusals > 0),
+           (array_agg((part).answer_id ORDER BY lists_returns DESC, listed_at))[1]
+    INTO parts, possible_returns, first_answer
+    FROM unmatched_parts(of_job);
+END $$;
+COMMENT ON FUNCTION count_unmatched IS
+    'Counts the unmatched parts that fit a job, for the database roles that may not read the parts themselves.';
+REVOKE ALL ON FUNCTION count_unmatched FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION count_unmatched TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE FUNCTION unmatched_records(of_job uuid) RETURNS TABLE (digest uuid, seen_at timestamptz, described jsonb)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+BEGIN
+    RETURN QUERY
+    SELECT said.key, fitting.listed_at,
+           jsonb_build_object(
+               'answer', (fitting.part).answer_id,
+               'answer_name', fitting.answer_name,
+               'is_possible_return', fitting.lists_returns AND said.result = 'refused',
+               'code', said.code,
+               'quoted', said.words,
+               'reason', said.reason
+           )
+    FROM unmatched_parts(of_job) AS fitting,
+         LATERAL (
+             SELECT unnest(coalesce(label.keys, ARRAY[row_digest])) AS key, result, code, words, reason
+             FROM answer_rows
+             LEFT JOIN labeled_rows(job, (fitting.part).id) AS label ON label.digest = row_digest
+             WHERE part_id = (fitting.part).id AND result <> 'accepted'
+             UNION ALL
+             SELECT NULL, (fitting.part).file_result, (fitting.part).file_code,
+                    array_remove(ARRAY[(fitting.part).quote], NULL), (fitting.part).file_reason
+             WHERE (fitting.part).file_result = 'refused'
+         ) AS said;
+END $$;
+COMMENT ON FUNCTION unmatched_records IS
+    'What the unmatched parts that fit a job do not accept, by the digest of each row''s key. A refusal of the whole '
+    'file has no digest.';
+REVOKE ALL ON FUNCTION unmatched_records FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION unmatched_records TO waybill_api;
+
+CREATE FUNCTION unknown_refused_rows(of_job uuid) RETURNS SETOF uuid
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF (SELECT has_unplaced_doubts FROM job_answers WHERE job_id = of_job) IS NOT TRUE THEN
+        RETURN;
+    END IF;
+    -- Only a ledger can show that the file did not have a row.
+    IF EXISTS (
+        SELECT FROM export_jobs AS job, rows_carried_by(job) AS carried
+        WHERE job.id = of_job AND (SELECT true FROM row_entries WHERE batch_id = carried.batch_id LIMIT 1)
+    ) THEN
+        RETURN QUERY SELECT row_digest FROM refused_rows_on_record(of_job) WHERE record_id IS NULL;
+    END IF;
+END $$;
+COMMENT ON FUNCTION unknown_refused_rows IS
+    'The digests of the identifiers that a job''s answers refuse, although its file had no such row.';
+REVOKE ALL ON FUNCTION unknown_refused_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION unknown_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
