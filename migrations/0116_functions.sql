@@ -9,6 +9,119 @@ DROP FUNCTION end_login_turn(uuid,uuid,bytea,jsonb);
 DROP FUNCTION purge_rows(bigint,integer,boolean);
 DROP FUNCTION take_rows(bigint,integer,uuid[],bigint[]);
 
+CREATE OR REPLACE FUNCTION answer_for_result(of_job uuid, route text) RETURNS answers LANGUAGE plpgsql AS $$
+DECLARE
+    job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = of_job);
+    answer public.answers;
+BEGIN
+    INSERT INTO public.answers AS known (
+        id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, about_job
+    )
+    VALUES (
+        gen_random_uuid(), job.tenant_id, job.destination_id, public.result_name(job, route), -1, -1, clock_timestamp(),
+        of_job
+    )
+    ON CONFLICT (destination_id, name, listed_bytes, listed_modified) DO UPDATE
+    SET listed_at = excluded.listed_at, about_job = of_job
+    WHERE known.outcome = 'unreadable'
+    RETURNING * INTO answer;
+    RETURN answer;
+END $$;
+COMMENT ON FUNCTION answer_for_result IS
+    'The answer that is to hold what a route says about a job: a new one, or an unreadable one. It is null if the '
+    'route has answered already, because no other answer is ever replaced.';
+REVOKE ALL ON FUNCTION answer_for_result FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION add_result(of_job uuid, route text, upload uuid, pages bigint[], why_missing text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    answer answers := answer_for_result(of_job, route);
+BEGIN
+    IF answer.id IS NULL THEN
+        RETURN;
+    ELSIF upload IS NOT NULL THEN
+        UPDATE answers
+        SET (upload_id, bytes, sha256) = (SELECT id, bytes, sha256 FROM uploads WHERE id = upload), page_bytes = pages,
+            reading = NULL, read_at = NULL, outcome = NULL, dismissed_by = NULL, dismissed_because = NULL,
+            dismissed_at = NULL
+        WHERE id = answer.id;
+    ELSIF answer.upload_id IS NULL THEN
+        UPDATE answers
+        SET read_at = clock_timestamp(), outcome = 'unreadable', problem = why_missing
+        WHERE id = answer.id;
+        PERFORM settle_answer(answer.id);
+        PERFORM announce(
+            'answer.needs_person', tenant_id, destination_id, NULL,
+            jsonb_build_object('answer', id, 'answer_name', name, 'outcome', outcome)
+        )
+        FROM answers
+        WHERE id = answer.id AND needs_person AND NOT answer.needs_person;
+    END IF;
+END $$;
+COMMENT ON FUNCTION add_result IS
+    'Stores what a route has answered about a job, or lets a person know why there is no answer.';
+REVOKE ALL ON FUNCTION add_result FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION add_result TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION add_refused_result(of_job uuid, route text, with_rules jsonb, words text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    answer answers := answer_for_result(of_job, route);
+    part bigint;
+BEGIN
+    IF answer.id IS NULL THEN
+        RETURN;
+    END IF;
+    -- Without a reader, the answer is never read again, so no change of settings can take the refusal back.
+    UPDATE answers
+    SET read_at = clock_timestamp(), outcome = 'read', problem = NULL, rules = with_rules, reader = NULL,
+        reading = NULL, dismissed_by = NULL, dismissed_because = NULL, dismissed_at = NULL
+    WHERE id = answer.id;
+    part := part_for_own_job(answer, NULL);
+    UPDATE answer_parts SET file_result = 'refused', file_code = 'import failed', file_reason = words WHERE id = part;
+    PERFORM settle_answer(answer.id);
+END $$;
+COMMENT ON FUNCTION add_refused_result IS
+    'Records that the import of a job has failed and that the partner has kept nothing, as a refusal of its file.';
+REVOKE ALL ON FUNCTION add_refused_result FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION add_refused_result TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION words_of_refused_result(of_job uuid) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN (
+        SELECT (SELECT file_reason FROM answer_parts WHERE answer_id = answers.id AND file_result = 'refused' LIMIT 1)
+        FROM answers
+        WHERE about_job = of_job AND outcome = 'read' AND reader IS NULL
+        LIMIT 1
+    );
+END $$;
+COMMENT ON FUNCTION words_of_refused_result IS
+    'The partner''s words that add_refused_result has stored. What a reader finds may quote a row, and is left out.';
+REVOKE ALL ON FUNCTION words_of_refused_result FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION words_of_refused_result TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE VIEW unread_results AS
+SELECT answer.id AS answer_id, about_job AS job_id,
+       coalesce((SELECT piece_of FROM export_jobs WHERE id = job.replaces_job_id), job.piece_of) AS run_id,
+       problem
+FROM answers AS answer,
+     LATERAL (
+         SELECT id, replaces_job_id, piece_of FROM export_jobs WHERE id = about_job AND status = 'Completed' OFFSET 0
+     ) AS job
+WHERE needs_person
+  AND outcome = 'unreadable'
+  AND about_job IS NOT NULL
+  AND NOT EXISTS (
+      SELECT FROM answer_parts WHERE job_id = job.id AND tied_by = 'person' AND file_result IS NOT NULL OFFSET 0
+  );
+COMMENT ON VIEW unread_results IS
+    'The delivered jobs whose import may have failed: the API''s result is missing or unreadable, or says that the '
+    'import failed halfway, and no person has said what became of the rows.';
+GRANT SELECT ON unread_results TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
 CREATE OR REPLACE FUNCTION number_was_freed(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
@@ -120,6 +233,98 @@ COMMENT ON FUNCTION best_fits IS
     'Those of the jobs that had published before the answer was seen. A replacement goes before its failed original, '
     'and a job within the period before an older one, unless the latest of those still awaits its answer.';
 REVOKE ALL ON FUNCTION best_fits FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION unmatched_parts(of_job uuid)
+RETURNS TABLE (part answer_parts, answer_name text, listed_at timestamptz, lists_returns boolean)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
+BEGIN
+    RETURN QUERY
+    SELECT fitting.one, answer.name, answer.listed_at, answer.rules ? 'reads_returns'
+    FROM answers AS answer,
+         LATERAL (
+             SELECT one
+             FROM answer_parts AS one
+             WHERE answer_id = answer.id AND job_id IS NULL AND of_job = ANY (fitting_jobs)
+             OFFSET 0
+         ) AS fitting
+    WHERE answer.destination_id = (SELECT destination_id FROM export_jobs WHERE id = of_job)
+      AND answer.listed_at > (SELECT delivery_authorized_at FROM export_jobs WHERE id = of_job)
+      AND answer.needs_person
+      AND answer.outcome = 'read';
+END $$;
+COMMENT ON FUNCTION unmatched_parts IS
+    'The parts that fit a job but are matched to none, in answers that nobody has dismissed.';
+REVOKE ALL ON FUNCTION unmatched_parts FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION unmatched_parts TO waybill_api;
+
+CREATE OR REPLACE FUNCTION count_unmatched(of_job uuid, OUT parts bigint, OUT possible_returns bigint, OUT first_answer uuid)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    SELECT count(*), count(*) FILTER (WHERE lists_returns AND (part).refusals > 0),
+           (array_agg((part).answer_id ORDER BY lists_returns DESC, listed_at))[1]
+    INTO parts, possible_returns, first_answer
+    FROM unmatched_parts(of_job);
+END $$;
+COMMENT ON FUNCTION count_unmatched IS
+    'Counts the unmatched parts that fit a job, for the database roles that may not read the parts themselves.';
+REVOKE ALL ON FUNCTION count_unmatched FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION count_unmatched TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION unmatched_records(of_job uuid) RETURNS TABLE (digest uuid, seen_at timestamptz, described jsonb)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+BEGIN
+    RETURN QUERY
+    SELECT said.key, fitting.listed_at,
+           jsonb_build_object(
+               'answer', (fitting.part).answer_id,
+               'answer_name', fitting.answer_name,
+               'is_possible_return', fitting.lists_returns AND said.result = 'refused',
+               'code', said.code,
+               'quoted', said.words,
+               'reason', said.reason
+           )
+    FROM unmatched_parts(of_job) AS fitting,
+         LATERAL (
+             SELECT unnest(coalesce(label.keys, ARRAY[row_digest])) AS key, result, code, words, reason
+             FROM answer_rows
+             LEFT JOIN labeled_rows(job, (fitting.part).id) AS label ON label.digest = row_digest
+             WHERE part_id = (fitting.part).id AND result <> 'accepted'
+             UNION ALL
+             SELECT NULL, (fitting.part).file_result, (fitting.part).file_code,
+                    array_remove(ARRAY[(fitting.part).quote], NULL), (fitting.part).file_reason
+             WHERE (fitting.part).file_result = 'refused'
+         ) AS said;
+END $$;
+COMMENT ON FUNCTION unmatched_records IS
+    'What the unmatched parts that fit a job do not accept, by the digest of each row''s key. A refusal of the whole '
+    'file has no digest.';
+REVOKE ALL ON FUNCTION unmatched_records FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION unmatched_records TO waybill_api;
+
+CREATE OR REPLACE FUNCTION unknown_refused_rows(of_job uuid) RETURNS SETOF uuid
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF (SELECT has_unplaced_doubts FROM job_answers WHERE job_id = of_job) IS NOT TRUE THEN
+        RETURN;
+    END IF;
+    -- Only a ledger can show that the file did not have a row.
+    IF EXISTS (
+        SELECT FROM export_jobs AS job, rows_carried_by(job) AS carried
+        WHERE job.id = of_job AND (SELECT true FROM row_entries WHERE batch_id = carried.batch_id LIMIT 1)
+    ) THEN
+        RETURN QUERY SELECT row_digest FROM refused_rows_on_record(of_job) WHERE record_id IS NULL;
+    END IF;
+END $$;
+COMMENT ON FUNCTION unknown_refused_rows IS
+    'The digests of the identifiers that a job''s answers refuse, although its file had no such row.';
+REVOKE ALL ON FUNCTION unknown_refused_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION unknown_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION take_login_turn(destination uuid, who uuid, presented bytea, seconds float8,
                                 OUT admitted boolean, OUT refused jsonb)
@@ -4025,7 +4230,9 @@ END $$;
 COMMENT ON FUNCTION cancel_part IS
     'Cancels a member with its set, a piece with its run, or a refused file. The caller holds the job''s lock.';
 
-CREATE OR REPLACE FUNCTION announce_contradiction(job uuid, why text, is_refusal boolean, is_news boolean DEFAULT true)
+CREATE OR REPLACE FUNCTION announce_contradiction(
+    job uuid, why text, is_refusal boolean, is_news boolean DEFAULT true, judged_status text DEFAULT NULL
+)
 RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
@@ -4035,6 +4242,9 @@ BEGIN
              'status', status, 'delivery_key', delivery_key, 'why', why, 'is_refusal', is_refusal
          ) AS about
     WHERE id = job
+      -- A person may have corrected the outcome during the check. A refusal that speaks against Completed would then be
+      -- recorded against Failed, and would leave the rows unconfirmed with no way to settle them.
+      AND status = coalesce(judged_status, status)
       AND NOT was_misread(job, about)
       AND (
           is_news

@@ -139,23 +139,35 @@ COMMENT ON FUNCTION next_awaited_result IS
 REVOKE ALL ON FUNCTION next_awaited_result FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION next_awaited_result TO waybill_worker;
 
-CREATE FUNCTION add_result(of_job uuid, route text, upload uuid, pages bigint[], why_missing text) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION answer_for_result(of_job uuid, route text) RETURNS answers LANGUAGE plpgsql AS $$
 DECLARE
-    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
-    answer answers;
+    job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = of_job);
+    answer public.answers;
 BEGIN
-    INSERT INTO answers AS known (
+    INSERT INTO public.answers AS known (
         id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, about_job
     )
     VALUES (
-        gen_random_uuid(), job.tenant_id, job.destination_id, result_name(job, route), -1, -1, clock_timestamp(), of_job
+        gen_random_uuid(), job.tenant_id, job.destination_id, public.result_name(job, route), -1, -1, clock_timestamp(),
+        of_job
     )
     ON CONFLICT (destination_id, name, listed_bytes, listed_modified) DO UPDATE
     SET listed_at = excluded.listed_at, about_job = of_job
     WHERE known.outcome = 'unreadable'
     RETURNING * INTO answer;
-    IF NOT FOUND THEN
+    RETURN answer;
+END $$;
+COMMENT ON FUNCTION answer_for_result IS
+    'The answer that is to hold what a route says about a job: a new one, or an unreadable one. It is null if the '
+    'route has answered already, because no other answer is ever replaced.';
+REVOKE ALL ON FUNCTION answer_for_result FROM PUBLIC;
+
+CREATE FUNCTION add_result(of_job uuid, route text, upload uuid, pages bigint[], why_missing text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    answer answers := answer_for_result(of_job, route);
+BEGIN
+    IF answer.id IS NULL THEN
         RETURN;
     ELSIF upload IS NOT NULL THEN
         UPDATE answers
@@ -177,10 +189,48 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION add_result IS
-    'Stores what a route has answered about a job, or lets a person know why there is no answer. Only an unreadable '
-    'answer is ever replaced.';
+    'Stores what a route has answered about a job, or lets a person know why there is no answer.';
 REVOKE ALL ON FUNCTION add_result FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION add_result TO waybill_worker;
+
+CREATE FUNCTION add_refused_result(of_job uuid, route text, with_rules jsonb, words text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    answer answers := answer_for_result(of_job, route);
+    part bigint;
+BEGIN
+    IF answer.id IS NULL THEN
+        RETURN;
+    END IF;
+    -- Without a reader, the answer is never read again, so no change of settings can take the refusal back.
+    UPDATE answers
+    SET read_at = clock_timestamp(), outcome = 'read', problem = NULL, rules = with_rules, reader = NULL,
+        reading = NULL, dismissed_by = NULL, dismissed_because = NULL, dismissed_at = NULL
+    WHERE id = answer.id;
+    part := part_for_own_job(answer, NULL);
+    UPDATE answer_parts SET file_result = 'refused', file_code = 'import failed', file_reason = words WHERE id = part;
+    PERFORM settle_answer(answer.id);
+END $$;
+COMMENT ON FUNCTION add_refused_result IS
+    'Records that the import of a job has failed and that the partner has kept nothing, as a refusal of its file.';
+REVOKE ALL ON FUNCTION add_refused_result FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION add_refused_result TO waybill_worker;
+
+CREATE FUNCTION words_of_refused_result(of_job uuid) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN (
+        SELECT (SELECT file_reason FROM answer_parts WHERE answer_id = answers.id AND file_result = 'refused' LIMIT 1)
+        FROM answers
+        WHERE about_job = of_job AND outcome = 'read' AND reader IS NULL
+        LIMIT 1
+    );
+END $$;
+COMMENT ON FUNCTION words_of_refused_result IS
+    'The partner''s words that add_refused_result has stored. What a reader finds may quote a row, and is left out.';
+REVOKE ALL ON FUNCTION words_of_refused_result FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION words_of_refused_result TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE FUNCTION part_for_own_job(answer answers, word text) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
@@ -216,7 +266,8 @@ REVOKE ALL ON FUNCTION part_for_own_job FROM PUBLIC;
 
 CREATE VIEW unread_results AS
 SELECT answer.id AS answer_id, about_job AS job_id,
-       coalesce((SELECT piece_of FROM export_jobs WHERE id = job.replaces_job_id), job.piece_of) AS run_id
+       coalesce((SELECT piece_of FROM export_jobs WHERE id = job.replaces_job_id), job.piece_of) AS run_id,
+       problem
 FROM answers AS answer,
      LATERAL (
          SELECT id, replaces_job_id, piece_of FROM export_jobs WHERE id = about_job AND status = 'Completed' OFFSET 0
@@ -228,8 +279,8 @@ WHERE needs_person
       SELECT FROM answer_parts WHERE job_id = job.id AND tied_by = 'person' AND file_result IS NOT NULL OFFSET 0
   );
 COMMENT ON VIEW unread_results IS
-    'The delivered jobs whose import may have failed: the API''s result is missing or unreadable, and no person has '
-    'said what it is.';
+    'The delivered jobs whose import may have failed: the API''s result is missing or unreadable, or says that the '
+    'import failed halfway, and no person has said what became of the rows.';
 GRANT SELECT ON unread_results TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_remote::{NoResult, ResultPages, Session, SessionCache};
 use waybill_rules::api::{ApiTerms, COMMIT};
+use waybill_rules::stored_text::failed_import;
 use waybill_spool::SpoolFile;
 use waybill_store::answers::api_results::{self, AwaitedResult};
 use waybill_store::answers::fetching;
@@ -81,6 +82,14 @@ async fn fetch_one(
             let upload = Uuid::new_v4();
             visit.uploads.store(visit.pool, upload, &content).await?;
             return Ok(api_results::add(visit.pool, job, route, upload, &pages).await?);
+        }
+        Err(NoResult::Failed { kept_nothing: true, words }) => {
+            return Ok(api_results::add_refusal(visit.pool, job, route, visit.rules, &words).await?);
+        }
+        Err(NoResult::Failed { kept_nothing: false, words }) => {
+            tracing::warn!(%job, route, "the import has failed, and needs attention");
+            let why = format!("{}; {ASK_THE_PARTNER}", failed_import(&words));
+            return Ok(api_results::add_missing(visit.pool, job, route, &why).await?);
         }
         Err(NoResult::NotReady) if is_in_time => return Ok(()),
         Err(NoResult::Interrupted(why)) if is_in_time => return Err(RoundError::ApiResult { job, why }),

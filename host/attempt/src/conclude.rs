@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use waybill_remote::{ApiTrouble, Refusal, RemoteError, WriteOutcome, Writer};
+use waybill_rules::api::{COMPLETED_EARLY, UncommittedUpload};
 use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::on_record::KeyHistory;
@@ -84,6 +85,11 @@ pub(super) async fn conclude(
         (Some(Err(RemoteError::Refused { .. })), _) => record.pause().await,
         _ => {}
     }
+    if sending.publish.is_none()
+        && let Some(why) = doubt_about_upload(context, record, writer, &receipt).await
+    {
+        conclusion = Conclusion::Unknown(why);
+    }
     match writer.api_trouble() {
         Some(ApiTrouble::NeedsAttention(why)) => record.attention(why).await,
         Some(ApiTrouble::CompletedEarly(why)) => {
@@ -138,6 +144,27 @@ pub(super) async fn conclude(
         }
     }
     (AttemptEnd::Delivered(DeliveryResult::Concluded(conclusion)), leftover)
+}
+
+/// Says why an upload to an API may have been imported although its commit was never sent. A reply to a stage can be lost
+/// just when it would have said that the upload is complete, so only the status route can rule that out.
+async fn doubt_about_upload(
+    context: &AttemptContext,
+    record: &dyn AttemptRecord,
+    writer: &Writer,
+    receipt: &Receipt,
+) -> Option<WhyUnknown> {
+    let api = context.bundle.manifest.api().filter(|api| !api.stage.is_empty())?;
+    match UncommittedUpload::of(receipt.look.as_ref()?) {
+        UncommittedUpload::Taken if api.asks_by_id() || owns_job(context, record).await => {
+            if writer.api_trouble().is_none_or(|trouble| *trouble == ApiTrouble::Passing) {
+                record.attention(COMPLETED_EARLY).await;
+            }
+            Some(WhyUnknown::TemporaryTaken)
+        }
+        UncommittedUpload::Unclear if api.can_ask_by(&writer.reply_fields()) => Some(WhyUnknown::LookFailed),
+        UncommittedUpload::Taken | UncommittedUpload::NotTaken | UncommittedUpload::Unclear => None,
+    }
 }
 
 /// Returns false after a takeover, since the new owner may have removed the temporary file.

@@ -9,8 +9,10 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use waybill_plugin::{CallError, PluginReport};
 use waybill_remote::{Names, Reader, RemoteError, Session};
+use waybill_rules::answers::AnswerResult;
+use waybill_rules::api::ApiRefusal;
 use waybill_rules::job::contract::Contract;
-use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
+use waybill_rules::job::evidence::{Acknowledged, Answer, Evidence, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found};
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
 use waybill_rules::job::trigger_receipt;
@@ -104,7 +106,28 @@ pub async fn observe_attempt(
     if let Some(receipt) = trigger_receipt::receipt(attempt, recorded, observation) {
         observation.count_answer(receipt);
     }
+    if let Some(refusal) = refusal_by_status_route(session, attempt, recorded, observation) {
+        observation.count_answer(refusal);
+    }
     uncounted
+}
+
+/// The partner's refusal of the whole file, if the status route says that nothing of this attempt's import was kept.
+fn refusal_by_status_route(
+    session: &Session,
+    attempt: &AttemptOnRecord,
+    recorded: &Recorded,
+    observation: &Receipt,
+) -> Option<Acknowledged> {
+    let refusal = ApiRefusal::seen_in(&observation.look.as_ref()?.found).filter(|refusal| refusal.kept_nothing)?;
+    // Asked by the delivery key, the route may still speak of the original's import while a retry's commit is on its way.
+    let is_about_this_attempt = !session.fields().is_empty() || attempt.job.replacement.is_none();
+    // After a refused commit the route tells nothing new, and an answer would cast doubt on that outcome.
+    let publish = compare::publish_on_record(attempt.publish_intended, &attempt.evidence, &recorded.contract)?;
+    (is_about_this_attempt && !matches!(publish, Publish::Refused(_))).then(|| Acknowledged {
+        reason: refusal.words,
+        ..Acknowledged::of_attempt(attempt, "from the status route".to_owned(), AnswerResult::Refused)
+    })
 }
 
 /// Adds the plugin's report to the host's observation, with every difference between the two.

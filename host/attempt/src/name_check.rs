@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use waybill_remote::Session;
-use waybill_rules::api::{ApiTerms, DELIVERY};
+use waybill_rules::api::{
+    ApiRefusal, ApiTerms, COMPLETE_UPLOAD, DELIVERY, UncommittedUpload, commit_got_an_error, shows_only_a_size,
+};
 use waybill_rules::job::evidence::{Acknowledged, Evidence, Receipt};
 use waybill_rules::job::evidence_codes::NO_ID_YET;
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
@@ -56,7 +58,11 @@ pub(super) async fn check(
     history: &KeyHistory,
 ) -> FinalNameCheck {
     let up_to = if compares_files(context) { context.bundle.manifest.limits.read_back_bytes() } else { 0 };
-    let observation = session.observe(final_name, up_to).await;
+    let mut observation = session.observe(final_name, up_to).await;
+    // Asked by the delivery key, an API still reports the failed import that this job replaces. That is not in the way.
+    if context.job.replacement.is_some() && ApiRefusal::seen_in(&observation.found).is_some() {
+        observation.found = Found::Absent;
+    }
     // Reading the file made it vanish. The name is free now, but the partner may or may not have that file.
     if observation.vanished_on_read() {
         let why = read_back::attention(final_name);
@@ -73,7 +79,7 @@ pub(super) async fn check(
         Some(replacement) => Intent::Replacement { overwrite_agreed: replacement.overwrite_agreed },
     };
     let contract = &context.bundle.manifest.contract;
-    let earlier = match earlier_files(context, record, session, history).await {
+    let earlier = match earlier_files(context, record, session, final_name, history).await {
         Ok(earlier) => earlier,
         Err(why) => {
             let unclear =
@@ -85,28 +91,42 @@ pub(super) async fn check(
         before_sending(&compare::before(&observation, intent, file, said, history.last.as_ref(), contract))
     };
     // Each earlier file leads to a decision, and the most cautious one wins.
-    let decision = earlier.iter().map(|(file, said)| decide(Some(file), *said)).max_by_key(|decision| match decision {
-        SendDecision::Go | SendDecision::GoOver => 0,
-        SendDecision::FinalNameOccupied => 1,
-        SendDecision::CannotTell => 2,
-        SendDecision::OriginalDelivered => 3,
-    });
+    let decision =
+        earlier.iter().map(|(file, said)| decide(file.as_ref(), *said)).max_by_key(|decision| match decision {
+            SendDecision::Go | SendDecision::GoOver => 0,
+            SendDecision::FinalNameOccupied => 1,
+            SendDecision::CannotTell => 2,
+            SendDecision::OriginalDelivered => 3,
+        });
     FinalNameCheck { decision: decision.unwrap_or_else(|| decide(None, Acceptance::None)), observation, unclear: None }
 }
 
 /// Lists the files of earlier attempts that may have arrived, each with what the partner's acknowledgments say about
-/// it.
+/// it. An upload that an API has completed without its commit is listed too, without a file.
 async fn earlier_files(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
     session: &Session,
+    final_name: &str,
     history: &KeyHistory,
-) -> Result<Vec<(FileFacts, Acceptance)>, String> {
+) -> Result<Vec<(Option<FileFacts>, Acceptance)>, String> {
     let mut files = Vec::new();
-    if context.job.replacement.is_some() {
-        for earlier in record.earlier_arrivals(false).await.map_err(|error| error.to_string())? {
-            let Some(expected) = &earlier.expected else { continue };
-            files.push((expected.clone(), acceptance_of(context, record, session, history, &earlier, expected).await?));
+    if context.job.replacement.is_none() {
+        return Ok(files);
+    }
+    for earlier in record.earlier_arrivals(false).await.map_err(|error| error.to_string())? {
+        let Some(expected) = &earlier.expected else { continue };
+        let acceptance = acceptance_of(context, record, session, history, &earlier, expected).await?;
+        files.push((Some(expected.clone()), acceptance));
+    }
+    if context.bundle.manifest.api().is_some_and(ApiTerms::asks_by_id) {
+        for ids in record.uncommitted_uploads().await.map_err(|error| error.why)? {
+            let look = session.clone().with_fields(ids).observe(final_name, 0).await;
+            match (UncommittedUpload::of(&look), look.found) {
+                (UncommittedUpload::Taken, _) => files.push((None, Acceptance::Tied)),
+                (UncommittedUpload::Unclear, Found::Unknown { why }) => return Err(why),
+                (UncommittedUpload::Unclear | UncommittedUpload::NotTaken, _) => {}
+            }
         }
     }
     Ok(files)
@@ -130,13 +150,15 @@ async fn acceptance_of(
     if answer.as_ref().is_some_and(|answer| answer.proves_arrival() && !answer.is_only_a_receipt()) {
         return Ok(Acceptance::Tied);
     }
-    if context.bundle.manifest.api().is_some_and(ApiTerms::asks_by_id) {
+    // An import that was refused as a whole is still there, but the partner has none of its rows.
+    let is_refused = answer.as_ref().is_some_and(|answer| !answer.proves_arrival());
+    if !is_refused && context.bundle.manifest.api().is_some_and(|api| api.asks_by_id() || api.compares_sizes()) {
         let ids = record.reply_ids(earlier.job.id).await.map_err(|error| error.why)?;
-        match session.clone().with_fields(ids).observe(&expected.name, 0).await.found {
-            // An import whose rows were all refused is still there, but the partner has none of them.
-            Found::Present(_) if answer.as_ref().is_none_or(Acknowledged::proves_arrival) => {
-                return Ok(Acceptance::Tied);
-            }
+        let look = session.clone().with_fields(ids).observe(&expected.name, 0).await;
+        // The bytes of an upload stay on the server after its import has failed.
+        let has_failed = shows_only_a_size(&look) && commit_got_an_error(&earlier.evidence);
+        match look.found {
+            Found::Present(_) if !has_failed => return Ok(Acceptance::Tied),
             Found::Unknown { why } => return Err(why),
             Found::Present(_) | Found::Absent | Found::NotVisible { .. } => {}
         }
@@ -219,10 +241,14 @@ impl FinalNameCheck {
             Found::Present(entry) if entry.kind == DELIVERY => {
                 return format!("{} The API's status route says that it has this delivery.", self.decision.sentence());
             }
+            Found::Present(entry) if entry.kind == COMPLETE_UPLOAD => "a complete upload".to_owned(),
             Found::Present(entry) => {
                 entry.bytes.map_or_else(|| "a file".to_owned(), |bytes| format!("a file of {bytes} bytes"))
             }
             Found::NotVisible { why } if why == NO_ID_YET.text => return self.decision.sentence().to_owned(),
+            Found::NotVisible { why } if ApiRefusal::seen_in(&self.observation.found).is_some() => {
+                format!("an earlier import ({why})")
+            }
             Found::NotVisible { why } => format!("nothing, because the server does not allow the check ({why})"),
             Found::Unknown { why } => format!("nothing conclusive ({why})"),
         };

@@ -86,6 +86,11 @@ pub trait AttemptRecord: Fence + Journal {
         Box::pin(async { Ok(waybill_rules::api::ReplyFields::new()) })
     }
 
+    /// Returns the ids of each upload that an earlier job of the delivery key has begun and never committed.
+    fn uncommitted_uploads(&self) -> BoxFuture<'_, Result<Vec<waybill_rules::api::ReplyFields>, RecordError>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// Stores the reply to the commit as an answer about this job.
     fn add_commit_reply<'a>(&'a self, _: &'a waybill_spool::SpoolFile) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async { Ok(()) })

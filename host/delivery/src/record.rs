@@ -179,6 +179,11 @@ impl AttemptRecord for JobRecord {
         Box::pin(async move { self.with_retries(read).await.map_err(record_error) })
     }
 
+    fn uncommitted_uploads(&self) -> BoxFuture<'_, Result<Vec<waybill_rules::api::ReplyFields>, RecordError>> {
+        let read = move || store::answers::api_results::uncommitted_uploads(&self.pool, self.job);
+        Box::pin(async move { self.with_retries(read).await.map_err(record_error) })
+    }
+
     fn add_commit_reply<'a>(&'a self, reply: &'a waybill_spool::SpoolFile) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(self.store_commit_reply(reply))
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-use waybill_rules::api::{ApiTerms, PartnerRoute, ReplyFields, header_of};
+use waybill_rules::api::{ApiTerms, Meaning, PartnerRoute, ReplyFields, header_of};
 
 use crate::error::RemoteError;
 use crate::further_pages::{PagesSoFar, next_link};
@@ -30,6 +30,8 @@ const THROTTLING_PAUSES: [u64; 6] = [1, 2, 4, 8, 16, 32];
 pub enum NoResult {
     /// The partner is still working on the delivery.
     NotReady,
+    /// The import has failed, so an empty list of errors would not mean that its rows were accepted.
+    Failed { kept_nothing: bool, words: String },
     /// Asking again may help.
     Interrupted(String),
     /// A person must do what the text says.
@@ -38,6 +40,7 @@ pub enum NoResult {
 
 pub struct ResultPages<'a> {
     session: &'a Session,
+    terms: &'a ApiTerms,
     route: &'a PartnerRoute,
     values: ReplyFields,
     /// An earlier route has said that the result is complete.
@@ -65,12 +68,13 @@ impl<'a> ResultPages<'a> {
         for (_, earlier) in &way {
             let reply = ask(session, earlier, || compose(earlier, &values)).await?;
             let fields = FieldReader::new(&reply);
-            require_ready(earlier, &reply, &fields)?;
+            require_ready(terms, earlier, &reply, &fields)?;
             values.extend(fields.kept(terms, earlier).map_err(|what| unusable(earlier, &what))?);
         }
         let is_ready = way.iter().any(|(_, earlier)| earlier.field.is_some());
         Ok(Self {
             session,
+            terms,
             route,
             values,
             is_ready,
@@ -88,12 +92,12 @@ impl<'a> ResultPages<'a> {
         }
         let (route, is_first) = (self.route, self.seen.is_empty());
         let reply = ask(self.session, route, || self.call()).await?;
-        if reply.status == 204 && is_first && self.is_ready && !route.waiting.contains(&reply.status) {
+        if reply.status == 204 && is_first && self.is_ready && route.meaning_of_status(204).is_none() {
             self.has_ended = true;
             return Ok(Some(Vec::new()));
         }
         let fields = FieldReader::new(&reply);
-        require_ready(route, &reply, &fields)?;
+        require_ready(self.terms, route, &reply, &fields)?;
         let is_empty = self.turn(&reply, &fields).map_err(|what| unusable(route, &what))?;
         Ok((is_first || !(is_empty && self.has_ended)).then_some(reply.body))
     }
@@ -190,7 +194,7 @@ fn compose(route: &PartnerRoute, values: &ReplyFields) -> Result<Call, NoResult>
     let is_parsed = places.any(|place| header_of(place).is_none());
     Ok(Call {
         most_reply_bytes: if is_parsed { MAX_PARSED_BYTES } else { MAX_PAGE_BYTES },
-        outlasts_throttling: true,
+        is_repeated_after: |status| status == 429,
         ..call
     })
 }
@@ -231,22 +235,37 @@ async fn ask(
     }
 }
 
-fn require_ready(route: &PartnerRoute, reply: &ApiReply, fields: &FieldReader<'_>) -> Result<(), NoResult> {
+fn require_ready(
+    terms: &ApiTerms,
+    route: &PartnerRoute,
+    reply: &ApiReply,
+    fields: &FieldReader<'_>,
+) -> Result<(), NoResult> {
     let interrupted = |what: String| NoResult::Interrupted(format!("the reply to {} {what}", route.request));
-    match reply.status {
-        status if status == 202 || route.waiting.contains(&status) => return Err(NoResult::NotReady),
-        200 | 207 => {}
-        _ => return Err(interrupted(format!("was {}", reply.status_in_words()))),
-    }
-    let Some(field) = &route.field else { return Ok(()) };
-    match fields.text(field).map_err(interrupted)? {
-        Some(value) if route.ready_values.contains(&value) => Ok(()),
-        Some(value) if route.waiting_values.contains(&value) => Err(NoResult::NotReady),
-        Some(value) => Err(unusable(
+    let done: &[u16] = if route.delivered.is_empty() { &[200, 207] } else { &route.delivered };
+    let (meaning, said) = match (route.meaning_of_status(reply.status), &route.field) {
+        (Some(meaning), _) => (meaning, reply.status_in_words()),
+        _ if reply.status == 202 => return Err(NoResult::NotReady),
+        _ if !done.contains(&reply.status) => return Err(interrupted(format!("was {}", reply.status_in_words()))),
+        (None, None) => return Ok(()),
+        (None, Some(field)) => {
+            let value =
+                fields.text(field).map_err(interrupted)?.ok_or_else(|| interrupted(format!("has no {field:?}")))?;
+            (route.meaning_of_value(&value), format!("{field} {:?}", excerpt(&value)))
+        }
+    };
+    match meaning {
+        Meaning::Done => Ok(()),
+        Meaning::Waiting => Err(NoResult::NotReady),
+        Meaning::Refused => {
+            let refusal = terms.refusal(route, reply.parts());
+            Err(NoResult::Failed { kept_nothing: refusal.kept_nothing, words: refusal.words.unwrap_or(said) })
+        }
+        Meaning::Absent => Err(unusable(route, &format!("has {said}, so the partner does not know this import"))),
+        Meaning::Unlisted => Err(unusable(
             route,
-            &format!("has {field} {:?}, which is in neither `ready_values` nor `waiting_values`", excerpt(&value)),
+            &format!("has {said}, which the route does not list (a failure belongs under `refused_values`)"),
         )),
-        None => Err(interrupted(format!("has no {field:?}"))),
     }
 }
 

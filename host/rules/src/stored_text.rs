@@ -34,6 +34,31 @@ pub fn quotes_a_reply(why: &str) -> bool {
     [ANSWERED, GOT].iter().any(|verb| why.contains(&format!(" {verb} ")))
 }
 
+/// Introduces the partner's own words at the end of a message about an API's reply.
+const WHICH_SAYS: &str = ", which says: ";
+
+/// Adds the partner's own words, if there are any, to a message that ends with an API's reply.
+pub fn with_partners_words(message: String, words: Option<&str>) -> String {
+    words.into_iter().fold(message, |message, words| message + WHICH_SAYS + words)
+}
+
+/// The words in a text of [`with_partners_words`].
+pub fn parse_partners_words(message: &str) -> Option<&str> {
+    Some(message.split_once(WHICH_SAYS)?.1)
+}
+
+const FAILED_IMPORT: (&str, &str) = ("the import has failed (", "), and the partner may have kept some of its rows");
+
+/// Begins the problem of an answer whose import has failed, perhaps halfway.
+pub fn failed_import(words: &str) -> String {
+    format!("{}{words}{}", FAILED_IMPORT.0, FAILED_IMPORT.1)
+}
+
+/// The partner's words in a text that begins with [`failed_import`].
+pub fn parse_failed_import(problem: &str) -> Option<&str> {
+    Some(problem.strip_prefix(FAILED_IMPORT.0)?.rsplit_once(FAILED_IMPORT.1)?.0)
+}
+
 pub fn missing_parameter(query: &str, name: &str) -> String {
     format!("the query {query:?} needs the parameter :{name}, which neither the plugin nor the job's scope provides")
 }

@@ -22,6 +22,7 @@ use waybill_attempt::{
 };
 use waybill_plugin::{Bundle, Destination, Registry, ServedDestination};
 use waybill_remote::{LoginLimiter, Names, ServerVisibility, Session, SessionCache, SessionLimits};
+use waybill_rules::api::{ReplyFields, UncommittedUpload};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Acknowledged, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
@@ -30,7 +31,7 @@ use waybill_rules::job::quotes::{Fits, Quote};
 use waybill_rules::job::read_back;
 use waybill_rules::job::status::Status;
 use waybill_rules::job::trigger_receipt;
-use waybill_rules::job::verdict::{Acceptance, Publish, Removal, VerdictFacts, compare};
+use waybill_rules::job::verdict::{Acceptance, Publish, Removal, VerdictFacts, WhyUnknown, compare};
 use waybill_store::{self as store, Pool, StoreError};
 
 use super::against_record::{Contradiction, against_record};
@@ -60,6 +61,8 @@ pub(super) struct Inspection {
     pub acknowledgment_period: Option<Duration>,
     /// This is `None` if the attempt did not pass the publish fence.
     pub facts: Option<VerdictFacts>,
+    /// What the API says about the attempt's upload, if it has an id to be asked by and was never committed.
+    pub uncommitted_upload: Option<UncommittedUpload>,
     /// How this look contradicts the recorded outcome, if it does.
     pub against_record: Option<Contradiction>,
     pub removal: Removal,
@@ -161,11 +164,13 @@ impl Inspector {
             Err("all sessions that the server allows were in use".to_owned())
         };
         let lookup = StoreLookup { pool, job };
+        let api = served.bundle.manifest.api();
+        let ids =
+            if api.is_some() { store::answers::api_results::ids_of(pool, job).await? } else { ReplyFields::new() };
+        let has_uncommitted_upload = !attempt.fenced && api.is_some_and(|api| api.can_ask_by(&ids));
         let (session, mut observation) = match session {
-            Ok(mut session) => {
-                if session.capabilities().is_api {
-                    session = session.with_fields(store::answers::api_results::ids_of(pool, job).await?);
-                }
+            Ok(session) => {
+                let session = session.with_fields(ids);
                 let (mut observation, mut uncounted) =
                     (nothing_known(&names, &too_long), UncountedAcknowledgments::default());
                 let read_back = read_back_bytes(pool, &served, &session, &attempt, &recorded).await?;
@@ -207,6 +212,12 @@ impl Inspector {
         if let Some(answer) = store::answer_to(pool, &attempt).await? {
             observation.count_answer(answer);
         }
+        let uncommitted_upload =
+            observation.look.as_ref().filter(|_| has_uncommitted_upload).map(UncommittedUpload::of);
+        // By this conclusion the database knows that the file may have arrived, although it has no publish fence.
+        if uncommitted_upload == Some(UncommittedUpload::Taken) {
+            observation.conclusion = Some(WhyUnknown::TemporaryTaken.as_str().to_owned());
+        }
         let history = store::key_history(pool, job, attempt.job.attempt).await?;
         let others = OtherAttempts { expected: &history.others, past_the_fence: history.past_fence };
         let facts = facts_after_look(&attempt, &recorded, &observation, others, began.elapsed());
@@ -219,6 +230,7 @@ impl Inspector {
             attempt,
             expected,
             facts,
+            uncommitted_upload,
             observation,
             session,
             shares_session,

@@ -3,7 +3,7 @@
 //!
 //! A due look is a row of `looks`. Its reconciliation lease lets only one reconciler at a time work on an attempt. The
 //! reconciler settles an outcome once, and only by the verdict's rules. An attempt that lost its job before the publish
-//! fence is settled by that fact alone. If a publish got no reply, the reconciler may remove the temporary file,
+//! fence is settled by that fact alone, once an API that has given its upload an id has been asked about that. If a publish got no reply, the reconciler may remove the temporary file,
 //! provided that the contract and the rules allow it. An observation is recorded only if it differs from the last one.
 //!
 //! Looks at a Completed or Failed job go on for the contract's acknowledgment period. A contradiction is recorded and
@@ -17,11 +17,13 @@ use futures::stream::FuturesUnordered;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_attempt::{remove_temporary, remove_unless_published};
+use waybill_rules::api::UncommittedUpload;
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::{
-    Conclusion, NotDeliveredProof, RemovalPermission, UnfencedFacts, after_removal, without_fence, worth_removing,
+    Conclusion, NotDeliveredProof, RemovalPermission, UnfencedFacts, WhyUnknown, after_removal, without_fence,
+    worth_removing,
 };
 use waybill_rules::policy::growing_delay;
 use waybill_store::{self as store, DueLook, NextLook, Pool, Reconciliation, StoreError, Write};
@@ -186,10 +188,12 @@ impl Reconciler {
     }
 
     /// Handles a due look without visiting the partner. An attempt that never passed the publish fence is settled by
-    /// its row alone. Any other look is postponed, because the bundle may return or another host may have it.
+    /// its row alone, unless an API has to be asked about its upload. Any other look is postponed, because the bundle may
+    /// return or another host may have it.
     async fn settle_from_row(&self, look: &DueLook) -> Result<LookResult, StoreError> {
-        if let Some(status) =
-            self.reconcile(look, None, &self.unique_run_name(), store::ReconciledOutcome::NeverFenced).await?
+        if store::answers::api_results::ids_of(&self.pool, look.job).await?.is_empty()
+            && let Some(status) =
+                self.reconcile(look, None, &self.unique_run_name(), store::ReconciledOutcome::NeverFenced).await?
         {
             return Ok(LookResult::Reconciled(status));
         }
@@ -394,9 +398,11 @@ impl Reconciler {
 
 /// Applies the verdict's rules to the facts, or to the absence of a publish fence if there are none.
 fn conclude(inspection: &Inspection) -> Conclusion {
-    match &inspection.facts {
-        Some(facts) => after_removal(facts, inspection.removal),
-        None => without_fence(UnfencedFacts {
+    match (&inspection.facts, inspection.uncommitted_upload) {
+        (Some(facts), _) => after_removal(facts, inspection.removal),
+        (None, Some(UncommittedUpload::Taken)) => Conclusion::Unknown(WhyUnknown::TemporaryTaken),
+        (None, Some(UncommittedUpload::Unclear)) => Conclusion::Unknown(WhyUnknown::LookFailed),
+        (None, Some(UncommittedUpload::NotTaken) | None) => without_fence(UnfencedFacts {
             lost: true,
             fenced: inspection.attempt.fenced,
             database_unchanged: inspection.attempt.fences_known,

@@ -158,7 +158,12 @@ pub fn verdict_in_words(verdict: &RowVerdict) -> (String, String) {
         (verdict.is_unknown, ", but no row of the file has this id"),
     ];
     let remarks: String = remarks.into_iter().filter_map(|(applies, words)| applies.then_some(words)).collect();
-    (subject, format!("{} ({}){remarks}", result_in_words(verdict.result), bounded(&verdict.code, WORDS)))
+    (subject, format!("{}{}{remarks}", result_in_words(verdict.result), in_parentheses(&verdict.code)))
+}
+
+/// The partner's code after a result. A result that follows from a list or a count has none.
+fn in_parentheses(code: &str) -> String {
+    if code.is_empty() { String::new() } else { format!(" ({})", bounded(code, WORDS)) }
 }
 
 /// How to find the keys of refused rows that the partner names only by a number or another label.
@@ -176,7 +181,7 @@ const fn is_undecided(why: Option<WhyUntied>) -> bool {
 /// What a record that needs a person is about, and what it says.
 pub fn notice_in_words(notice: &AnswerNotice) -> (String, String) {
     let result = if is_undecided(notice.why_untied) { "unclear" } else { result_in_words(notice.result) };
-    let code = if notice.code.is_empty() { String::new() } else { format!(" ({})", bounded(&notice.code, WORDS)) };
+    let code = in_parentheses(&notice.code);
     let read_at = notice.changed_at.map(|time| format!(" (read at {time})")).unwrap_or_default();
     let says = match (&notice.change, notice.job) {
         (Some(ReadingChange::Row { .. }), None) => format!("matches no job now, and does not count{read_at}"),

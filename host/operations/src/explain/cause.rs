@@ -8,9 +8,10 @@ use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_rules::job::verdict::{Conclusion, NotDeliveredProof, WhyUnknown};
-use waybill_rules::stored_text::{NAME_IS_OURS, PLUGIN_ERROR, quotes_a_reply};
+use waybill_rules::stored_text::{NAME_IS_OURS, PLUGIN_ERROR, parse_partners_words, quotes_a_reply};
 use waybill_store::AttemptEvent;
 
+use super::api_words::{STORED_WITH_AN_ERROR, is_stored_with_an_error};
 use super::error_text;
 use super::evidence::{conclusion, conclusion_in_words, evidence, text};
 use super::family::concludes;
@@ -135,11 +136,14 @@ fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
         .clone()
         .find_map(|document| if let Evidence::Receipt(receipt) = document { receipt.call } else { None });
     let told = documents.find_map(|document| match document {
-        // Only the statuses of HTTP are that high. The plugin has the reason that the API gave.
-        Evidence::Publish { answer: Answer::Refused { code: Some(status @ 100..), text }, .. } => Some(Cause::quoting(
-            &format!("The API refused the file with status {status}"),
-            Some(&call.as_deref().map_or(text, error_text::in_full)),
-        )),
+        // Only the statuses of HTTP are that high. Unless the route names the API's reason, the plugin has it.
+        Evidence::Publish { answer: Answer::Refused { code: Some(status @ 100..), text }, .. } => {
+            let words = parse_partners_words(&text).map(str::to_owned).or(call.as_deref().map(error_text::in_full));
+            Some(Cause::quoting(
+                &format!("The API refused the file with status {status}"),
+                Some(&words.unwrap_or(text)),
+            ))
+        }
         Evidence::Publish { answer: Answer::Refused { text, .. }, form: PublishForm::CreateWhole } => {
             Some(Cause::quoting("The storage service refused the file", Some(&text)))
         }
@@ -181,13 +185,14 @@ fn unknown(job: &Job, events: &[AttemptEvent]) -> Cause {
             conclusion_in_words(Conclusion::Unknown(why))
         });
     let mut documents = events.iter().filter(|event| Some(event.attempt) == job.attempt).filter_map(evidence);
-    let reply = documents.find_map(|document| {
-        if let Evidence::Publish { answer: Answer::Unanswered { why }, .. } = document { Some(why) } else { None }
+    let is_stored = is_stored_with_an_error(events);
+    let reply = documents.find_map(|document| match document {
+        Evidence::Publish { answer: Answer::Unanswered { why }, .. } => Some(why).filter(|why| quotes_a_reply(why)),
+        Evidence::Publish { answer: Answer::Refused { text, .. }, .. } if is_stored => Some(text),
+        _ => None,
     });
-    reply.filter(|why| quotes_a_reply(why)).map_or_else(
-        || Cause::plain(reason),
-        |why| Cause::quoting("The server's reply does not show whether it has the file", Some(&why)),
-    )
+    let own = if is_stored { STORED_WITH_AN_ERROR } else { "The server's reply does not show whether it has the file" };
+    reply.map_or_else(|| Cause::plain(reason), |why| Cause::quoting(own, Some(&why)))
 }
 
 #[cfg(test)]

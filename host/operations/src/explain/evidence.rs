@@ -42,15 +42,26 @@ pub(super) fn of_document(document: Option<&serde_json::Value>, observer: &str) 
     }
 }
 
-/// True if the latest observation could ask nothing, because the API has no status route or has given no id for it.
+/// True if asking the API again cannot settle the outcome. It may have no status route, or no id for it. Or the route has
+/// said all that it can: that the import has failed, that the bytes of a failed commit are stored, or that an upload without
+/// a commit is complete.
 pub(super) fn has_nothing_to_check(events: &[AttemptEvent]) -> bool {
     let latest = events.iter().rev().filter_map(evidence).find_map(|found| found.look()?.look.clone());
-    latest.is_some_and(|look| match look.found {
-        Found::NotVisible { why } => {
-            why == evidence_codes::NO_STATUS_ROUTE.text || why == evidence_codes::NO_ID_YET.text
-        }
-        _ => false,
-    })
+    let Some(look) = latest else { return false };
+    is_taken_without_publish(events)
+        || api::ApiRefusal::seen_in(&look.found).is_some()
+        || super::api_words::is_stored_with_an_error(events)
+        || cannot_ask(&look.found)
+}
+
+/// True if the worker or a later look has found that the partner may have taken a file that was never published.
+pub(super) fn is_taken_without_publish(events: &[AttemptEvent]) -> bool {
+    events.iter().any(|event| conclusion(event) == Some(WhyUnknown::TemporaryTaken.as_str()))
+}
+
+fn cannot_ask(found: &Found) -> bool {
+    matches!(found, Found::NotVisible { why }
+        if why == evidence_codes::NO_STATUS_ROUTE.text || why == evidence_codes::NO_ID_YET.text)
 }
 
 fn of_evidence(evidence: &Evidence, observer: &str) -> String {
@@ -184,11 +195,11 @@ fn seen(look: &Listing) -> String {
         Found::Present(entry) if entry.kind == api::DELIVERY => {
             format!("the API's status endpoint reports that the partner has {}", bounded(&entry.name, WORDS))
         }
-        Found::NotVisible { why }
-            if why == evidence_codes::NO_STATUS_ROUTE.text || why == evidence_codes::NO_ID_YET.text =>
-        {
-            format!("nothing was checked, because {why}")
+        Found::Present(entry) if entry.kind == api::COMPLETE_UPLOAD => {
+            format!("the API's status endpoint reports that all bytes of {} are stored", bounded(&entry.name, WORDS))
         }
+        Found::NotVisible { why } if cannot_ask(&look.found) => format!("nothing was checked, because {why}"),
+        Found::NotVisible { why } if api::ApiRefusal::seen_in(&look.found).is_some() => bounded(why, WORDS),
         Found::Present(entry) => {
             let bytes = entry.bytes.map_or_else(|| "of unknown size".to_owned(), |bytes| format!("of {bytes} bytes"));
             let digest =

@@ -2,6 +2,7 @@
 //!
 //! - `brief`: the headline and the recommended action; `receipt`: of a delivered file; `sending`: where and when it went
 //! - `cause`: why a file was not delivered, in one sentence; `error_text`: recorded errors in plain words
+//! - `api_words`: the headline when an API has said no in its own words
 //! - `timeline`: a line for each thing that happened; `evidence`: the documents of partners' answers and checks
 //! - `status_text`: what is true to say of a state, to operators and partners; `next`: what a person can do in it
 //! - `queue_reason`: why a queued job waits; `partner_side`: what is recorded of the partner's answer and files;
@@ -21,6 +22,7 @@
 
 pub(crate) mod adoption;
 pub(crate) mod alert;
+mod api_words;
 mod brief;
 mod cause;
 mod changed_query;

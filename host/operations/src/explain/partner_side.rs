@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::api;
 use waybill_rules::job::delivery_key::partner_key;
 use waybill_rules::job::evidence::{Acknowledged, Evidence};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
@@ -259,13 +260,20 @@ impl PartnerAnswer {
 impl SeenFile {
     /// The file that the newest look in `events` found under the expected name. A later publish makes that finding obsolete.
     pub fn of<'a>(expected: &FileFacts, events: impl IntoIterator<Item = &'a AttemptEvent>) -> Option<Self> {
-        let mut newest = None;
+        let (mut newest, mut got_an_error) = (None, false);
         for event in events {
             if event.kind == EventKind::PublishIntended {
-                newest = None;
+                (newest, got_an_error) = (None, false);
             }
             let evidence = evidence(event);
-            let kind = evidence.as_ref().and_then(look).and_then(|look| seen_kind(expected, look));
+            got_an_error |= api::commit_got_an_error(evidence.as_slice());
+            // The bytes of a failed import stay under the upload's own id, where they are in no retry's way.
+            let is_leftover = |look: &Listing| {
+                let has_own_id = matches!(&look.found, Found::Present(entry) if entry.name != look.at);
+                got_an_error && has_own_id && api::shows_only_a_size(look)
+            };
+            let seen = evidence.as_ref().and_then(look).filter(|look| !is_leftover(look));
+            let kind = seen.and_then(|look| seen_kind(expected, look));
             newest = kind.map(|kind| Self { kind, seen_at: event.recorded_at }).or(newest);
         }
         newest

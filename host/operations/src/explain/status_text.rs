@@ -11,6 +11,7 @@ use waybill_rules::job::verdict::WhyUnknown;
 use waybill_store::AttemptEvent;
 
 use super::alert::Alert;
+use super::api_words::{STORED_WITH_AN_ERROR, is_stored_with_an_error};
 use super::error_text;
 use super::evidence::evidence;
 use super::family::{Beside, Key, concludes};
@@ -110,7 +111,7 @@ fn recorded(job: &Job, because: Option<&str>, queue: &QueueReason<'_>) -> String
         ),
         Status::OutcomeUnknown => format!(
             "It is not settled yet whether the file was delivered. {} There is no record that this attempt reached \
-             its last step, so it will be settled as not delivered, unless the database lost data.",
+             its last step, so it will be settled as not delivered, unless the database lost data or an API calls the upload complete.",
             because.unwrap_or("The worker stopped responding before the last step of the delivery.")
         ),
         Status::Failed => failed(job.failure_reason, job.delivery_authorized_at.is_some(), because),
@@ -142,6 +143,14 @@ pub fn because(events: &[AttemptEvent]) -> Option<String> {
         return Some(why_exhausted(last));
     }
     let detail = last.detail.as_ref()?;
+    // These say more than the recorded conclusion, and a look can find them after it.
+    if detail.get("evidence_ref").is_none() {
+        if super::evidence::is_taken_without_publish(events) {
+            return Some(WhyUnknown::TemporaryTaken.sentence().to_owned());
+        } else if last.kind != EventKind::Reconciled && is_stored_with_an_error(events) {
+            return Some(stopped(STORED_WITH_AN_ERROR));
+        }
+    }
     let text = |name: &str| detail.get(name).and_then(|value| value.as_str()).map(|text| bounded(text, WORDS));
     match (text("reason"), text("evidence_ref")) {
         (Some(reason), Some(evidence)) => Some(format!(

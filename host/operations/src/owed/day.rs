@@ -184,9 +184,10 @@ fn sentence(cause: Cause) -> Option<String> {
     Some(match cause {
         Cause::NoJob { why } => format!("No job was created for this run, because {}.", why.unwrap_or_default()),
         Cause::Skipped { by } => format!("{} skipped this run.", by.unwrap_or_default()),
-        Cause::UnreadResult => {
-            "The partner's import result is missing or unreadable, so the import may have failed.".to_owned()
-        }
+        Cause::UnreadResult { why } => match why.as_deref().and_then(waybill_rules::stored_text::parse_failed_import) {
+            Some(words) => format!("The import has failed ({words}). Ask the partner which rows they have kept."),
+            None => "The partner's import result is missing or unreadable, so the import may have failed.".to_owned(),
+        },
         Cause::Dismissed { by, why } => format!("{} dismissed it: {}", by?, why.unwrap_or_default()),
         Cause::Recorded { why } => why?,
     })

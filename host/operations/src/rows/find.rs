@@ -261,7 +261,7 @@ fn result_in_words(verdict: &VerdictOfRow) -> Option<String> {
         AnswerResult::Accepted => "accepted it",
         AnswerResult::Refused => "refused it",
     };
-    let code = verdict.code.as_ref().filter(|code| says.strip_suffix(" it") != Some(code.as_str()));
+    let code = verdict.code.as_ref().filter(|code| !code.is_empty() && says.strip_suffix(" it") != Some(code.as_str()));
     let code = code.map(|code| format!(" ({})", words::bounded(code, 100))).unwrap_or_default();
     Some(format!("The partner {says}{code}."))
 }

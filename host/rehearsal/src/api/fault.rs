@@ -91,9 +91,12 @@ pub(crate) struct ApiFault {
 /// The runs of an entry with these routes. There are none if it cannot happen there.
 pub(super) fn runs(&(id, place, words): &Entry, terms: &ApiTerms) -> Vec<ApiFault> {
     let routes: Vec<Option<&String>> = match place {
-        Place::Stage(Mishap::Short) => {
-            terms.stage.iter().filter(|(_, route)| route.field.is_some()).map(|(name, _)| Some(name)).collect()
-        }
+        Place::Stage(Mishap::Short) => terms
+            .chunk_stage()
+            .filter(|(_, route)| route.field.is_some())
+            .map(|(name, _)| Some(name))
+            .into_iter()
+            .collect(),
         Place::Commit(Mishap::Short) if !terms.commits_last_chunk() => Vec::new(),
         Place::Stage(_) => terms.stage.keys().map(Some).collect(),
         Place::KeyTaken | Place::Status(_) if terms.status.is_none() => Vec::new(),

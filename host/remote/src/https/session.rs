@@ -9,7 +9,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use waybill_rules::api::{ApiTerms, DELIVERY, Meaning, OF_THE_DELIVERY, PartnerRoute, ReplyFields, fields_in_words};
+use waybill_rules::api::{
+    ApiTerms, COMPLETE_UPLOAD, DELIVERY, Meaning, OF_THE_DELIVERY, PartnerRoute, ReplyFields, UNLISTED_STATUS,
+    fields_in_words,
+};
 use waybill_rules::job::evidence_codes::{NO_ID_YET, NO_STATUS_ROUTE};
 use waybill_rules::job::facts::{Entry, Found, Sha256};
 use waybill_rules::stored_text::{ANSWERED, GOT};
@@ -158,7 +161,7 @@ impl HttpsTransport {
             }
             401 | 403 => "; have the partner check our credentials, or correct them in destinations.toml",
             300..=399 => ", and redirects are never followed; correct `url` in destinations.toml, or [api.status]",
-            _ if reply.meaning(route) == Meaning::Delivered => {
+            _ if reply.meaning(route) == Meaning::Done => {
                 " for a made-up delivery, so that reply proves nothing; correct [api.status] in partner.toml"
             }
             _ => return Ok(()),
@@ -244,11 +247,11 @@ impl Transport for Session {
         }
         // A request may take as long as it makes progress. The client limits each of its steps.
         self.run("a request", Duration::MAX, |inner| async move {
-            let (only_reads, outlasts_throttling) = (call.method.is_safe(), call.outlasts_throttling);
+            let (only_reads, is_repeated_after) = (call.method.is_safe(), call.is_repeated_after);
             let reply = inner.transport.send(call).await.map_err(remote_error);
             match &reply {
                 _ if only_reads && inner.transport.client.wait.left().is_some() => {}
-                Ok(reply) if reply.status == 429 && outlasts_throttling => {}
+                Ok(reply) if is_repeated_after(reply.status) => {}
                 Ok(reply) if reply.says_unavailable() || reply.status == 401 => {
                     inner.connection.fail(format!("the API {ANSWERED} {}", reply.status_in_words()));
                 }
@@ -268,19 +271,24 @@ impl Transport for Session {
             return Ok(Found::NotVisible { why: NO_ID_YET.text.to_owned() });
         }
         let reply = self.call(status_call(route, name, key, ids)?).await?;
-        let name = if self.inner.transport.routes.asks_by_id() { fields_in_words(ids) } else { name.to_owned() };
+        let terms = &self.inner.transport.routes;
+        let name = if terms.asks_by_id() { fields_in_words(ids) } else { name.to_owned() };
+        let got = format!("{} {GOT} {}", route.request, reply.status_in_words());
         Ok(match reply.meaning(route) {
-            Meaning::Delivered => {
-                Found::Present(Entry { name, kind: DELIVERY.to_owned(), bytes: None, modified: None })
+            Meaning::Done => {
+                let kind = if route.compares_sizes() { COMPLETE_UPLOAD } else { DELIVERY };
+                Found::Present(Entry { name, kind: kind.to_owned(), bytes: None, modified: None })
             }
             Meaning::Absent => Found::Absent,
-            Meaning::Refused | Meaning::Nothing => Found::Unknown {
-                why: format!(
-                    "{} {GOT} {}, which is not a conclusive reply under [api.status]",
-                    route.request,
-                    reply.status_in_words()
-                ),
-            },
+            Meaning::Refused => terms.refusal(route, reply.parts()).found(),
+            Meaning::Waiting => {
+                Found::Unknown { why: format!("{got}, which means that the partner has not decided yet") }
+            }
+            // A tus server answers 423 while it still stores a chunk.
+            Meaning::Unlisted if reply.says_unavailable() || matches!(reply.status, 401 | 423) => {
+                Found::Unknown { why: got }
+            }
+            Meaning::Unlisted => Found::Unknown { why: format!("{got}, {UNLISTED_STATUS}") },
         })
     }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use waybill_rules::api::{ApiTerms, MADE_UP_KEY, Meaning, PartnerRoute, ReplyFields, fill};
+use waybill_rules::api::{ApiTerms, MADE_UP_KEY, Meaning, PartnerRoute, Reply, ReplyFields, fill};
 
 use crate::error::RemoteError;
 use crate::transport::new_file::{Content, NewFile, UploadVisibility};
@@ -76,8 +76,8 @@ pub(crate) struct Call {
     pub body: Vec<NewFile>,
     pub reach: Reach,
     pub most_reply_bytes: usize,
-    /// The caller pauses and asks again after a 429, so that does not end the session.
-    pub outlasts_throttling: bool,
+    /// The statuses after which the caller pauses and sends it again, so that they do not end the session.
+    pub is_repeated_after: fn(u16) -> bool,
     /// It is empty unless the request was signed ahead of its sending.
     pub signature: Box<Signature>,
 }
@@ -106,7 +106,11 @@ impl ApiReply {
     }
 
     pub(crate) fn meaning(&self, route: &PartnerRoute) -> Meaning {
-        route.meaning(self.status, &self.headers, &self.body)
+        route.meaning(self.parts())
+    }
+
+    pub(crate) fn parts(&self) -> Reply<'_> {
+        Reply { status: self.status, headers: &self.headers, body: &self.body }
     }
 
     /// True if the server cannot serve anybody now.
@@ -188,7 +192,7 @@ impl Call {
             body: Vec::new(),
             reach: Reach::Route,
             most_reply_bytes: MAX_BODY_BYTES,
-            outlasts_throttling: false,
+            is_repeated_after: |_| false,
             signature: Box::default(),
         })
     }

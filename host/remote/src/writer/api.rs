@@ -12,7 +12,7 @@ use tracing::{Instrument as _, info};
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::api::{ApiTerms, COMMIT, Meaning, PartnerRoute};
 use waybill_rules::job::evidence::{Acknowledged, Answer, Receipt};
-use waybill_rules::stored_text::GOT;
+use waybill_rules::stored_text::{GOT, with_partners_words};
 
 use super::chunks::commit_route;
 use super::{Inner, SentFile, Writer};
@@ -21,6 +21,9 @@ use crate::gate::{ApiWrite, quoted};
 use crate::transport::api::{ApiReply, ApiRequest, ApiTrouble, Call, MAX_BODY_BYTES, MAX_PARSED_BYTES};
 use crate::transport::asked_wait::LONGEST_WAIT_IN_ATTEMPT;
 use crate::transport::new_file::{Content, NewFile, UploadVisibility};
+
+/// HTTP itself says that a request with this reply was not applied (RFC 9110, section 15.5.2).
+const UNAUTHORIZED: u16 = 401;
 
 impl Writer {
     /// How many chunks must be staged before the commit.
@@ -46,11 +49,18 @@ impl Writer {
         self.inner.gate().ask_to_stage(name, write)?;
         let ApiWrite { chunks, chunk, .. } = write;
         self.run(|inner| async move {
-            let mut reply = inner.parts.session.transport.call(call).await.and_then(ApiReply::whole);
+            let own_chunk = chunk.filter(|_| route.chunk_bytes.is_some());
+            let reply = if own_chunk.is_some() {
+                inner.send_chunk(&route, ApiWrite { terms: &routes, chunks, request: &request, chunk }, call).await
+            } else {
+                inner.parts.session.transport.call(call).await
+            };
+            let reply = reply.and_then(ApiReply::whole);
             inner.note_trouble(&route, &reply);
-            if let Some(index) = chunk.filter(|_| route.chunk_bytes.is_some()) {
-                reply = reply.and_then(|reply| inner.judge_chunk(&routes, &route, (chunks, index), reply));
-            }
+            let mut reply = reply.and_then(|reply| match own_chunk {
+                Some(index) => inner.judge_chunk(&routes, &route, (chunks, index), reply),
+                None => judge_stage(&route, reply),
+            });
             if let Ok(accepted) = &reply
                 && accepted.is_accepted
                 && let Err(why) = inner.keep_from(&routes, &route, accepted).await
@@ -146,7 +156,7 @@ impl Writer {
 
 impl Inner {
     /// A request that cannot be signed is not sent, and the destination's next job would fail alike.
-    async fn sign(&self, route: &PartnerRoute, call: &mut Call) -> Result<(), RemoteError> {
+    pub(super) async fn sign(&self, route: &PartnerRoute, call: &mut Call) -> Result<(), RemoteError> {
         let signed = self.parts.session.transport.sign_ahead(call).await;
         signed.inspect_err(|error| self.note_trouble(route, &Err(error.clone())))
     }
@@ -161,7 +171,7 @@ impl Inner {
         }
     }
 
-    async fn compose(
+    pub(super) async fn compose(
         &self,
         route: &PartnerRoute,
         write: ApiWrite<'_>,
@@ -192,7 +202,7 @@ impl Inner {
         let mut reply = self.parts.session.transport.call(call).await;
         let answer = match &mut reply {
             Ok(reply) => {
-                let mut answer = answer(route, reply);
+                let mut answer = answer(routes, route, reply);
                 if answer == Answer::Acknowledged
                     && let Err(why) = self.keep_from(routes, route, reply).await
                 {
@@ -219,6 +229,7 @@ impl Inner {
             Ok(reply)
                 if routes.commits_last_chunk()
                     && routes.chunk_stage().is_some_and(|(_, chunk)| chunk.delivered.contains(&reply.status)) => {}
+            Ok(reply) if matches!(reply.meaning(route), Meaning::Waiting | Meaning::Absent) => {}
             // The upload has expired.
             Ok(reply) if reply.status == 404 && routes.commits_last_chunk() && !self.fields().is_empty() => {}
             Ok(reply) if matches!(reply.status, 200..400 | 404 | 405) && !route.delivered.contains(&reply.status) => {
@@ -297,20 +308,34 @@ fn require_own_route(routes: &ApiTerms, stage: &PartnerRoute, call: &Call) -> Re
     }
 }
 
-fn answer(route: &PartnerRoute, reply: &ApiReply) -> Answer {
-    let (request, status) = (&route.request, reply.status_in_words());
-    match (reply.meaning(route), &route.field) {
-        (Meaning::Delivered, _) => Answer::Acknowledged,
-        (Meaning::Refused, _) => {
-            Answer::Refused { code: Some(reply.status.into()), text: format!("{status} to {request}") }
-        }
-        (Meaning::Absent | Meaning::Nothing, Some(field)) if route.delivered.contains(&reply.status) => {
-            Answer::Unanswered {
-                why: format!("{request} {GOT} {status}, but its {field:?} is none of `delivered_values`"),
-            }
-        }
-        (Meaning::Absent | Meaning::Nothing, _) => Answer::Unanswered {
-            why: format!("{request} {GOT} {status}, which is not a conclusive reply under [api.commit]"),
-        },
+/// A stage's reply that looks like a success becomes an error unless its `field` confirms it.
+fn judge_stage(route: &PartnerRoute, reply: ApiReply) -> Result<ApiReply, RemoteError> {
+    if !reply.is_accepted || reply.meaning(route) == Meaning::Done {
+        return Ok(reply);
     }
+    let got = format!("{} {GOT} {} without a confirmation", route.request, reply.status_in_words());
+    Err(RemoteError::Refused { code: None, text: with_partners_words(got, route.words_in(reply.parts()).as_deref()) })
+}
+
+fn answer(terms: &ApiTerms, route: &PartnerRoute, reply: &ApiReply) -> Answer {
+    let (request, status) = (&route.request, reply.status_in_words());
+    let got = format!("{request} {GOT} {status}");
+    let meaning = if reply.status == UNAUTHORIZED { Meaning::Refused } else { reply.meaning(route) };
+    let why = match (meaning, &route.field) {
+        (Meaning::Done, _) => return Answer::Acknowledged,
+        (Meaning::Refused | Meaning::Absent, _) => {
+            let refusal = terms.refusal(route, reply.parts());
+            if refusal.kept_nothing {
+                let text = with_partners_words(format!("{status} to {request}"), refusal.words.as_deref());
+                return Answer::Refused { code: Some(reply.status.into()), text };
+            }
+            with_partners_words(format!("{got}, a refusal with some rows kept"), refusal.words.as_deref())
+        }
+        (Meaning::Waiting, _) => format!("{got}, which means that the partner has not decided yet"),
+        (Meaning::Unlisted, Some(field)) if route.delivered.contains(&reply.status) => {
+            format!("{got}, but its {field:?} is none of `delivered_values`")
+        }
+        (Meaning::Unlisted, _) => format!("{got}, which is not a conclusive reply under [api.commit]"),
+    };
+    Answer::Unanswered { why }
 }

@@ -1,5 +1,7 @@
 //! Gives each request to an API its chunk of the file, and judges whether the partner has stored it.
 
+use std::time::Duration;
+
 use waybill_rules::api::{ApiTerms, Chunks, Meaning, PartnerRoute};
 use waybill_rules::stored_text::GOT;
 use waybill_spool::SpoolFile;
@@ -7,7 +9,11 @@ use waybill_spool::SpoolFile;
 use super::Inner;
 use crate::error::RemoteError;
 use crate::gate::ApiWrite;
-use crate::transport::api::{ApiReply, ApiRequest, ApiTrouble};
+use crate::transport::api::{ApiReply, ApiRequest, ApiTrouble, Call};
+use crate::transport::new_file::UploadVisibility;
+
+/// The pauses in seconds before a chunk is sent again after a 5xx.
+const PAUSES_AFTER_AN_ERROR: [u64; 3] = [1, 2, 4];
 
 /// A commit that has succeeded can still get these statuses, if a proxy has repeated it.
 const AFTER_A_REPEATED_REQUEST: [u16; 7] = [404, 408, 409, 410, 423, 429, 499];
@@ -39,6 +45,31 @@ impl Inner {
         Ok(chunk)
     }
 
+    /// Sends a staged chunk, and repeats it after a 5xx. That is safe, because the request names its place in the file and
+    /// cannot complete the upload. Giving up would leave an open upload, for which some servers refuse a retry under its name.
+    pub(super) async fn send_chunk(
+        &self,
+        route: &PartnerRoute,
+        write: ApiWrite<'_>,
+        mut call: Call,
+    ) -> Result<ApiReply, RemoteError> {
+        let (transport, lost) = (&self.parts.session.transport, &self.parts.lost);
+        let is_server_error = |status| status >= 500;
+        for seconds in PAUSES_AFTER_AN_ERROR {
+            call.is_repeated_after = is_server_error;
+            let reply = transport.call(call).await?;
+            if !is_server_error(reply.status) {
+                return Ok(reply);
+            }
+            tracing::info!(status = reply.status, attempt = %self.parts.names.attempt, "a chunk has failed, and is sent again");
+            lost.run_until_cancelled(tokio::time::sleep(Duration::from_secs(seconds))).await;
+            self.require_job_owned()?;
+            call = self.compose(route, write, lost.clone(), UploadVisibility::AtOnce).await?;
+            self.sign(route, &mut call).await?;
+        }
+        transport.call(call).await
+    }
+
     /// Judges the reply to a staged chunk. One that looks like a success and proves nothing becomes an error.
     pub(super) fn judge_chunk(
         &self,
@@ -50,13 +81,13 @@ impl Inner {
         let route = route.expecting(&chunks.values(index));
         let (request, status) = (&route.request, reply.status_in_words());
         let got = format!("{request} {GOT} {status} for chunk {} of {}", index + 1, chunks.count);
-        let text = if terms.commits_last_chunk() && reply.meaning(&commit_route(terms, chunks)) == Meaning::Delivered {
+        let text = if terms.commits_last_chunk() && reply.meaning(&commit_route(terms, chunks)) == Meaning::Done {
             let text = format!(
                 "{got}, which by [api.commit] means that the upload is complete; ask the partner whether they have acted on a part of the file, and correct [api] in partner.toml"
             );
             self.trouble.get_or_init(|| ApiTrouble::CompletedEarly(text.clone()));
             text
-        } else if reply.meaning(&route) == Meaning::Delivered {
+        } else if reply.meaning(&route) == Meaning::Done {
             return Ok(ApiReply { is_accepted: true, ..reply });
         } else if let Some(field) = route.field.as_ref().filter(|_| route.delivered.contains(&reply.status)) {
             let expected = route.delivered_values.join(" or ");
@@ -73,14 +104,9 @@ impl Inner {
 /// The commit's route, with the values that its reply must have for this file.
 pub(super) fn commit_route(terms: &ApiTerms, chunks: Chunks) -> PartnerRoute {
     let mut route = terms.commit.expecting(&chunks.values(chunks.count - 1));
-    // A server can store all bytes and then refuse the file. Its size alone must not overrule that.
-    if compares_sizes(terms) {
+    // Where the status route shows that the last chunk was not stored, a 4xx proves that the upload is incomplete.
+    if terms.compares_sizes() {
         route.refused.extend((400..500).filter(|status| !AFTER_A_REPEATED_REQUEST.contains(status)));
     }
     route
-}
-
-/// True if the status route says only how much of the file is stored.
-pub(super) fn compares_sizes(terms: &ApiTerms) -> bool {
-    terms.status.as_ref().is_some_and(|status| status.total.is_some())
 }

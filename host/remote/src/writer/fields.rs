@@ -2,7 +2,7 @@
 
 use std::sync::{MutexGuard, PoisonError};
 
-use waybill_rules::api::{ApiTerms, KeptFields, PartnerRoute, ReplyFields};
+use waybill_rules::api::{ApiRefusal, ApiTerms, COMPLETED_EARLY, KeptFields, PartnerRoute, ReplyFields};
 use waybill_rules::job::facts::Found;
 use waybill_rules::stored_text::GOT;
 
@@ -15,10 +15,9 @@ use crate::transport::reply_fields::FieldReader;
 const MOST_ASKED_WAITS: usize = 3;
 
 impl Writer {
-    /// For the host: the fields by which the API can be asked about this attempt's commit.
+    /// For the host: the fields by which the API can be asked about this attempt's upload.
     pub fn reply_fields(&self) -> ReplyFields {
-        let is_fenced = self.inner.gate().fence_committed();
-        if is_fenced { self.inner.kept_fields().fields } else { ReplyFields::new() }
+        self.inner.kept_fields().fields
     }
 }
 
@@ -67,23 +66,25 @@ impl Inner {
         let (session, names, fields) = (&self.parts.session, &self.parts.names, self.kept_fields().fields);
         let (wait, mut waits) = (session.transport.asked_wait(), 0);
         // Such a route has no list of states to correct. A tus server answers 423 while it still stores the previous chunk.
-        let compares_sizes = session.transport.routes().is_some_and(|routes| super::chunks::compares_sizes(routes));
+        let compares_sizes = session.transport.routes().is_some_and(|routes| routes.compares_sizes());
+        let asks_by_id = session.transport.routes().is_some_and(|routes| routes.asks_by_id());
         let why = loop {
             if let Some(wait) = wait {
                 wait.obey(LONGEST_WAIT_IN_ATTEMPT).await.map_err(|why| RemoteError::NotSent { why })?;
             }
             let found = session.transport.stat_delivery(&names.final_name, &names.key, &fields).await;
             let is_throttled = wait.and_then(AskedWait::left).is_some();
-            match found.unwrap_or_else(|error| Found::Unknown { why: error.to_string() }) {
+            let found = found.unwrap_or_else(|error| Found::Unknown { why: error.to_string() });
+            match found {
+                // Asked by the delivery key, the route may speak of an earlier job's import.
+                Found::NotVisible { ref why } if asks_by_id && ApiRefusal::seen_in(&found).is_some() => {
+                    return Err(RemoteError::NotSent { why: why.clone() });
+                }
                 // It is not visible if only the commit's reply has the id.
                 Found::Absent | Found::NotVisible { .. } => return Ok(()),
                 Found::Present(_) => {
-                    let why = "the status route reports the import as delivered before its commit; ask the partner \
-                        whether they have acted on it, and set `field` under [api.status] to distinguish open imports \
-                        from delivered ones"
-                        .to_owned();
-                    self.trouble.get_or_init(|| ApiTrouble::CompletedEarly(why.clone()));
-                    break why;
+                    self.trouble.get_or_init(|| ApiTrouble::CompletedEarly(COMPLETED_EARLY.to_owned()));
+                    break COMPLETED_EARLY.to_owned();
                 }
                 Found::Unknown { .. } if is_throttled && waits < MOST_ASKED_WAITS => waits += 1,
                 Found::Unknown { why } if is_throttled || compares_sizes || !session.is_usable() => {

@@ -1,6 +1,7 @@
 //! Finds what is wrong with an `[api]` table, before any request is made by it.
 
-use super::route::{PartnerRoute, fill, header_of, placeholders};
+use super::check_meanings::{check_field, check_statuses};
+use super::route::{PartnerRoute, fill, placeholders};
 use super::{ApiTerms, OF_THE_ATTEMPT};
 
 /// The headers that the host sets, or that would change how a request is framed.
@@ -17,7 +18,7 @@ const RESERVED_HEADERS: [&str; 9] = [
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+pub(super) enum Kind {
     Commit,
     Status,
     Stage,
@@ -25,7 +26,7 @@ enum Kind {
 }
 
 /// A key of a route, and what is wrong with it.
-type KeyFault = (&'static str, String);
+pub(super) type KeyFault = (&'static str, String);
 
 impl ApiTerms {
     /// An error has the keys that lead from `[api]` to the fault, and says what to do.
@@ -44,6 +45,10 @@ impl ApiTerms {
                 .and_then(|()| check_field(kind, route))
                 .and_then(|()| self.check_apart_from_commit(kind, route))
                 .map_err(|(key, what)| ([path, vec![key]].concat(), what))?;
+        }
+        if self.status.is_none() && !(self.commit.waiting.is_empty() && self.commit.waiting_values.is_empty()) {
+            let what = "nothing could settle a commit that the partner has not decided yet; add [api.status]";
+            return Err((vec!["commit", "request"], what.to_owned()));
         }
         self.check_signing().map_err(|what| (vec!["signing", "headers"], what))?;
         self.check_chunks()
@@ -149,54 +154,6 @@ fn check_placeholders(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> 
     Ok(())
 }
 
-fn check_statuses(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
-    let (is_commit, is_status) = (kind == Kind::Commit, kind == Kind::Status);
-    let is_chunk = route.chunk_bytes.is_some();
-    if is_chunk && kind != Kind::Stage {
-        return Err(("chunk_bytes", "`chunk_bytes` belongs to a stage; remove it here".to_owned()));
-    }
-    for (key, statuses, belongs, place) in [
-        (
-            "delivered",
-            &route.delivered,
-            is_commit || is_status || is_chunk,
-            "[api.commit], [api.status] and a stage with `chunk_bytes`",
-        ),
-        ("refused", &route.refused, is_commit, "[api.commit]"),
-        ("absent", &route.absent, is_status, "[api.status]"),
-    ] {
-        if !belongs && !statuses.is_empty() {
-            return Err((key, format!("`{key}` belongs to {place}; remove it here")));
-        }
-    }
-    if (is_commit || is_status) && route.delivered.is_empty() {
-        let what = "`delivered` is missing: list the statuses by which the partner says that they have the delivery";
-        return Err(("delivered", what.to_owned()));
-    }
-    if is_status && route.absent.is_empty() && route.absent_values.is_empty() {
-        let what = "`absent` is missing: list the statuses for a delivery that the partner does not have, such as 404";
-        return Err(("absent", what.to_owned()));
-    }
-    let can_prove = |status: u16| (200..300).contains(&status) || (is_chunk && status == 308);
-    if let Some(status) = route.delivered.iter().find(|status| !can_prove(**status)) {
-        return Err(("delivered", format!("{status} cannot prove a delivery; list only statuses from 200 to 299")));
-    }
-    for status in &route.refused {
-        let why = match status {
-            409 | 412 => "it may mean that the partner already has this delivery",
-            400..500 => continue,
-            _ => "only a status from 400 to 499 can",
-        };
-        return Err(("refused", format!("{status} cannot prove a refusal, because {why}; remove it")));
-    }
-    match route.absent.iter().find(|status| !matches!(status, 204 | 404 | 410) || route.delivered.contains(status)) {
-        Some(status) => {
-            Err(("absent", format!("{status} cannot mean that a delivery is absent here; use 404, 410 or 204")))
-        }
-        None => Ok(()),
-    }
-}
-
 fn check_other_keys(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     let sample: String = route.body_parts().flat_map(|(text, name)| [text, name.map_or("", |_| "1")]).collect();
     let is_json = route.body_type().ends_with("json") && !sample.is_empty();
@@ -214,46 +171,7 @@ fn check_other_keys(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
         _ if is_json && serde_json::from_str::<serde_json::Value>(&sample).is_err() => {
             ("body", "is not JSON; correct it, or set `content_type`")
         }
-        _ if route.waiting.contains(&200) => ("waiting", "cannot have 200; tell such replies apart with `field`"),
-        _ if route.ready_values.iter().any(|value| route.waiting_values.contains(value)) => {
-            ("waiting_values", "has a value that is also in `ready_values`; remove it from one list")
-        }
         _ => return Ok(()),
     };
     Err((key, format!("`{key}` {what}")))
-}
-
-fn check_field(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
-    let has_values = !route.delivered_values.is_empty() || !route.absent_values.is_empty();
-    let in_body = route.field.iter().chain(&route.total).any(|place| header_of(place).is_none());
-    let has_total = route.total.is_some() && kind != Kind::Look;
-    let (key, what) = match (&route.field, kind) {
-        (field, _) if has_total && (kind != Kind::Status || field.is_none() || *field == route.total || has_values) => {
-            ("total", "`total` belongs to a result, or to [api.status] with another `field` and no lists of values")
-        }
-        (None, _) if !has_values && route.ready_values.is_empty() && route.waiting_values.is_empty() => return Ok(()),
-        (None, _) => ("field", "`field` is missing: name the field of the JSON reply that has these values"),
-        (Some(_), Kind::Look) if has_values || route.ready_values.is_empty() => {
-            ("field", "list the values of this field under `ready_values` and `waiting_values`")
-        }
-        (Some(_), Kind::Look) => return Ok(()),
-        (Some(_), Kind::Stage) if route.chunk_bytes.is_none() => (
-            "field",
-            "`field` belongs to [api.commit], [api.status], [api.look] and a stage with `chunk_bytes`; remove it here",
-        ),
-        (Some(_), _) if route.method() == "HEAD" && in_body => {
-            ("field", "the reply to HEAD has no fields; use GET, or \"header:NAME\"")
-        }
-        (Some(_), _) if route.delivered_values.is_empty() && !has_total => {
-            ("field", "`delivered_values` is missing: list the values of this field that mean delivered")
-        }
-        (Some(_), Kind::Commit | Kind::Stage) if !route.absent_values.is_empty() => {
-            ("absent_values", "`absent_values` belongs to [api.status]; remove it here")
-        }
-        (Some(_), _) if route.absent_values.iter().any(|value| route.delivered_values.contains(value)) => {
-            ("absent_values", "a value is also under `delivered_values`; keep one")
-        }
-        (Some(_), Kind::Commit | Kind::Status | Kind::Stage) => return Ok(()),
-    };
-    Err((key, what.to_owned()))
 }

@@ -50,7 +50,8 @@ impl ApiTerms {
         }
         for (name, route) in &self.look {
             let is_asked = self.results.iter().flat_map(|result| self.way_to(result)).any(|(one, _)| one == name);
-            if !is_asked && (is_by_settings || route.result_key().is_some() || !route.keep.is_empty()) {
+            let is_result = route.result_key().is_some() || route.field.is_some() || !route.waiting.is_empty();
+            if !is_asked && (is_by_settings || is_result || !route.keep.is_empty()) {
                 let what = format!(
                     "no [[answers]] table uses this route; add one with `route = {name:?}`, or remove the route"
                 );
@@ -85,7 +86,7 @@ impl ApiTerms {
             check_pages(&path, route)?;
             add_kept(&path, route, &mut known)?;
         }
-        if way.iter().all(|(_, route)| route.ready_values.is_empty() && route.waiting.is_empty()) {
+        if way.iter().all(|(_, route)| !route.has_done_values() && route.waiting.is_empty()) {
             let what = "Waybill cannot tell when this result is complete, and a partial result could hide refused \
                 rows; set `field`, `ready_values` and `waiting_values`, or list the statuses of an unfinished one in \
                 `waiting`";

@@ -28,6 +28,12 @@ impl ApiTerms {
         self.status.iter().flat_map(PartnerRoute::placeholders).any(|name| !OF_THE_DELIVERY.contains(&name))
     }
 
+    /// True if the status route asks by ids, and these fields have them all.
+    pub fn can_ask_by(&self, ids: &ReplyFields) -> bool {
+        let mut needed = self.status.iter().flat_map(PartnerRoute::placeholders);
+        self.asks_by_id() && needed.all(|name| OF_THE_DELIVERY.contains(&name) || ids.contains_key(name))
+    }
+
     /// True if a request goes to the presigned address that this field holds.
     pub fn is_address(&self, name: &str) -> bool {
         self.presigned().any(|route| route.address() == Some(name))

@@ -6,21 +6,27 @@
 mod check;
 mod check_chunks;
 mod check_fields;
+mod check_meanings;
 mod chunks;
 mod fields;
+mod meaning;
 mod route;
 mod signing;
+mod status;
 
 use std::collections::BTreeMap;
 
 pub use chunks::{Chunks, OF_A_CHUNK, PRESIGNED_REPLY_HEADERS};
 pub use fields::{KeptFields, ReplyFields, fields_in_words};
-pub use route::{Meaning, PartnerRoute, fill, header_of, node_at, path_steps, placeholders, text_of};
+pub use meaning::{ApiRefusal, Meaning, Reply};
+pub use route::{PartnerRoute, fill, header_of, node_at, path_steps, placeholders, text_of};
 use serde::{Deserialize, Serialize};
 pub use signing::SigningTerms;
+pub use status::{
+    COMPLETE_UPLOAD, COMPLETED_EARLY, DELIVERY, UNLISTED_STATUS, UncommittedUpload, commit_got_an_error,
+    shows_only_a_size,
+};
 
-/// The kind of the entry by which a status route says that the partner has a delivery. Evidence stores it.
-pub const DELIVERY: &str = "delivery";
 /// Begins the key of no delivery, with which the host tests a status route.
 pub const MADE_UP_KEY: &str = "waybill-check-";
 
@@ -39,6 +45,9 @@ pub struct ApiTerms {
     /// The header of the commit that carries the delivery key.
     #[serde(default = "usual_idempotency_header")]
     pub idempotency_header: String,
+    /// The partner keeps no row of an import that has failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all_or_nothing: bool,
     /// The one irreversible request.
     pub commit: PartnerRoute,
     /// Says whether the partner has a delivery. The host asks it by itself.
@@ -92,14 +101,15 @@ impl ApiTerms {
             Some(bytes) => format!("{} uploads the file in chunks of {bytes} bytes", route.request),
             None => format!("{} prepares the delivery", route.request),
         });
-        let commit = format!("{} delivers, and is sent once: {}", self.commit.request, self.commit.proofs_in_words());
+        let commit = format!("{} delivers, and is sent once: {}", self.commit.request, self.commit.meanings_in_words());
         let status = self.status.as_ref().map(|route| {
-            format!("{} reports whether the partner has a delivery: {}", route.request, route.proofs_in_words())
+            format!("{} reports whether the partner has a delivery: {}", route.request, route.meanings_in_words())
         });
         looks
             .chain(stages)
             .chain([commit])
             .chain(status)
+            .chain(self.all_or_nothing.then(|| "the partner keeps no row of an import that has failed".to_owned()))
             .chain(self.signing.iter().map(SigningTerms::in_words))
             .collect()
     }

@@ -1,13 +1,10 @@
-//! One route of an API: its request with placeholders, and the meaning of its replies.
+//! One route of an API: its keys in the manifest, and its request with placeholders.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-/// HTTP itself says that a request with this reply was not applied (RFC 9110, section 15.5.2).
-const UNAUTHORIZED: u16 = 401;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -25,10 +22,10 @@ pub struct PartnerRoute {
     /// The statuses which prove that the partner has the delivery, or the chunk.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub delivered: Vec<u16>,
-    /// For the commit: the statuses which prove that the partner has kept nothing.
+    /// The statuses by which the partner refuses the commit, or says that the import has failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<u16>,
-    /// For the status route: the statuses which say that the partner does not have the delivery now.
+    /// The statuses which say that the partner does not have the delivery now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub absent: Vec<u16>,
     /// The place of a field in a JSON reply, or `header:NAME`. A status in `delivered` then counts only by its value.
@@ -38,6 +35,14 @@ pub struct PartnerRoute {
     pub delivered_values: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub absent_values: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused_values: Vec<String>,
+    /// The place of the partner's own words about a refusal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The place of the number of rows that the partner has kept in spite of a refusal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub accepted_count: Option<String>,
     /// The body of a request that does not carry the file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body: Option<String>,
@@ -49,7 +54,7 @@ pub struct PartnerRoute {
     /// For a result: the route that must be ready before this one is asked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// The statuses of a result that is not complete yet.
+    /// The statuses which say that the partner has not decided yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waiting: Vec<u16>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -65,15 +70,6 @@ pub struct PartnerRoute {
     /// The place of that list's whole length. For the status route: of the number that `field` must have reached.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub total: Option<String>,
-}
-
-/// What a reply to the commit or to the status route proves.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Meaning {
-    Delivered,
-    Refused,
-    Absent,
-    Nothing,
 }
 
 impl PartnerRoute {
@@ -95,8 +91,6 @@ impl PartnerRoute {
     pub(super) fn result_key(&self) -> Option<&'static str> {
         [
             ("after", self.after.is_some()),
-            ("waiting", !self.waiting.is_empty()),
-            ("waiting_values", !self.waiting_values.is_empty()),
             ("ready_values", !self.ready_values.is_empty()),
             ("next_page", self.next_page.is_some()),
             ("items", self.items.is_some()),
@@ -104,6 +98,11 @@ impl PartnerRoute {
         ]
         .into_iter()
         .find_map(|(key, is_set)| is_set.then_some(key))
+    }
+
+    /// True if it lists values of `field` that mean done.
+    pub(super) const fn has_done_values(&self) -> bool {
+        !self.delivered_values.is_empty() || !self.ready_values.is_empty()
     }
 
     /// The media type of `body`.
@@ -144,56 +143,6 @@ impl PartnerRoute {
             known.iter().fold(expected.clone(), |text, (name, value)| text.replace(&format!("{{{name}}}"), value))
         };
         Self { delivered_values: self.delivered_values.iter().map(filled).collect(), ..self.clone() }
-    }
-
-    pub fn meaning(&self, status: u16, headers: &[(String, String)], body: &[u8]) -> Meaning {
-        if self.refused.contains(&status) || status == UNAUTHORIZED {
-            return Meaning::Refused;
-        }
-        if self.absent.contains(&status) {
-            return Meaning::Absent;
-        }
-        if !self.delivered.contains(&status) {
-            return Meaning::Nothing;
-        }
-        if let (Some(field), Some(total)) = (&self.field, &self.total) {
-            let number = |place| value_of(place, headers, body)?.parse::<u64>().ok();
-            return match number(field).zip(number(total)) {
-                Some((stored, total)) if stored < total => Meaning::Absent,
-                Some((stored, total @ 1..)) if stored == total => Meaning::Delivered,
-                _ => Meaning::Nothing,
-            };
-        }
-        match self.field.as_deref().map(|field| value_of(field, headers, body)) {
-            None => Meaning::Delivered,
-            Some(Some(value)) if self.delivered_values.contains(&value) => Meaning::Delivered,
-            Some(Some(value)) if self.absent_values.contains(&value) => Meaning::Absent,
-            Some(_) => Meaning::Nothing,
-        }
-    }
-
-    pub(super) fn proofs_in_words(&self) -> String {
-        let either = |statuses: &[u16]| statuses.iter().map(u16::to_string).collect::<Vec<_>>().join(" or ");
-        let expected =
-            self.total.as_ref().map_or_else(|| self.delivered_values.join(" or "), |total| format!("equal to {total}"));
-        let with = self.field.as_ref().map(|field| format!(" with {field} {expected}"));
-        let mut words = format!("{}{} means delivered", either(&self.delivered), with.unwrap_or_default());
-        for (statuses, meaning) in [(&self.refused, "refused"), (&self.absent, "not there")] {
-            if !statuses.is_empty() {
-                words += &format!("; {} means {meaning}", either(statuses));
-            }
-        }
-        words
-    }
-}
-
-/// A header, or a text, number or boolean in a JSON document, as text.
-fn value_of(place: &str, headers: &[(String, String)], body: &[u8]) -> Option<String> {
-    match header_of(place) {
-        Some(header) => {
-            headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(header)).map(|(_, value)| value.clone())
-        }
-        None => text_of(node_at(&serde_json::from_slice(body).ok()?, place)?),
     }
 }
 
@@ -257,29 +206,6 @@ pub fn fill<E>(template: &str, mut value: impl FnMut(&str) -> Result<String, E>)
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_listed_status_with_a_listed_value_proves_anything() {
-        let route: PartnerRoute = toml::from_str(
-            "request = 'GET /files/{key}'\ndelivered = [200]\nabsent = [404]\nfield = 'file.state'\n\
-             delivered_values = ['done', 'true']\nabsent_values = ['open']",
-        )
-        .unwrap();
-        for (status, body, meaning) in [
-            (200, r#"{"file": {"state": "done"}}"#, Meaning::Delivered),
-            (200, r#"{"file": {"state": true}}"#, Meaning::Delivered),
-            (200, r#"{"file": {"state": "open"}}"#, Meaning::Absent),
-            (200, r#"{"file": {"state": "failed"}}"#, Meaning::Nothing),
-            (200, r#"{"file": {"state": "done"#, Meaning::Nothing),
-            (200, "<html>", Meaning::Nothing),
-            (202, r#"{"file": {"state": "done"}}"#, Meaning::Nothing),
-            (404, "", Meaning::Absent),
-            (401, "", Meaning::Refused),
-            (500, "", Meaning::Nothing),
-        ] {
-            assert_eq!(route.meaning(status, &[], body.as_bytes()), meaning, "{status} {body}");
-        }
-    }
 
     #[test]
     fn a_placeholder_stands_for_one_segment_and_only_a_name_for_several() {

@@ -28,8 +28,15 @@ pub const TRIGGER_REMOVED: EvidenceCode =
     EvidenceCode { code: "trigger_removed", field: "reason", text: "the trigger was removed", is_prefix: false };
 pub const READ_BY_PLUGIN: EvidenceCode =
     EvidenceCode { code: "read_by_plugin", field: "reason", text: "[read by the plugin]", is_prefix: true };
+/// The import has failed, and the partner has kept nothing. The partner's words follow.
+pub const IMPORT_REFUSED: EvidenceCode =
+    EvidenceCode { code: "import_refused", field: "why", text: "the API has refused the import", is_prefix: true };
+/// The import has failed, and the partner may have kept some rows. The partner's words follow.
+pub const IMPORT_FAILED: EvidenceCode =
+    EvidenceCode { code: "import_failed", field: "why", text: "the API reports a failed import", is_prefix: true };
 
-const ALL: [EvidenceCode; 5] = [NO_STATUS_ROUTE, NO_ID_YET, NOT_SEEN_AFTER_READ, TRIGGER_REMOVED, READ_BY_PLUGIN];
+const ALL: [EvidenceCode; 7] =
+    [NO_STATUS_ROUTE, NO_ID_YET, NOT_SEEN_AFTER_READ, TRIGGER_REMOVED, READ_BY_PLUGIN, IMPORT_REFUSED, IMPORT_FAILED];
 
 pub fn to_stored(evidence: &Evidence) -> serde_json::Result<Value> {
     let mut document = serde_json::to_value(evidence)?;

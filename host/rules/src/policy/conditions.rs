@@ -49,6 +49,10 @@ pub struct Conditions {
     pub reply_fields: crate::api::ReplyFields,
     /// An answer of that API about the job, which needs a person.
     pub open_result: Option<uuid::Uuid>,
+    /// Why the result of the job's import is unknown, until a person has recorded it.
+    pub unknown_result: Option<String>,
+    /// The partner's words, if the import has failed and they have kept nothing.
+    pub refused_result: Option<String>,
     /// What an approval of the kept file names. For the job of a set, it covers all files.
     pub checksum_to_approve: Option<Sha256>,
     /// A replacement would send a kept file. This is known only once the job has passed cutoff 2 or has ended.

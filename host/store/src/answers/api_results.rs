@@ -5,9 +5,11 @@ use std::time::Duration;
 use serde::Deserialize;
 use sqlx::types::Json;
 use uuid::Uuid;
+use waybill_rules::answers::AnswerRules;
 use waybill_rules::api::{KeptFields, ReplyFields};
 
 use super::fetching::Round;
+use super::verdicts::run_and_judge;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
@@ -42,15 +44,29 @@ pub async fn keep_fields(
     }))
 }
 
-/// The fields that are known to belong to this job alone, if its commit may have been sent.
+/// The fields that are known to belong to this job alone.
 pub async fn ids_of(pool: &Pool, job: Uuid) -> Result<ReplyFields, StoreError> {
     let query = sqlx::query!(
         "-- store::reply_ids
-         SELECT name, value FROM reply_fields JOIN export_jobs AS job ON job.id = job_id
-         WHERE job_id = $1 AND id_at IS NOT NULL AND may_have_arrived(job)",
+         SELECT name, value FROM reply_fields WHERE job_id = $1 AND id_at IS NOT NULL",
         job
     );
     Ok(run!(pool, "reply_ids", query.fetch_all)?.into_iter().map(|row| (row.name, row.value)).collect())
+}
+
+/// The ids of each upload that another job of this job's delivery key has begun and never committed.
+pub async fn uncommitted_uploads(pool: &Pool, job: Uuid) -> Result<Vec<ReplyFields>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::uncommitted_uploads
+           SELECT jsonb_object_agg(field.name, field.value) AS "ids!: Json<ReplyFields>"
+           FROM export_jobs AS own
+           JOIN export_jobs AS other USING (tenant_id, delivery_key)
+           JOIN reply_fields AS field ON field.job_id = other.id
+           WHERE own.id = $1 AND other.id <> own.id AND field.id_at IS NOT NULL AND NOT may_have_arrived(other)
+           GROUP BY other.id"#,
+        job
+    );
+    Ok(run!(pool, "uncommitted_uploads", query.fetch_all)?.into_iter().map(|ids| ids.0).collect())
 }
 
 /// A delivered job whose result is missing.
@@ -115,6 +131,27 @@ pub async fn add_missing(pool: &Pool, job: Uuid, route: &str, why: &str) -> Resu
         storable::text(why)
     );
     run!(pool, "add_missing_result", query.execute).map(drop)
+}
+
+/// Ends the wait with an answer that refuses the whole file, in the partner's words.
+pub async fn add_refusal(
+    pool: &Pool,
+    job: Uuid,
+    route: &str,
+    rules: &AnswerRules,
+    words: &str,
+) -> Result<(), StoreError> {
+    const ACT: &str = "add_refused_result";
+    let rules = serde_json::to_value(rules).map_err(|error| StoreError::unreadable(ACT, error))?;
+    let query = sqlx::query!(
+        "-- store::add_refused_result
+         SELECT FROM add_refused_result($1, $2, $3, $4)",
+        job,
+        route,
+        rules,
+        storable::text(words)
+    );
+    run_and_judge!(pool, ACT, query).map(drop)
 }
 
 /// What has become of an API's reply to a commit, where that reply is the answer. Of several, the last of these counts.

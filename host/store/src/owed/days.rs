@@ -74,7 +74,7 @@ pub struct ListedFile {
 pub enum Cause {
     NoJob { why: Option<String> },
     Skipped { by: Option<String> },
-    UnreadResult,
+    UnreadResult { why: Option<String> },
     Dismissed { by: Option<String>, why: Option<String> },
     Recorded { why: Option<String> },
 }

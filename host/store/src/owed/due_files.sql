@@ -19,7 +19,8 @@ SELECT jsonb_build_object(
                                         ELSE jsonb_build_object('code', 'skipped', 'by', closed_by) END
                             FROM open_periods WHERE id = page.period)
                         WHEN page.state = 'contradicted' AND page.job IN (SELECT coalesce(run_id, job_id) FROM unread_results)
-                            THEN jsonb_build_object('code', 'unread_result')
+                            THEN jsonb_build_object('code', 'unread_result', 'why', (
+                                SELECT problem FROM unread_results WHERE coalesce(run_id, job_id) = page.job LIMIT 1))
                         WHEN page.state <> 'delivered' THEN (
                             SELECT CASE WHEN page.state = 'dismissed'
                                             THEN jsonb_build_object('code', 'dismissed', 'by', dismissed_by, 'why', dismissed_because)

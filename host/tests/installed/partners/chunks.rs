@@ -1,10 +1,13 @@
 //! Uploads in chunks, by settings and by a plugin that misbehaves. The API's log is the judge.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use waybill_tests::bundle_directory::fault;
 use waybill_tests::https_api::{Fault, TUS_ROUTES};
 use waybill_tests::installation::CSV;
-use waybill_tests::sftp_server::When;
 use waybill_tests::sftp_server::http::Reply;
+use waybill_tests::sftp_server::{Gate, When};
 use waybill_tests::{HttpsApi, SftpPartner, repository};
 
 /// As Google's resumable uploads: the chunks and the commit go to an address from the first reply.
@@ -100,7 +103,7 @@ async fn only_a_complete_upload_counts_and_no_plugin_commits_early_or_twice() ->
         ("short", When::Before, stored(15), "0 10", "Failed/NotDelivered", "only a part of it"),
         ("short-end", When::Before, stored(22), "0 10 20", "OutcomeUnknown", "Upload-Offset"),
         ("lost", When::After, Fault::Cut, "0 10 20", "Completed", "id 3"),
-        ("invalid", When::After, Fault::Reply(Reply::new(422, "")), "0 10 20", "OutcomeUnknown", "was refused"),
+        ("invalid", When::After, Fault::Reply(Reply::new(422, "")), "0 10 20", "OutcomeUnknown", "stored all bytes"),
         ("early", When::Before, stored(CSV.len()), "0", "OutcomeUnknown", "acted on a part of the file"),
     ];
     for (upload, (key, when, fault, sent, state, words)) in (1..).zip(cases) {
@@ -117,6 +120,82 @@ async fn only_a_complete_upload_counts_and_no_plugin_commits_early_or_twice() ->
             acme.becomes(&job, state).await?;
         }
     }
+    Ok(())
+}
+
+/// Lets the next chunk at this offset meet a fault.
+fn at_offset(api: &HttpsApi, when: When, offset: &'static str, fault: Fault) {
+    let mut fault = Some(fault);
+    api.hook(move |now, request| fault.take_if(|_| now == when && request.header("Upload-Offset") == Some(offset)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_failed_chunk_is_repeated_but_a_complete_size_never_outweighs_an_error() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[]).await?;
+    let api = HttpsApi::start(&acme).await?;
+    add(&acme, &api, "tus", TUS_ROUTES)?;
+    let _host = acme.serve(&["tus"]).await?;
+
+    at_offset(&api, When::Before, "10", Fault::Status(503));
+    acme.ok("waybill job create --destination tus --key busy --wait");
+    assert_eq!((offsets(&api, 0).as_str(), api.imports("busy")), ("0 10 10 20", vec![CSV.into()]));
+
+    at_offset(&api, When::After, "20", Fault::Status(500));
+    acme.run("waybill job create --destination tus --key failed --wait").says(4, &["stored all bytes"]);
+    acme.tells("failed", "checked again").await?;
+    acme.becomes("failed", "OutcomeUnknown").await?;
+    assert_eq!(offsets(&api, 1), "0 10 20");
+    // The first upload is still complete, which must not stop the retry once the partner has said that it failed.
+    acme.ok("waybill job settle failed --outcome not-delivered --reason 'not imported' --evidence call");
+    acme.run("waybill partner resume tus");
+    acme.ok("waybill job retry failed --reason again --cannot-upload ended --wait");
+    assert_eq!(offsets(&api, 2), "0 10 20");
+    Ok(())
+}
+
+/// From the time that the returned flag is set, the status route calls this upload complete.
+fn completes_early(api: &HttpsApi, upload: usize) -> Arc<AtomicBool> {
+    let is_complete = Arc::<AtomicBool>::default();
+    let seen = Arc::clone(&is_complete);
+    api.hook(move |_, request| {
+        let headers = ["Upload-Offset", "Upload-Length"].map(|name| (name.to_owned(), "10".to_owned())).into();
+        let is_asked = request.method == "HEAD" && request.target == format!("/files/{upload}");
+        (is_asked && seen.load(Ordering::SeqCst)).then(|| Fault::Reply(Reply { headers, ..Reply::new(200, "") }))
+    });
+    is_complete
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_upload_without_a_commit_is_asked_about_before_it_fails_or_starts_again() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[]).await?;
+    let api = HttpsApi::start(&acme).await?;
+    add(&acme, &api, "tus", TUS_ROUTES)?;
+    acme.short_leases();
+    let host = acme.serve(&["tus"]).await?;
+
+    completes_early(&api, 0).store(true, Ordering::SeqCst);
+    at_offset(&api, When::After, "0", Fault::Cut);
+    acme.becomes(&acme.create_at("tus", "cut"), "OutcomeUnknown").await?;
+    acme.explain("cut").says(0, &["may have taken it"]);
+    acme.ok("waybill partner resume tus");
+
+    let is_complete = completes_early(&api, 1);
+    at_offset(&api, When::After, "0", Fault::Cut);
+    acme.becomes(&acme.create_at("tus", "later"), "Failed/NotDelivered").await?;
+    is_complete.store(true, Ordering::SeqCst);
+    acme.run("waybill partner resume tus");
+    acme.becomes(&acme.replace("later", ""), "Failed/OriginalDelivered").await?;
+
+    let reply = Gate::default();
+    completes_early(&api, 2).store(true, Ordering::SeqCst);
+    at_offset(&api, When::After, "0", Fault::Wait(reply.clone()));
+    acme.create_at("tus", "killed");
+    reply.reached().await?;
+    drop(host);
+    let _host = acme.serve(&["tus"]).await?;
+    acme.tells("killed", "may have taken it").await?;
+    acme.becomes("killed", "OutcomeUnknown").await?;
+    assert_eq!(api.log().iter().filter(|logged| logged.request.method == "POST").count(), 3);
     Ok(())
 }
 

@@ -1,4 +1,5 @@
 //! The API of the guide to imports. It assigns the ids, refuses rows whose name is `bad`, and lists one refusal on each page.
+//! At a row whose name is `fatal` the import fails. It then keeps the rows before that one, and lists no refusals.
 //!
 //! It ignores idempotency keys, so that a repeated commit shows.
 
@@ -23,6 +24,13 @@ pub struct Import {
     pub commits: usize,
     /// How often it was asked about since its commit. It is done from the second time on.
     asked: usize,
+}
+
+impl Import {
+    /// The rows that come before any failure.
+    fn processed(&self) -> impl Iterator<Item = &String> + Clone {
+        self.rows.iter().take_while(|row| !row.ends_with(",fatal"))
+    }
 }
 
 #[derive(Default)]
@@ -71,7 +79,8 @@ impl ImportApi {
     /// The keys of the rows that it has taken, each as often as it was taken.
     pub fn taken(&self) -> Vec<usize> {
         let state = self.state();
-        let rows = state.imports.iter().flat_map(|import| std::iter::repeat_n(&import.rows, import.commits)).flatten();
+        let rows =
+            state.imports.iter().flat_map(|import| std::iter::repeat_n(import.processed(), import.commits)).flatten();
         let mut keys: Vec<_> = rows.filter_map(|row| row.strip_suffix(",good")?.parse().ok()).collect();
         keys.sort_unstable();
         keys
@@ -127,8 +136,11 @@ impl State {
             }
             _ => return None,
         }
+        let processed = import.processed().count();
         let state = if import.commits == 0 {
             "open"
+        } else if import.asked > 0 && processed < import.rows.len() {
+            return Some(json!({ "state": "Failed", "processed": processed, "message": "The disk is full" }));
         } else if import.asked > 1 {
             "done"
         } else {

@@ -10,18 +10,18 @@ use waybill_tests::{HttpsApi, SftpPartner, repository, wait};
 
 use super::import_api::{ImportApi, Mishap};
 
-const MANIFEST: &str = "partners/crm/partner.toml";
+pub(super) const MANIFEST: &str = "partners/crm/partner.toml";
 const DESTINATIONS: &str = "partners/crm/destinations.toml";
 const NEEDS_PERSON: &str = "waybill answer list --needs-person --json";
 
 /// The guide's block of code that has this text.
-fn guide(text: &str) -> String {
+pub(super) fn guide(text: &str) -> String {
     let guide = std::fs::read_to_string(repository().join("docs/guides/partners/https.md")).unwrap();
     let block = guide.split("```").skip(1).step_by(2).find(|block| block.contains(text)).unwrap();
     block.split_once('\n').unwrap().1.replace("every_seconds = 60", "every_seconds = 1")
 }
 
-fn add_crm(acme: &SftpPartner, url: &str, tables: &str) -> anyhow::Result<()> {
+pub(super) fn add_crm(acme: &SftpPartner, url: &str, tables: &str) -> anyhow::Result<()> {
     acme.ok("rm -r partners/acme; umask 077; echo our-token >crm.token
         psql $DB -c 'CREATE SCHEMA IF NOT EXISTS source; CREATE TABLE source.contacts (id serial, name text)'");
     acme.ok(&format!("{} --no-check", guide("partner add").trim().replace("https://api.crm.example", url)));
@@ -158,7 +158,7 @@ async fn a_result_counts_only_with_all_its_pages() -> anyhow::Result<()> {
     api.replies_once(&second_page(1), &json!({ "errors": [{ "id": "5", "message": "no such name" }], "total": 2 }));
     api.replies_once(&second_page(2), &json!({ "errors": [], "total": 2 }));
     api.once(&second_page(3), Mishap::Reply(Reply::new(200, " ".repeat(9 << 20))));
-    for state in ["open", "failed"] {
+    for state in ["open", "paused"] {
         api.replies_once("GET /imports/imp4", &json!({ "state": state }));
     }
     let _host = acme.serve(&["crm"]).await?;
@@ -167,7 +167,7 @@ async fn a_result_counts_only_with_all_its_pages() -> anyhow::Result<()> {
         acme.becomes(&send(&acme, key), "Completed").await?;
     }
     acme.until("waybill job explain interrupted", "1 of 3 accepted").await?;
-    for words in ["repeats an earlier page", "counts 2 entries", "longer than 8 MiB", "neither `ready_values`"] {
+    for words in ["repeats an earlier page", "counts 2 entries", "longer than 8 MiB", "does not list"] {
         acme.until(NEEDS_PERSON, words).await?;
     }
     assert_eq!(acme.count("job_answers"), 1);

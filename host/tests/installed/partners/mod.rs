@@ -3,6 +3,7 @@
 mod api_logins;
 mod buckets;
 mod chunks;
+mod failed_imports;
 mod ftps;
 mod harm;
 mod https;

@@ -13,6 +13,7 @@ use waybill_rules::stored_text::SERVER_LOG;
 use waybill_store::ComingLook;
 
 use super::alert::Alert;
+use super::api_words::ApiWords;
 use super::cause::cause;
 use super::delivery::DeliveryState;
 use super::evidence::text;
@@ -46,6 +47,20 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
         // The receipt's first warning is this answer.
         notes.extend(receipt.iter().flat_map(|receipt| receipt.warnings.iter().skip(1).cloned()));
         headline
+    } else if let Some(said) = ApiWords::of(record) {
+        let (words, headline) = match &said {
+            ApiWords::Refused(words) => (words, format!("{partner} refused {}", file.object)),
+            ApiWords::Failed(words) => {
+                notes.push("The partner may have kept some of its rows. Ask them which.".to_owned());
+                (words, format!("{partner} failed to import {}", file.object))
+            }
+        };
+        let words = shortened(words, QUOTED_WORDS);
+        match receipt {
+            Some(receipt) => notes.extend(receipt.warnings.iter().cloned()),
+            None => notes.extend(reasons(record).into_iter().filter(|note| !note.contains(&words))),
+        }
+        stopped(&format!("{headline}: {words}"))
     } else if let Some(receipt) = receipt {
         notes.extend(receipt.warnings.iter().cloned());
         receipt.sentence.clone()
@@ -152,7 +167,8 @@ fn answered(record: &Record, file: &FileName) -> Option<String> {
         AnswerKind::Duplicate => format!("{partner} reported {file} as a duplicate"),
         AnswerKind::OtherContent => format!("{partner} accepted content that differs from what we sent as {file}"),
     };
-    let reason = answer.reason.map(|reason| format!(": {}", shortened(&reason, QUOTED_WORDS)));
+    let of_api = record.conditions.refused_result.clone().filter(|_| deciding.id == record.job.id);
+    let reason = answer.reason.or(of_api).map(|reason| format!(": {}", shortened(&reason, QUOTED_WORDS)));
     Some(stopped(&(said + &reason.unwrap_or_default())))
 }
 
@@ -226,6 +242,7 @@ fn reasons(record: &Record) -> Vec<String> {
         }),
         partner.alert.as_ref().map(Alert::in_short),
         partner.awaited.map(Awaited::sentence),
+        partner.standing.as_ref().and_then(crate::standing::remark_on_unmatched),
         partner
             .seen_file
             .filter(|seen| partner.seen_since && !is_unknown && seen.may_be_ours())

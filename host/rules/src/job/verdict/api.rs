@@ -4,7 +4,8 @@
 //! route that does not know a delivery proves nothing after an unanswered commit, which may still arrive.
 
 use super::facts::{Acceptance, Baseline, FinalName, Publish, VerdictFacts};
-use crate::api::DELIVERY;
+use crate::api::{ApiRefusal, COMPLETE_UPLOAD, DELIVERY, commit_got_an_error, shows_only_a_size};
+use crate::job::evidence::Evidence;
 use crate::job::evidence_codes::{NO_ID_YET, NO_STATUS_ROUTE};
 use crate::job::facts::{Found, Listing};
 
@@ -12,11 +13,17 @@ use crate::job::facts::{Found, Listing};
 /// passed the publish fence. The facts of any other transport stay as they are.
 pub(super) fn weigh(
     facts: VerdictFacts,
+    evidence: &[Evidence],
     baseline: Option<&Listing>,
     looks: &[&Listing],
     is_sole: bool,
 ) -> VerdictFacts {
-    let has_it = |look: &&Listing| matches!(&look.found, Found::Present(entry) if entry.kind == DELIVERY);
+    let is_refused = matches!(facts.publish, Publish::Refused(_));
+    // A size proves only that the bytes have arrived. It can stand in for a reply that never came, but not for an error.
+    if looks.iter().copied().any(shows_only_a_size) && (is_refused || commit_got_an_error(evidence)) {
+        return VerdictFacts { final_name: FinalName::NotVisible, ..facts };
+    }
+    let has_it = |look: &&Listing| matches!(&look.found, Found::Present(entry) if matches!(entry.kind.as_str(), DELIVERY | COMPLETE_UPLOAD));
     // An entry has the final name if it was found by our own words, and otherwise the id.
     let has_its_id =
         |look: &&Listing| has_it(look) && matches!(&look.found, Found::Present(entry) if entry.name != look.at);
@@ -36,6 +43,12 @@ pub(super) fn weigh(
         // The status route names the delivery, but neither an attempt nor its content.
         (Some(Found::Absent), _) if facts.acceptance == Acceptance::None && looks.iter().any(has_it) => {
             VerdictFacts { acceptance: Acceptance::KeyOnly { sole: is_sole }, ..facts }
+        }
+        // The status route agrees with the commit's refusal.
+        (Some(Found::Absent), Publish::Refused(_))
+            if looks.last().is_some_and(|look| ApiRefusal::seen_in(&look.found).is_some()) =>
+        {
+            VerdictFacts { final_name: FinalName::Absent, ..facts }
         }
         _ => facts,
     }

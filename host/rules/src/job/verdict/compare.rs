@@ -87,7 +87,13 @@ pub fn facts(record: &OnRecord<'_>) -> VerdictFacts {
                 && contract.keeps.is_some_and(|keeps| record.looked_after <= keeps),
         },
     };
-    super::api::weigh(facts, recorded.map(|(look, _)| look), &looks, record.attempts_past_the_fence == 1)
+    super::api::weigh(
+        facts,
+        record.evidence,
+        recorded.map(|(look, _)| look),
+        &looks,
+        record.attempts_past_the_fence == 1,
+    )
 }
 
 /// The publish of an attempt as its own journal in memory has it: only the attempt itself can say "never sent" once
@@ -187,7 +193,7 @@ pub fn likeness(known: &FileFacts, look: &Listing) -> Likeness {
 
 fn size(expected: u64, entry: &Entry) -> Compared {
     // A server may tell no kinds; what was read back to be hashed is a file.
-    if !matches!(entry.kind.as_str(), "file" | "unknown" | crate::api::DELIVERY) {
+    if !matches!(entry.kind.as_str(), "file" | "unknown" | crate::api::DELIVERY | crate::api::COMPLETE_UPLOAD) {
         return Compared::Different;
     }
     entry.bytes.map_or(Compared::NotShown, |bytes| compared(bytes == expected))

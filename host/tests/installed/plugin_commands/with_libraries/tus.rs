@@ -9,7 +9,7 @@ const ROWS: u32 = 20_000;
 
 #[tokio::test]
 #[ignore = "compiles a plugin: make examples"]
-async fn a_tus_server_gets_each_file_once_even_if_the_last_reply_is_lost() -> anyhow::Result<()> {
+async fn a_tus_server_gets_each_file_once_and_its_failed_import_is_not_delivered() -> anyhow::Result<()> {
     let bundle = super::built("tus")?;
     let (code, report) = bundle.report(&[])?;
     assert_eq!((code, wrong(&report)), (Some(0), Vec::new()));
@@ -33,6 +33,9 @@ async fn a_tus_server_gets_each_file_once_even_if_the_last_reply_is_lost() -> an
     for key in ["plain", "lost"] {
         servers.ok(&format!("waybill job create --destination lockgate --key {key} --wait"));
     }
+    servers.run("waybill job create --destination lockgate --key failed --wait").says(4, &["stored all bytes"]);
+    servers.run("waybill job look failed");
+    servers.run("waybill job explain failed --full").says(0, &["checked again", "OutcomeUnknown"]);
 
     let lines: Vec<_> = (1..=ROWS).map(|number| format!("{number},{}\n", "x".repeat(950))).collect();
     let (expected, finished) = (format!("number,name\n{}", lines.concat()), servers.read("finished")?);

@@ -1,0 +1,236 @@
+//! What a reply means. The commit, the status route and the routes of a result share four meanings, and a manifest gives
+//! each of them by HTTP statuses or by the values of one field.
+
+use super::route::{PartnerRoute, header_of, node_at, text_of};
+use super::{ApiTerms, COMMIT};
+use crate::answers::MOST_REASON_CHARACTERS;
+
+/// The words that the built-in readers take for a refusal.
+const WORDS_FOR_A_REFUSAL: [&str; 6] = ["rejected", "refused", "declined", "error", "failed", "invalid"];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Meaning {
+    /// The partner has the delivery or the chunk, or has finished the result.
+    Done,
+    /// The partner has not decided yet.
+    Waiting,
+    /// The partner has refused the request, or the import has failed. [`ApiTerms::refusal`] says whether rows may remain.
+    Refused,
+    /// The partner does not have the delivery now.
+    Absent,
+    /// The manifest does not list this reply, so it proves nothing.
+    Unlisted,
+}
+
+/// The parts of an HTTP reply that a route can refer to.
+#[derive(Debug, Clone, Copy)]
+pub struct Reply<'a> {
+    pub status: u16,
+    pub headers: &'a [(String, String)],
+    pub body: &'a [u8],
+}
+
+/// What is known after a reply that means [`Meaning::Refused`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ApiRefusal {
+    /// The partner has certainly kept no row. Otherwise the import may have failed halfway.
+    pub kept_nothing: bool,
+    /// The partner's own words, if the route names a field that has any.
+    pub words: Option<String>,
+}
+
+impl Reply<'_> {
+    /// A header, or a text, number or boolean in a JSON document, as text.
+    fn value_at(&self, place: &str) -> Option<String> {
+        if let Some(header) = header_of(place) {
+            return self
+                .headers
+                .iter()
+                .find(|(name, _)| name.eq_ignore_ascii_case(header))
+                .map(|(_, value)| value.clone());
+        }
+        let body = self.body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(self.body);
+        text_of(node_at(&serde_json::from_slice(body).ok()?, place)?)
+    }
+
+    fn number_at(&self, place: &str) -> Option<u64> {
+        self.value_at(place)?.parse().ok()
+    }
+}
+
+impl PartnerRoute {
+    pub fn meaning(&self, reply: Reply<'_>) -> Meaning {
+        if let Some(meaning) = self.meaning_of_status(reply.status) {
+            return meaning;
+        }
+        let is_success = if self.delivered.is_empty() {
+            (200..300).contains(&reply.status)
+        } else {
+            self.delivered.contains(&reply.status)
+        };
+        match (&self.field, &self.total) {
+            _ if !is_success => Meaning::Unlisted,
+            (None, _) => Meaning::Done,
+            (Some(field), Some(total)) if self.compares_sizes() => {
+                match reply.number_at(field).zip(reply.number_at(total)) {
+                    Some((stored, total)) if stored < total => Meaning::Absent,
+                    Some((stored, total @ 1..)) if stored == total => Meaning::Done,
+                    _ => Meaning::Unlisted,
+                }
+            }
+            (Some(field), _) => reply.value_at(field).map_or(Meaning::Unlisted, |value| self.meaning_of_value(&value)),
+        }
+    }
+
+    /// The meaning of a status that decides without `field`.
+    pub fn meaning_of_status(&self, status: u16) -> Option<Meaning> {
+        [(&self.refused, Meaning::Refused), (&self.absent, Meaning::Absent), (&self.waiting, Meaning::Waiting)]
+            .into_iter()
+            .find_map(|(statuses, meaning)| statuses.contains(&status).then_some(meaning))
+    }
+
+    pub fn meaning_of_value(&self, value: &str) -> Meaning {
+        // A bundle that predates `refused_values` lists every final state under `ready_values`. If "Failed" counted as ready
+        // there, the empty list of errors of a failed import would accept all its rows.
+        let is_refusal = WORDS_FOR_A_REFUSAL.iter().any(|word| word.eq_ignore_ascii_case(value));
+        [
+            (&self.refused_values, Meaning::Refused),
+            (&self.absent_values, Meaning::Absent),
+            (&self.waiting_values, Meaning::Waiting),
+            (&self.delivered_values, Meaning::Done),
+            (&self.ready_values, if is_refusal { Meaning::Refused } else { Meaning::Done }),
+        ]
+        .into_iter()
+        .find_map(|(values, meaning)| values.iter().any(|listed| listed == value).then_some(meaning))
+        .unwrap_or(Meaning::Unlisted)
+    }
+
+    /// True for a status route that says only how much of the file is stored. In a result, `total` counts the `items`.
+    pub const fn compares_sizes(&self) -> bool {
+        self.total.is_some() && self.items.is_none()
+    }
+
+    /// The partner's own words in a reply, on one line: the text at `reason`, or else the value of `field`.
+    pub fn words_in(&self, reply: Reply<'_>) -> Option<String> {
+        let text_at = |place: &String| reply.value_at(place).filter(|text| !text.trim().is_empty());
+        let state = || self.field.as_ref().and_then(|field| Some(format!("{field} {}", text_at(field)?)));
+        let words = self.reason.as_ref().and_then(text_at).or_else(state)?;
+        Some(words.chars().take(MOST_REASON_CHARACTERS).map(|one| if one.is_control() { ' ' } else { one }).collect())
+    }
+
+    pub(super) fn meanings_in_words(&self) -> String {
+        let either = |statuses: &[u16]| statuses.iter().map(u16::to_string).collect::<Vec<_>>().join(" or ");
+        let expected =
+            self.total.as_ref().map_or_else(|| self.delivered_values.join(" or "), |total| format!("equal to {total}"));
+        let with = self.field.as_ref().map(|field| format!(" with {field} {expected}"));
+        let mut words = format!("{}{} means delivered", either(&self.delivered), with.unwrap_or_default());
+        for (statuses, values, meaning) in [
+            (&self.waiting, &self.waiting_values, "undecided"),
+            (&self.refused, &self.refused_values, "refused"),
+            (&self.absent, &self.absent_values, "not there"),
+        ] {
+            let by_status = statuses.iter().map(u16::to_string);
+            let by_value =
+                self.field.iter().flat_map(|field| values.iter().map(move |value| format!("{field} {value}")));
+            let all: Vec<_> = by_status.chain(by_value).collect();
+            if !all.is_empty() {
+                words += &format!("; {} means {meaning}", all.join(" or "));
+            }
+        }
+        words
+    }
+}
+
+impl ApiTerms {
+    /// Weighs a reply that means [`Meaning::Refused`]. The partner's count outranks what the manifest declares.
+    pub fn refusal(&self, route: &PartnerRoute, reply: Reply<'_>) -> ApiRefusal {
+        let accepted = route.accepted_count.as_deref().and_then(|place| reply.number_at(place));
+        // To list a reply under the commit's `refused` is to declare that nothing was kept.
+        let is_declared = self.all_or_nothing || route.name == COMMIT;
+        ApiRefusal { kept_nothing: accepted.map_or(is_declared, |rows| rows == 0), words: route.words_in(reply) }
+    }
+
+    /// True if the status route says only how much of the file is stored.
+    pub fn compares_sizes(&self) -> bool {
+        self.status.as_ref().is_some_and(PartnerRoute::compares_sizes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reply(status: u16, body: &str) -> Reply<'_> {
+        Reply { status, headers: &[], body: body.as_bytes() }
+    }
+
+    #[test]
+    fn only_a_listed_status_or_a_listed_value_means_anything() {
+        let route: PartnerRoute = toml::from_str(
+            "request = 'GET /files/{key}'\ndelivered = [200]\nwaiting = [202]\nrefused = [422]\nabsent = [404]\n\
+             field = 'file.state'\ndelivered_values = ['done', 'true']\nwaiting_values = ['busy']\n\
+             refused_values = ['aborted']\nabsent_values = ['open']",
+        )
+        .unwrap();
+        for (status, body, meaning) in [
+            (200, r#"{"file": {"state": "done"}}"#, Meaning::Done),
+            (200, "\u{feff}{\"file\": {\"state\": true}}", Meaning::Done),
+            (200, r#"{"file": {"state": "busy"}}"#, Meaning::Waiting),
+            (200, r#"{"file": {"state": "aborted"}}"#, Meaning::Refused),
+            (200, r#"{"file": {"state": "open"}}"#, Meaning::Absent),
+            (200, r#"{"file": {"state": "failed"}}"#, Meaning::Unlisted),
+            (200, r#"{"file": {"state": "done"#, Meaning::Unlisted),
+            (200, "<html>", Meaning::Unlisted),
+            (201, r#"{"file": {"state": "done"}}"#, Meaning::Unlisted),
+            (500, r#"{"file": {"state": "aborted"}}"#, Meaning::Unlisted),
+            (202, "", Meaning::Waiting),
+            (422, "", Meaning::Refused),
+            (404, "", Meaning::Absent),
+            (401, "", Meaning::Unlisted),
+        ] {
+            assert_eq!(route.meaning(reply(status, body)), meaning, "{status} {body}");
+        }
+    }
+
+    #[test]
+    fn a_word_for_a_refusal_under_ready_values_means_that_the_import_has_failed() {
+        let route: PartnerRoute =
+            toml::from_str("request = 'GET /'\nready_values = ['Complete', 'Failed']\ndelivered_values = ['error']")
+                .unwrap();
+        let meanings = ["Complete", "Failed", "failed", "error"].map(|value| route.meaning_of_value(value));
+        assert_eq!(meanings, [Meaning::Done, Meaning::Refused, Meaning::Unlisted, Meaning::Done]);
+    }
+
+    #[test]
+    fn nothing_was_kept_only_if_the_count_or_the_manifest_says_so() {
+        let routes = "commit = { request = 'POST /', accepted_count = 'done' }\n\
+                      look.state = { request = 'GET /', accepted_count = 'done', field = 'state', reason = 'why' }";
+        for (all_or_nothing, is_commit, body, kept_nothing) in [
+            (false, false, "{}", false),
+            (false, false, r#"{"done": 0}"#, true),
+            (false, false, r#"{"done": "none"}"#, false),
+            (true, false, "{}", true),
+            (true, false, r#"{"done": 2}"#, false),
+            (false, true, "{}", true),
+            (false, true, r#"{"done": 2}"#, false),
+        ] {
+            let mut terms: ApiTerms = toml::from_str(&format!("all_or_nothing = {all_or_nothing}\n{routes}")).unwrap();
+            terms.name_routes();
+            let route = if is_commit { &terms.commit } else { &terms.look["state"] };
+            assert_eq!(terms.refusal(route, reply(200, body)).kept_nothing, kept_nothing, "{all_or_nothing} {body}");
+        }
+    }
+
+    #[test]
+    fn the_partners_words_are_its_reason_or_else_its_state() {
+        let route: PartnerRoute =
+            toml::from_str("request = 'GET /'\nfield = 'state'\nreason = 'errors[0]/text'").unwrap();
+        for (body, words) in [
+            (r#"{"state": "Failed", "errors": [{"text": "Too many\nimports"}]}"#, Some("Too many imports")),
+            (r#"{"state": "Failed", "errors": [{"text": " "}]}"#, Some("state Failed")),
+            ("<html>", None),
+        ] {
+            assert_eq!(route.words_in(reply(200, body)).as_deref(), words);
+        }
+    }
+}
