@@ -15,7 +15,9 @@ END $$;
 COMMENT ON FUNCTION announce_state IS 'Writes the event for the state that a job has.';
 REVOKE ALL ON FUNCTION announce_state FROM PUBLIC;
 
-CREATE FUNCTION announce_contradiction(job uuid, why text, is_refusal boolean, is_news boolean DEFAULT true)
+CREATE FUNCTION announce_contradiction(
+    job uuid, why text, is_refusal boolean, is_news boolean DEFAULT true, judged_status text DEFAULT NULL
+)
 RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
@@ -25,6 +27,9 @@ BEGIN
              'status', status, 'delivery_key', delivery_key, 'why', why, 'is_refusal', is_refusal
          ) AS about
     WHERE id = job
+      -- A person may have corrected the outcome during the check. A refusal that speaks against Completed would then be
+      -- recorded against Failed, and would leave the rows unconfirmed with no way to settle them.
+      AND status = coalesce(judged_status, status)
       AND NOT was_misread(job, about)
       AND (
           is_news

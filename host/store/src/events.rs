@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::job::status::Status;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -173,20 +174,22 @@ pub async fn of_message(pool: &Pool, message: Uuid, pieces: PieceContent) -> Res
 }
 
 /// Returns false if nothing was announced. Unless it `is_news`, the same contradiction is announced only once.
+/// Nothing is announced if the job no longer has the status that was `judged`.
 pub async fn announce_contradiction(
     pool: &Pool,
-    job: Uuid,
+    (job, judged): (Uuid, Status),
     why: &str,
     is_refusal: bool,
     is_news: bool,
 ) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::announce_contradiction
-           SELECT announce_contradiction($1, $2, $3, $4) AS "is_announced!""#,
+           SELECT announce_contradiction($1, $2, $3, $4, $5) AS "is_announced!""#,
         job,
         why,
         is_refusal,
-        is_news
+        is_news,
+        judged.as_str()
     );
     run!(pool, "announce_contradiction", query.fetch_one)
 }

@@ -331,9 +331,10 @@ impl Reconciler {
         let new = self.append_if_new(look, inspection, &self.unique_run_name(), against).await?;
         // A partner who tidies up changes what a look finds. That must not reopen a dispute that a person has dealt with.
         let is_news = has_new_objection(&inspection.attempt, &inspection.observation);
+        let judged = (look.job, inspection.attempt.status);
         // The alert comes before the look is finished, so that a crash in between repeats it rather than losing it.
         if let Some(found) = inspection.against_record.filter(|_| new)
-            && store::events::announce_contradiction(&self.pool, look.job, found.why, found.is_refusal, is_news).await?
+            && store::events::announce_contradiction(&self.pool, judged, found.why, found.is_refusal, is_news).await?
         {
             metrics::counter!(waybill_telemetry::metric::CONTRADICTIONS).increment(1);
             tracing::error!(job = %look.job, attempt = %look.attempt, against = found.why, "evidence contradicts the \

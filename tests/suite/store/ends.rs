@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use serde_json::json;
-use waybill_rules::job::status::{EventKind, FailureReason, Status};
+use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::{self as store, DeliveryOutcome, Finish};
 use waybill_tests::SeededDatabase;
 
@@ -68,5 +68,17 @@ async fn rec_04_an_acknowledgment_is_looked_for_also_after_completed() -> anyhow
     assert!(store::finish_delivery(&db.worker, finish, None).await?.is_written());
     let looks = "SELECT count(*) FROM looks WHERE purpose = 'acknowledgment' AND until > clock_timestamp() + interval '23 hours'";
     assert_eq!(db.count(looks).await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_contradiction_is_announced_only_against_the_outcome_that_was_judged() -> anyhow::Result<()> {
+    let db = SeededDatabase::new().await?;
+    let job = db.ended(DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?.job;
+    let reconciler = db.pool(Role::Reconciler).await?;
+    for (judged, announced) in [(Status::Completed, 0), (Status::Failed, 1)] {
+        store::events::announce_contradiction(&reconciler, (job, judged), "refused", false, true).await?;
+        assert_eq!(db.count("SELECT count(*) FROM events WHERE type = 'job.contradicted'").await?, announced);
+    }
     Ok(())
 }
