@@ -21,11 +21,15 @@ def create_job(importer: Importer, day: int) -> None:
 def run_script(importer: Importer) -> None:
     """Sends a day's records under a new key if the manual allows that, and keeps anyone from retrying the old one."""
     for day, key in list(importer.keys.items()) * (not importer.has_ledger):
-        if state_of(importer, key) == "not_delivered":
+        job = importer.get(f"/v1/jobs/{jobs_of(importer, key)[-1]['job']}")
+        if job["delivery"]["state"] == "not_delivered":
             importer.log(f"the script sends {key} again")
             if any(item.get("delivery_key") == key for item in importer.items()):
                 give_up(importer, jobs_of(importer, key)[0]["job"])
             create_job(importer, day)
+        elif job["delivery"]["state"] == "partial" and key in importer.closed and "purged" in (job.get("alert") or ""):
+            # The purge has removed the proof that a failed file of this set did not arrive.
+            hand_over(importer, key)
 
 
 def state_of(importer: Importer, key: str) -> Any:
@@ -112,7 +116,11 @@ def give_up(importer: Importer, job: str) -> None:
     arrived = [file.name for file in importer.files() if file.name.rpartition("-")[0] == key]
     if named != arrived and not (is_complete and f"{key}-manifest.csv" in arrived):
         raise Broken(f"advice: {importer.folder.name} has {arrived} of {key}, and the plan names {named}")
-    # Without a ledger, nothing can send the rest of a set that may have begun to arrive, so the operator hands it over.
-    is_partial = not importer.has_ledger and state_of(importer, key) == "partial"
-    for day in [day for day, sent_as in importer.keys.items() if sent_as == key and is_partial]:
+    if not importer.has_ledger and state_of(importer, key) == "partial":
+        hand_over(importer, key)
+
+
+def hand_over(importer: Importer, key: str) -> None:
+    """Without a ledger, nothing can send the rest of a set that may have begun to arrive, so the operator hands it over."""
+    for day in [day for day, sent_as in importer.keys.items() if sent_as == key]:
         importer.imported |= dict.fromkeys(importer.days[day], 1)
