@@ -63,13 +63,8 @@ impl PartnerRoute {
         if let Some(meaning) = self.meaning_of_status(reply.status) {
             return meaning;
         }
-        let is_success = if self.delivered.is_empty() {
-            (200..300).contains(&reply.status)
-        } else {
-            self.delivered.contains(&reply.status)
-        };
         match (&self.field, &self.total) {
-            _ if !is_success => Meaning::Unlisted,
+            _ if !self.is_success(reply.status) => Meaning::Unlisted,
             (None, _) => Meaning::Done,
             (Some(field), Some(total)) if self.compares_sizes() => {
                 match reply.number_at(field).zip(reply.number_at(total)) {
@@ -80,6 +75,11 @@ impl PartnerRoute {
             }
             (Some(field), _) => reply.value_at(field).map_or(Meaning::Unlisted, |value| self.meaning_of_value(&value)),
         }
+    }
+
+    /// True if `field` decides after this status.
+    fn is_success(&self, status: u16) -> bool {
+        if self.delivered.is_empty() { (200..300).contains(&status) } else { self.delivered.contains(&status) }
     }
 
     /// The meaning of a status that decides without `field`.
@@ -110,10 +110,11 @@ impl PartnerRoute {
         self.total.is_some() && self.items.is_none()
     }
 
-    /// The partner's own words in a reply, on one line: the text at `reason`, or else the value of `field`.
+    /// The partner's own words in a reply, on one line: the text at `reason`, or else the value of `field` if that decides.
     pub fn words_in(&self, reply: Reply<'_>) -> Option<String> {
         let text_at = |place: &String| reply.value_at(place).filter(|text| !text.trim().is_empty());
-        let state = || self.field.as_ref().and_then(|field| Some(format!("{field} {}", text_at(field)?)));
+        let field = self.field.as_ref().filter(|_| self.is_success(reply.status));
+        let state = || field.and_then(|field| Some(format!("{field} {}", text_at(field)?)));
         let words = self.reason.as_ref().and_then(text_at).or_else(state)?;
         Some(words.chars().take(MOST_REASON_CHARACTERS).map(|one| if one.is_control() { ' ' } else { one }).collect())
     }
@@ -232,5 +233,6 @@ mod tests {
         ] {
             assert_eq!(route.words_in(reply(200, body)).as_deref(), words);
         }
+        assert_eq!(route.words_in(reply(422, r#"{"state": "open"}"#)), None);
     }
 }
