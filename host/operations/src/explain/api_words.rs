@@ -1,23 +1,12 @@
-//! What a partner's API has said against a delivery.
+//! What a partner's API has said against a delivery, in its own words.
 
-use waybill_rules::api::{ApiRefusal, commit_got_an_error, shows_only_a_size};
+use waybill_rules::api::ApiRefusal;
 use waybill_rules::job::evidence::{Answer, Evidence};
 use waybill_rules::job::status::Status;
 use waybill_rules::stored_text::{parse_failed_import, parse_partners_words};
-use waybill_store::AttemptEvent;
 
 use super::Record;
 use super::evidence::evidence;
-
-pub(super) const STORED_WITH_AN_ERROR: &str =
-    "The server has stored all bytes, but answered with an error, so it may not have imported them";
-
-/// True if the commit has got an error, and the status route has shown only that all bytes are stored.
-pub(super) fn is_stored_with_an_error(events: &[AttemptEvent]) -> bool {
-    let documents: Vec<_> = events.iter().filter_map(evidence).collect();
-    commit_got_an_error(&documents)
-        && documents.iter().filter_map(|found| found.look()?.look.as_ref()).any(shows_only_a_size)
-}
 
 /// The partner's own words about a file that it has not taken.
 pub(super) enum ApiWords {

@@ -11,9 +11,8 @@ use waybill_rules::job::verdict::{Conclusion, NotDeliveredProof, WhyUnknown};
 use waybill_rules::stored_text::{NAME_IS_OURS, PLUGIN_ERROR, parse_partners_words, quotes_a_reply};
 use waybill_store::AttemptEvent;
 
-use super::api_words::{STORED_WITH_AN_ERROR, is_stored_with_an_error};
 use super::error_text;
-use super::evidence::{conclusion, conclusion_in_words, evidence, text};
+use super::evidence::{STORED_WITH_AN_ERROR, conclusion, conclusion_in_words, evidence, is_stored_with_an_error, text};
 use super::family::concludes;
 use super::partner_side::{AnswerKind, PartnerAnswer};
 use crate::words::{shortened, stopped};

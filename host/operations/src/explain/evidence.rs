@@ -50,8 +50,18 @@ pub(super) fn has_nothing_to_check(events: &[AttemptEvent]) -> bool {
     let Some(look) = latest else { return false };
     is_taken_without_publish(events)
         || api::ApiRefusal::seen_in(&look.found).is_some()
-        || super::api_words::is_stored_with_an_error(events)
+        || is_stored_with_an_error(events)
         || cannot_ask(&look.found)
+}
+
+pub(super) const STORED_WITH_AN_ERROR: &str =
+    "The server has stored all bytes, but answered with an error, so it may not have imported them";
+
+/// True if the commit has got an error, and the status route has shown only that all bytes are stored.
+pub(super) fn is_stored_with_an_error(events: &[AttemptEvent]) -> bool {
+    let documents: Vec<_> = events.iter().filter_map(evidence).collect();
+    api::commit_got_an_error(&documents)
+        && documents.iter().filter_map(|found| found.look()?.look.as_ref()).any(api::shows_only_a_size)
 }
 
 /// True if the worker or a later look has found that the partner may have taken a file that was never published.

@@ -11,9 +11,8 @@ use waybill_rules::job::verdict::WhyUnknown;
 use waybill_store::AttemptEvent;
 
 use super::alert::Alert;
-use super::api_words::{STORED_WITH_AN_ERROR, is_stored_with_an_error};
 use super::error_text;
-use super::evidence::evidence;
+use super::evidence::{STORED_WITH_AN_ERROR, evidence, is_stored_with_an_error};
 use super::family::{Beside, Key, concludes};
 use super::partner_side::{AnswerKind, PartnerAnswer, PartnerSide, SeenFile};
 use super::queue_reason::QueueReason;

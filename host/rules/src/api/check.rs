@@ -1,6 +1,6 @@
 //! Finds what is wrong with an `[api]` table, before any request is made by it.
 
-use super::check_meanings::{check_field, check_statuses};
+use super::check_meanings::{KeyFault, Kind, check_field, check_statuses};
 use super::route::{PartnerRoute, fill, placeholders};
 use super::{ApiTerms, OF_THE_ATTEMPT};
 
@@ -16,17 +16,6 @@ const RESERVED_HEADERS: [&str; 9] = [
     "transfer-encoding",
     "upgrade",
 ];
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    Commit,
-    Status,
-    Stage,
-    Look,
-}
-
-/// A key of a route, and what is wrong with it.
-pub(super) type KeyFault = (&'static str, String);
 
 impl ApiTerms {
     /// An error has the keys that lead from `[api]` to the fault, and says what to do.

@@ -1,7 +1,17 @@
 //! Checks the statuses and values by which a route says done, waiting, refused or absent.
 
-use super::check::{KeyFault, Kind};
 use super::route::{PartnerRoute, header_of};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Commit,
+    Status,
+    Stage,
+    Look,
+}
+
+/// A key of a route, and what is wrong with it.
+pub(super) type KeyFault = (&'static str, String);
 
 pub(super) fn check_statuses(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     let (is_commit, is_status) = (kind == Kind::Commit, kind == Kind::Status);
