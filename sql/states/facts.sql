@@ -139,6 +139,14 @@ BEGIN
     keys := key || ARRAY(SELECT delivery_key FROM members_of(delivery.original_job_id));
     disputed := disputed_job(tenant, key, keys);
     own := leading_job(delivery, cardinality(keys) > 1);
+    -- A refused file whose rows are sent again needs nobody, and must not hide another file at which its set is stuck.
+    IF disputed <> own.id AND cardinality(keys) > 1 AND own.status IN ('OutcomeUnknown', 'Failed') THEN
+        IF was_released_whole(disputed)
+           AND (own.status = 'OutcomeUnknown' OR set_given_up_by(delivery.original_job_id) IS NULL)
+        THEN
+            disputed := NULL;
+        END IF;
+    END IF;
     -- Whatever goes wrong with the file after a dismissal opens a new problem, which is then the latest.
     is_given_up := coalesce(
         latest.closed_as = 'dismissed' AND latest.job_id = own.id

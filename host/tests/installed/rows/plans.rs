@@ -251,6 +251,28 @@ async fn row_03_giving_up_a_refused_file_writes_off_no_row_of_a_file_with_an_unk
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_refused_file_whose_rows_are_sent_again_hides_no_file_at_which_its_set_is_stuck() -> anyhow::Result<()> {
+    let acme = payments_in_sets().await?;
+    acme.edit(MANIFEST, "publishes_whole = true", "publishes_whole = false");
+    acme.edit(MANIFEST, "[options]", "[limits]\nread_back_mib = 0\n[options]");
+    let _host = acme.host().await?;
+    let state_of_set = || acme.ok("waybill job show a --json").json()["file_state"].clone();
+    acme.create("a");
+    acme.until("waybill job show a/1 --json", "OutcomeUnknown").await?;
+    acme.ok(&format!("waybill job settle a/1 --outcome delivered {DECIDED}"));
+    acme.becomes("a/2", "OutcomeUnknown").await?;
+    acme.ok("waybill answer add --job a/1 --result refused --reason phoned");
+    acme.until("waybill job show a --json", "\"contradicted\"").await?;
+    acme.ok("waybill job retry a/1 --reason corrected");
+
+    assert_eq!(state_of_set(), "unknown");
+    acme.run("waybill job explain a/2").says(0, &["job settle a/2"]);
+    acme.ok(&format!("waybill job settle a/2 --outcome not-delivered {DECIDED}"));
+    assert_eq!(state_of_set(), "failed");
+    acme.until("waybill status", "Failed").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn dismissing_the_dispute_about_one_file_of_a_set_writes_off_no_row_of_another() -> anyhow::Result<()> {
     let acme = payments_in_sets().await?;
     let _host = acme.host().await?;
