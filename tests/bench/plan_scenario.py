@@ -211,6 +211,17 @@ def answers(prefix: str) -> Story:
     return story
 
 
+def unknown_ids(partner: Partner) -> Iterator[str]:
+    yield "an answer refuses ids that the file did not have"
+    keys = partner.add()
+    job = partner.export(partner.size)
+    # An answer that names none of the file's rows would not be matched to it.
+    results = {str(key): "refused" for key in keys[::2]} | {f"other-{key}": "refused" for key in keys[1::2]}
+    partner.answer(f"status-{job}.1", results)
+    waybill("job", "answers", job)
+    partner.look_at(job)
+
+
 def answers_by_hand(partner: Partner) -> Iterator[str]:
     yield "a person records refusals"
     keys = partner.add()
@@ -330,6 +341,7 @@ STORIES: dict[str, tuple[Story, Terms]] = {
     "by-key": (answers(""), Terms(send="changes", manifest=WHOLE_FILE + readers("{key}.*"))),
     "by-rows": (answers(""), Terms(manifest=WHOLE_FILE + readers("*"))),
     "by-labels": (answers("L"), Terms(builder="template", manifest=BY_LABEL)),
+    "unknown-ids": (unknown_ids, Terms(manifest=WHOLE_FILE + readers("{key}.*"))),
     "by-hand": (answers_by_hand, Terms(manifest=WHOLE_FILE + readers("{key}.*"))),
     "corrected": (corrected_reader, Terms(manifest=WHOLE_FILE + CAMT_READER)),
     "pieces": (pieces, Terms(manifest=IN_PIECES)),
