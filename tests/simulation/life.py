@@ -136,7 +136,12 @@ class Life:
         plan = recover(confirm=recover()["code"])
         print(f"the backup is restored: {plan}")
         retired = {one["about"] for one in plan["lost_requests"] if one["action"] == "destination.retire"}
+        resumed = {one["about"] for one in plan["lost_requests"] if one["action"] == "destination.enable"}
         for partner in self.partners:
+            # A recovery names a lost resumption, but does not repeat it, so the destination is paused as in the backup.
+            if partner.bundle.name in resumed:
+                is_enabled = self.waybill.sql("SELECT enabled FROM destinations WHERE id = %s", partner.destination)
+                partner.is_disabled = not is_enabled
             if partner.is_retired and partner.bundle.name in retired:
                 events.the_partner_is_retired(partner)
         self.compare()
