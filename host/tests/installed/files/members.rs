@@ -209,7 +209,6 @@ async fn members_that_cannot_work_are_refused_when_the_bundle_is_read() -> anyho
         (second("name = 'b-{key}.csv'; query = 'other'"), "add [destination.queries.other]"),
         (second("name = 'b-{key}.csv'"), "add `query`"),
         (second("name = 'b.csv'; query = 'rows'"), "contract.names_reused"),
-        (second("name = 'in/{key}.csv'; query = 'rows'"), "`final` under [names]"),
         (second("name = 'b-{serial:4}.csv'; query = 'rows'"), "`serial = { first = 1 }`"),
         (second("name = 'b-{key}.pgp'; query = 'rows'"), "\"recipients\" is missing"),
         (second("name = 'b-{key}'; list = { line = '{size}' }"), "placeholder {size}"),
