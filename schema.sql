@@ -244,7 +244,7 @@ CREATE TABLE answer_parts (
     -- Since when its refusals count for its job as returns. It is null for any other part.
     returned_at timestamp with time zone,
     CONSTRAINT ck_answer_parts_tied CHECK ((((job_id IS NULL) = (tied_by IS NULL)) AND ((job_id IS NULL) = (why_untied IS NOT NULL)))),
-    CONSTRAINT ck_answer_parts_why CHECK ((why_untied = ANY (ARRAY['fits_none'::text, 'fits_several'::text, 'names_nothing'::text, 'repeated'::text, 'other_rows'::text, 'after_loss'::text, 'other_amount'::text, 'unproven_return'::text, 'unclear'::text, 'skipped'::text])))
+    CONSTRAINT ck_answer_parts_why CHECK ((why_untied = ANY (ARRAY['fits_none'::text, 'fits_several'::text, 'names_nothing'::text, 'repeated'::text, 'other_rows'::text, 'after_loss'::text, 'other_amount'::text, 'unproven_return'::text, 'unclear'::text, 'skipped'::text, 'mentioned'::text])))
 );
 ALTER TABLE answer_parts ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE answer_parts ADD CONSTRAINT answer_parts_pkey PRIMARY KEY (id);

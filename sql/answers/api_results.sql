@@ -293,7 +293,10 @@ BEGIN
            NOT needs_person
                OR (
                    outcome IS DISTINCT FROM 'unreadable'
-                   AND NOT EXISTS (SELECT FROM answer_parts WHERE answer_id = reply.id AND why_untied <> 'skipped')
+                   AND NOT EXISTS (
+                       SELECT FROM answer_parts
+                       WHERE answer_id = reply.id AND why_untied NOT IN ('skipped', 'mentioned')
+                   )
                )
     FROM (
         SELECT of_job

@@ -1,11 +1,6 @@
 -- A finding that names a row by its label gets the digest of that row's key, once it is certain which file it is about.
 -- A label that the file lacks keeps its own digest, and so counts as a row that the file did not have.
 
-CREATE FUNCTION labeled_file(job export_jobs) RETURNS bigint LANGUAGE sql IMMUTABLE
-    RETURN ('x' || encode(substr((job).expected_file_sha256, 1, 8), 'hex'))::bit(64)::bigint;
-COMMENT ON FUNCTION labeled_file IS 'How row_labels names the file of a job that has passed cutoff 2.';
-REVOKE ALL ON FUNCTION labeled_file FROM PUBLIC;
-
 CREATE FUNCTION places_of_label(wanted uuid) RETURNS SETOF row_labels LANGUAGE sql STABLE AS $$
     SELECT * FROM public.row_labels WHERE label = wanted ORDER BY batch_id + 0 DESC OFFSET 0
 $$;

@@ -46,7 +46,7 @@ BEGIN
              FROM answer_rows
              WHERE part_id = one.id AND quote IS NULL AND grouped_by NOT IN ('nothing', 'request')
          ) AS named (words)
-    WHERE answer_id = of_answer AND (why_untied IN ('unclear', 'skipped')) IS NOT TRUE;
+    WHERE answer_id = of_answer AND (why_untied IN ('unclear', 'skipped', 'mentioned')) IS NOT TRUE;
 END $$;
 COMMENT ON FUNCTION identifiers_in IS
     'Digests by which the parts of two readings can be compared: of the delivery that each quotes, or else of its '

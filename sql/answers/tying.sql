@@ -353,7 +353,7 @@ BEGIN
         RETURN 'OtherDestination';
     ELSIF NOT coalesce(job.delivery_authorized_at < answer.listed_at AND may_have_arrived(job), false) THEN
         RETURN 'NotSentBefore';
-    ELSIF (SELECT why_untied IN ('unclear', 'skipped') FROM answer_parts WHERE id = untied[1])
+    ELSIF (SELECT why_untied IN ('unclear', 'skipped', 'mentioned') FROM answer_parts WHERE id = untied[1])
           OR (answer.rules ? 'reads_returns' AND names_only_other_rows(job, untied[1], answer.rules ->> 'query')) THEN
         RETURN 'NotInFile';
     END IF;

@@ -24,12 +24,15 @@ COMMENT ON FUNCTION unmatched_parts IS
 REVOKE ALL ON FUNCTION unmatched_parts FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION unmatched_parts TO waybill_api;
 
-CREATE FUNCTION count_unmatched(of_job uuid, OUT parts bigint, OUT possible_returns bigint, OUT first_answer uuid)
+CREATE FUNCTION count_unmatched(
+    of_job uuid, OUT parts bigint, OUT possible_returns bigint, OUT unreported_rows bigint, OUT first_answer uuid
+)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     SELECT count(*), count(*) FILTER (WHERE lists_returns AND (part).refusals > 0),
-           (array_agg((part).answer_id ORDER BY lists_returns DESC, listed_at))[1]
-    INTO parts, possible_returns, first_answer
+           coalesce(sum((part).named_rows) FILTER (WHERE (part).why_untied = 'mentioned'), 0),
+           (array_agg((part).answer_id ORDER BY (part).why_untied = 'mentioned' DESC, lists_returns DESC, listed_at))[1]
+    INTO parts, possible_returns, unreported_rows, first_answer
     FROM unmatched_parts(of_job);
 END $$;
 COMMENT ON FUNCTION count_unmatched IS

@@ -48,12 +48,16 @@ COMMENT ON FUNCTION tally_named_rows IS
     'them. Only a ledger can show that the job''s file did not have a row.';
 REVOKE ALL ON FUNCTION tally_named_rows FROM PUBLIC;
 
-CREATE FUNCTION count_refused_rows(of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint)
+CREATE FUNCTION count_refused_rows(
+    of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint, OUT has_doubtful_labels boolean
+)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND withholds_rows(record_id)),
            count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)), count(*) FILTER (WHERE is_disputed)
     INTO releasable, released, disputed FROM refused_rows_on_record(of_job);
+    has_doubtful_labels := releasable > 0
+        AND (SELECT doubt_about_labels(job) FROM export_jobs AS job WHERE id = of_job) IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION count_refused_rows IS
     'How the refused rows of a job stand, for the logins that may not read the rows themselves.';
@@ -95,7 +99,9 @@ BEGIN
                      SELECT
                          count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND NOT is_group) AS refused_rows,
                          count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND is_group) AS refused_groups,
-                         count(*) FILTER (WHERE result = 'received') > 0 AS names_pending
+                         -- The partner has not called a row pending that the host has only found in its text.
+                         count(*) FILTER (WHERE result = 'received' AND code <> 'mentioned without a result') > 0
+                             AS names_pending
                      FROM answer_rows
                      WHERE part_id = (part).id AND result <> 'accepted'
                  ) AS named

@@ -80,6 +80,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE tenant_id = tenant AND id = of_job);
     standing job_answers;
+    label_doubt text;
 BEGIN
     -- No build takes a row, and no answer changes one, between the choice of the rows and their release.
     PERFORM FROM row_records WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
@@ -88,6 +89,7 @@ BEGIN
     SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
            count(*) FILTER (WHERE is_current AND is_disputed), count(*) FILTER (WHERE is_current IS NULL)
     INTO released, released_before, disputed, not_on_record FROM refused_rows_on_record(job.id);
+    label_doubt := doubt_about_labels(job);
     outcome := CASE
         WHEN answer_with_differences(job.id) IS NOT NULL THEN 'ReadDifferently'
         WHEN standing.result = 'refused' THEN 'WhollyRefused'
@@ -95,7 +97,7 @@ BEGIN
         WHEN EXISTS (SELECT FROM refused_rows_on_record(job.id) WHERE NOT withholds_rows(record_id)) THEN 'SendsAll'
         WHEN released = 0 THEN 'NothingToRelease'
         WHEN job.status <> 'Completed' THEN 'NotCompleted'
-        WHEN was_numbered_differently(job) THEN 'NumberedDifferently'
+        WHEN label_doubt IS NOT NULL THEN label_doubt
         -- The rows may have been released, and have left again, in the lost time.
         WHEN was_lost_since(job.publish_intended_at) THEN 'BeforeLoss'
         ELSE 'Released'

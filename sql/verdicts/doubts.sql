@@ -42,27 +42,60 @@ REVOKE ALL ON FUNCTION was_misread FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION was_misread TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION was_numbered_differently(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION labeled_file(job export_jobs) RETURNS bigint LANGUAGE sql IMMUTABLE
+    RETURN ('x' || encode(substr((job).expected_file_sha256, 1, 8), 'hex'))::bit(64)::bigint;
+COMMENT ON FUNCTION labeled_file IS 'How row_labels names the file of a job that has passed cutoff 2.';
+REVOKE ALL ON FUNCTION labeled_file FROM PUBLIC;
+
+CREATE FUNCTION has_unlabeled_rows(job export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    own_file bigint := labeled_file(job);
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM rows_carried_by(job) AS carried,
+               LATERAL (SELECT carried.positions * held FROM row_batches WHERE id = carried.batch_id) AS sent (places),
+               LATERAL (
+                   SELECT count(DISTINCT position)
+                   FROM row_labels
+                   WHERE batch_id = carried.batch_id AND file = own_file AND position <@ sent.places
+               ) AS labeled
+        WHERE labeled.count > 0
+          AND labeled.count < (
+              SELECT count(*) FROM row_entries WHERE batch_id = carried.batch_id AND position <@ sent.places
+          )
+    );
+END $$;
+COMMENT ON FUNCTION has_unlabeled_rows IS
+    'True if some rows of a query have labels in a job''s file, and others have none. The builder may then have given '
+    'the labels of those to other rows.';
+REVOKE ALL ON FUNCTION has_unlabeled_rows FROM PUBLIC;
+
+CREATE FUNCTION doubt_about_labels(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
     built timestamptz := (SELECT min((SELECT began_at FROM row_batches WHERE id = batch_id)) FROM rows_carried_by(job));
+    numbering record;
 BEGIN
-    RETURN (
-        SELECT (
-            array_agg(numbering ORDER BY chosen_at DESC) FILTER (WHERE chosen_at <= built)
-        )[1] <> min(numbering) FILTER (WHERE in_force_since IS NOT NULL)
-        FROM destination_versions,
-             coalesce(
-                 description ->> 'settings.row_numbers', description ->> 'partner.toml.options.row_numbers'
-             ) AS numbering
-        WHERE destination_id = job.destination_id
-    ) IS TRUE
-    AND EXISTS (
+    IF NOT EXISTS (
         SELECT FROM answer_parts AS part
         JOIN answer_rows ON part_id = part.id
         WHERE job_id = job.id AND row_key IS NOT NULL
-    );
+    ) THEN
+        RETURN NULL;
+    END IF;
+    SELECT (array_agg(setting ORDER BY chosen_at DESC) FILTER (WHERE chosen_at <= built))[1] AS of_file,
+           min(setting) FILTER (WHERE in_force_since IS NOT NULL) AS in_force
+    INTO numbering
+    FROM destination_versions,
+         coalesce(description ->> 'settings.row_numbers', description ->> 'partner.toml.options.row_numbers') AS setting
+    WHERE destination_id = job.destination_id;
+    RETURN CASE
+        WHEN numbering.of_file <> numbering.in_force THEN 'NumberedDifferently'
+        -- With row_numbers, the numbers end on purpose at a value that has several lines.
+        WHEN numbering.of_file IS NULL AND has_unlabeled_rows(job) THEN 'PartlyLabeled'
+    END;
 END $$;
-COMMENT ON FUNCTION was_numbered_differently IS
-    'True if the partner has refused rows of a job by their numbers, and the setting row_numbers was changed after '
-    'its file was built.';
-REVOKE ALL ON FUNCTION was_numbered_differently FROM PUBLIC;
+COMMENT ON FUNCTION doubt_about_labels IS
+    'Why the labels by which the partner has refused rows of a job may point to other rows. NumberedDifferently: the '
+    'setting row_numbers was changed after the file was built. PartlyLabeled: see has_unlabeled_rows.';
+REVOKE ALL ON FUNCTION doubt_about_labels FROM PUBLIC;

@@ -1,5 +1,6 @@
 """What happens to rows and answers in the check of plans. Each story yields the name of a step, and then takes it."""
 
+import json
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -222,6 +223,24 @@ def unknown_ids(partner: Partner) -> Iterator[str]:
     partner.look_at(job)
 
 
+def mentions(prefix: str) -> Story:
+    """The partner quotes each key after this prefix."""
+
+    def story(partner: Partner) -> Iterator[str]:
+        yield "an answer has a second list of refusals, which the reader misses"
+        keys = partner.add()
+        job = partner.export(partner.size)
+        errors, late = ([{"id": f"{prefix}{key}"} for key in keys[first::4]] for first in (0, 1))
+        Path(f"status-{job}.1").write_text(json.dumps({"errors": errors, "late": late}))
+        decide("answer", "add", partner.name, "--file", f"status-{job}.1")
+        undecided = "SELECT pending_rows FROM job_answers JOIN export_jobs ON id = job_id WHERE delivery_key = %s"
+        until("the undecided rows", lambda: partner.rig.sql(undecided, job) == len(late))
+        waybill("job", "answers", job)
+        partner.look_at(job)
+
+    return story
+
+
 def answers_by_hand(partner: Partner) -> Iterator[str]:
     yield "a person records refusals"
     keys = partner.add()
@@ -324,6 +343,9 @@ KEEP_FILES = 'keep_files = "1d"'
 IN_PIECES = f'[[member]]\nname = "{{key}}.csv"\nquery = "rows"\npieces = {{ rows = {PIECE_ROWS} }}\n'
 WITH_MANIFEST = """[[member]]\nname = "{key}.csv"\nquery = "rows"
 [[member]]\nname = "{key}-manifest.csv"\nlist = { line = "{name}" }\n"""
+JSON_READER = """[answers]\nbuiltin = "json"\nname = "answers/status-{key}.*"\nperiod_seconds = 1\nevery_seconds = 86400
+unnamed_rows = "accepted"\noptions = { refused_records = "errors", row_fields = "id" }\n"""
+JSON_BY_LABEL = WHOLE_FILE + TEMPLATE + JSON_READER + 'rows_by = "label"\n'
 CAMT_READER = '[answers]\nbuiltin = "camt054"\nname = "answers/*"\nperiod_seconds = 1\nevery_seconds = 86400\n'
 RETURN = """<Ntry><Amt>12.50</Amt><CdtDbtInd>CRDT</CdtDbtInd><NtryDtls><TxDtls>
 <Refs><InstrId>{other}</InstrId><EndToEndId>{key}</EndToEndId></Refs><RtrInf/></TxDtls></NtryDtls></Ntry>"""
@@ -342,6 +364,8 @@ STORIES: dict[str, tuple[Story, Terms]] = {
     "by-rows": (answers(""), Terms(manifest=WHOLE_FILE + readers("*"))),
     "by-labels": (answers("L"), Terms(builder="template", manifest=BY_LABEL)),
     "unknown-ids": (unknown_ids, Terms(manifest=WHOLE_FILE + readers("{key}.*"))),
+    "mentions": (mentions(""), Terms(manifest=WHOLE_FILE + JSON_READER)),
+    "label-mentions": (mentions("L"), Terms(builder="template", manifest=JSON_BY_LABEL)),
     "by-hand": (answers_by_hand, Terms(manifest=WHOLE_FILE + readers("{key}.*"))),
     "corrected": (corrected_reader, Terms(manifest=WHOLE_FILE + CAMT_READER)),
     "pieces": (pieces, Terms(manifest=IN_PIECES)),

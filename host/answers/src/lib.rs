@@ -10,6 +10,7 @@ mod error;
 mod fetcher;
 mod folder;
 mod memory;
+mod mentions;
 mod other_kinds;
 mod pages;
 mod reading;

@@ -1,5 +1,7 @@
 //! Has the reader read an API's result page by page, as one answer.
 
+use std::sync::Arc;
+
 use tokio::sync::mpsc::{self, Sender};
 use waybill_plugin::{AnswerError, AnswerReading, ReaderOutput};
 use waybill_rules::answers::{Finding, Subject};
@@ -15,11 +17,11 @@ pub(crate) async fn read(
     visit: &Visit<'_>,
     answer: &UnreadAnswer,
     file: SpoolFile,
-    ReaderOutput { findings, text }: ReaderOutput,
+    ReaderOutput { findings, text, words }: ReaderOutput,
 ) -> Result<AnswerReading, AnswerError> {
     let served = visit.served;
     let read = |file, findings| {
-        let output = ReaderOutput { findings, text: text.clone() };
+        let output = ReaderOutput { findings, text: text.clone(), words: Arc::clone(&words) };
         served.bundle.read_answer(visit.reader, &served.destination, &answer.name, file, visit.spool, output)
     };
     let (mut offset, mut first_counts, mut last) = (0, Vec::new(), None);

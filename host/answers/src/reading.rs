@@ -1,5 +1,6 @@
 //! Has the readers try each stored answer in turn, and records the findings while they do.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
@@ -17,6 +18,7 @@ use waybill_store::rows::records;
 use waybill_uploads::UploadError;
 
 use crate::error::RoundError;
+use crate::mentions::{self, ReadText};
 use crate::recorder::{Recorder, WAITING_CALLS};
 use crate::round_session::LONGEST_ROUND;
 use crate::visit::Visit;
@@ -180,7 +182,8 @@ async fn read_file(
     let mut recorder = Recorder::new(visit, reading, row_secret(visit).await?, &answer.name);
     let (sender, receiver) = mpsc::channel(WAITING_CALLS);
     let text = ConvertedText::new(visit.spool.create(visit.rules.most_bytes)?);
-    let output = ReaderOutput { findings: sender, text: text.clone() };
+    let output = ReaderOutput { findings: sender, text: text.clone(), words: Arc::default() };
+    let words = Arc::clone(&output.words);
     let (read, recorded) =
         tokio::join!(Box::pin(pages::read(visit, answer, file.clone(), output)), recorder.record_all(receiver));
     recorded?;
@@ -196,12 +199,13 @@ async fn read_file(
         Ok(AnswerReading { is_answer, other_kinds: others, reader_digest, signed_by, was_encrypted }) => {
             if is_answer
                 && !others.is_empty()
-                && let Some(why) = other_kinds::why_it_matters(visit, file, &recorder.secret, Some(&others)).await?
+                && let Some(why) =
+                    other_kinds::why_it_matters(visit, file.clone(), &recorder.secret, Some(&others)).await?
             {
                 return Ok((ReadingEnd::Unreadable { why }, true));
             }
-            if let Some(converted) = converted.filter(|_| !is_answer)
-                && let Some(why) = other_kinds::search(visit, None, &converted, &recorder.secret, false).await?
+            if let Some(converted) = converted.as_ref().filter(|_| !is_answer)
+                && let Some(why) = other_kinds::search(visit, None, converted, &recorder.secret, false).await?
             {
                 return Ok((ReadingEnd::Unreadable { why }, false));
             }
@@ -211,6 +215,13 @@ async fn read_file(
                 && (recorder.named.is_some() || !(visit.rules.accepts_by_silence || visit.rules.reads_returns))
             {
                 recorder.record(vec![without_statements(visit)]).await?;
+            }
+            if is_answer {
+                let text = ReadText { fetched: file, other_kinds: &others, converted };
+                let reported = std::mem::take(&mut *words.lock().await);
+                let rest =
+                    Box::pin(mentions::note_unreported(visit, reading, &recorder.secret, text, reported)).await?;
+                recorder.record(Vec::from_iter(rest)).await?;
             }
             Ok((ReadingEnd::Read { is_answer, reader_digest, signed_by, was_encrypted }, has_findings))
         }

@@ -90,6 +90,7 @@ fn add(one: Standing, other: Standing) -> Standing {
         refused_groups: one.refused_groups + other.refused_groups,
         released_rows: one.released_rows + other.released_rows,
         has_rows_to_release: one.has_rows_to_release || other.has_rows_to_release,
+        has_doubtful_labels: one.has_doubtful_labels || other.has_doubtful_labels,
         may_have_left_again: one.may_have_left_again || other.may_have_left_again,
         was_accepted: one.was_accepted || other.was_accepted,
         has_rows_to_list: one.has_rows_to_list || other.has_rows_to_list,
@@ -112,15 +113,18 @@ fn add(one: Standing, other: Standing) -> Standing {
         unknown_rows: one.unknown_rows + other.unknown_rows,
         unmatched_parts: one.unmatched_parts + other.unmatched_parts,
         possible_returns: one.possible_returns + other.possible_returns,
+        unreported_rows: one.unreported_rows + other.unreported_rows,
         unmatched_answer: one.unmatched_answer.or(other.unmatched_answer),
     }
 }
 
 fn summary(standing: &Standing) -> String {
     let words = summary_with_silence(standing).unwrap_or_else(|| summary_of_answers(standing));
+    let explained = standing.possible_returns + u64::from(standing.unreported_rows > 0);
     let others = [
         (standing.possible_returns, "possible return"),
-        (standing.unmatched_parts.saturating_sub(standing.possible_returns), "unmatched result"),
+        (standing.unreported_rows, "undecided row"),
+        (standing.unmatched_parts.saturating_sub(explained), "unmatched result"),
         (standing.notices, "notice"),
     ];
     let others = others.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| counted(count, what));
@@ -240,6 +244,12 @@ pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
 
 pub(crate) fn remark_on_unmatched(standing: &Standing) -> Option<String> {
     let answer = standing.unmatched_answer?;
+    if standing.unreported_rows > 0 {
+        let rows = counted(standing.unreported_rows, "row");
+        return Some(format!(
+            "The answer {answer} mentions {rows} about which the reader reported nothing, so it may have missed a refusal."
+        ));
+    }
     let what = if standing.possible_returns > 0 { "A possible return" } else { "A result that may be about this file" };
     Some(format!("{what} awaits a decision in the answer {answer}, and does not count until it is matched."))
 }
@@ -267,6 +277,13 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
             counted(refused, "row"),
             grouped(released)
         )),
+    }
+    if standing.has_doubtful_labels {
+        remarks.push(
+            "The partner's labels or numbers may point to the wrong rows, because only some rows of the file have a \
+             label, or row_numbers has changed since it was built."
+                .to_owned(),
+        );
     }
     if standing.unknown_rows > 0 {
         remarks.push(format!(
@@ -323,7 +340,13 @@ pub(crate) fn advice_on_notices(standing: &Standing) -> Option<String> {
 
 pub(crate) fn advice_on_unmatched(standing: &Standing) -> Option<String> {
     let answer = standing.unmatched_answer?;
-    Some(format!("Review the answer {answer}. Match it if it is about this job, and otherwise dismiss it."))
+    Some(if standing.unreported_rows > 0 {
+        format!(
+            "Read what the answer {answer} says about those rows. Then fix the reader, or record their results and dismiss the answer."
+        )
+    } else {
+        format!("Review the answer {answer}. Match it if it is about this job, and otherwise dismiss it.")
+    })
 }
 
 pub(crate) fn advice_on_differences(standing: &Standing) -> Option<String> {

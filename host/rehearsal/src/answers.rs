@@ -284,7 +284,7 @@ impl SampleRunner<'_> {
             found
         };
         let text = ConvertedText::new(self.spool.create(self.terms.most_bytes())?);
-        let output = ReaderOutput { findings: sender, text };
+        let output = ReaderOutput { findings: sender, text, words: std::sync::Arc::default() };
         let (read, found) = tokio::join!(
             self.bundle.read_answer(self.reader, &destination, name, file, self.spool, output),
             collecting

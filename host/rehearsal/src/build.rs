@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill_bundle::ComponentFile;
+use waybill_bundle::{ComponentFile, Member};
 use waybill_plugin::{BuiltFile, CallError, Destination, Meter, RowLabels};
 use waybill_source::FileRows;
 use waybill_spool::SpoolFile;
 
 use super::rows::RowFiles;
 use super::runner::{self, CaseRunner};
-use super::{RehearsalError, golden, set_checks};
+use super::{RehearsalError, set_checks};
 
 pub(super) async fn build(
     runner: &CaseRunner,
@@ -35,12 +35,6 @@ pub(super) struct Content {
     pub file: SpoolFile,
     pub rows: u64,
     pub labels: Vec<RowLabels>,
-}
-
-impl Content {
-    pub async fn text(&self) -> Result<Option<String>, RehearsalError> {
-        Ok(golden::text(&golden::bytes(&self.file).await?))
-    }
 }
 
 /// Builds the file or the set of a case from these rows.
@@ -69,4 +63,14 @@ pub(super) async fn contents(
 pub(super) fn builders(runner: &CaseRunner) -> Vec<&ComponentFile> {
     let manifest = &runner.bundle.manifest;
     if manifest.members().is_empty() { vec![&manifest.builder] } else { manifest.member_builders() }
+}
+
+/// True if the bundle's author has written a builder or a template.
+pub(super) fn has_own_code(runner: &CaseRunner) -> bool {
+    builders(runner).iter().any(|one| one.builtin().is_none_or(|builtin| builtin.name == "template"))
+}
+
+/// True if the rows are divided into parts or pieces.
+pub(super) fn is_divided(runner: &CaseRunner) -> bool {
+    runner.bundle.manifest.members().iter().filter_map(Member::data).any(|data| data.split.is_some())
 }

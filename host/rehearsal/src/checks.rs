@@ -13,7 +13,7 @@ use super::case::Case;
 use super::kept_bytes::KeptBytes;
 use super::report::Check;
 use super::runner::{self, CaseRunner, Run};
-use super::{RehearsalError, golden, labels, many_rows, set_checks};
+use super::{RehearsalError, every_row, golden, labels, many_rows, set_checks};
 
 /// The results of the checks, and the files to deliver if they were built and named.
 pub(super) struct CheckResults {
@@ -36,6 +36,7 @@ pub(super) async fn check(
     } else if let Some(set) = set_checks::check(runner, destination, bless, &mut checks).await? {
         checks.extend(Box::pin(labels::check(runner, bless)).await?);
         checks.extend(Box::pin(many_rows::check(runner, None)).await?);
+        checks.extend(Box::pin(every_row::check(runner)).await?);
         match set.archive {
             Some(archive) => single = Some((archive.file, archive.rows)),
             None => files.clone_from(runner.members.get_or_init(|| set.members.iter().map(KeptBytes::of).collect())),
@@ -98,6 +99,7 @@ async fn single_file(
         if rows.is_some() {
             checks.extend(Box::pin(labels::check(runner, bless)).await?);
             checks.extend(Box::pin(many_rows::check(runner, *rows)).await?);
+            checks.extend(Box::pin(every_row::check(runner)).await?);
         }
     }
     Ok(file)

@@ -1,13 +1,14 @@
 //! Shows each label beside its row's key. A label on the wrong row makes the host send an accepted row again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use waybill_source::{FileRows, RowLabel, Rows as _, Value};
+use waybill_source::{FileRows, RowLabel, Rows as _};
 
-use super::build::{Content, builders, contents};
+use super::build::{Content, contents, has_own_code};
 use super::report::Check;
+use super::rows::{row_in_words, text_of};
 use super::runner::CaseRunner;
-use super::{RehearsalError, failed, golden, rows};
+use super::{RehearsalError, every_row, failed, golden, rows};
 
 /// So many labeled rows of a query are looked for in the file.
 const SEARCHED_ROWS: usize = 50;
@@ -37,12 +38,14 @@ type Labels = Vec<(Option<usize>, Label)>;
 /// Checks the labels that an author gives, in a template or in a builder.
 pub(super) async fn check(runner: &CaseRunner, bless: bool) -> Result<Vec<Check>, RehearsalError> {
     let (case, mut checks, mut lines) = (&runner.case, Vec::new(), Vec::new());
-    if builders(runner).iter().all(|one| one.builtin().is_some_and(|builtin| builtin.name != "template")) {
+    if !has_own_code(runner) {
         return Ok(checks);
     }
     let Ok(files) = contents(runner, case.rows.clone(), runner.meter()).await? else { return Ok(checks) };
+    let mut labeled = BTreeMap::<String, BTreeSet<usize>>::new();
     for file in &files {
         for (query, labels) in read(runner, file).await? {
+            labeled.entry(query.clone()).or_default().extend(labels.iter().filter_map(|(row, _)| *row));
             let (rows, key) = (case.rows.get(&query), rows::row_key(&runner.directory, &query)?);
             let name = |row: Option<usize>| row_in_words(row, rows, key.as_deref());
             lines.push(format!(
@@ -54,7 +57,7 @@ pub(super) async fn check(runner: &CaseRunner, bless: bool) -> Result<Vec<Check>
                 checks.push(Check::warning(format!(
                     "the label {label} is given to a row that the builder did not get, which fails a job if the query has a `row_key`. Count the rows from 0"
                 )));
-            } else if let Some((rows, text)) = rows.zip(file.text().await?)
+            } else if let Some((rows, text)) = rows.zip(golden::text(&golden::bytes(&file.file).await?))
                 && let Some([first, second]) = crossed(&labels, rows, &text.to_lowercase())
             {
                 checks.push(Check::warning(format!(
@@ -65,6 +68,9 @@ pub(super) async fn check(runner: &CaseRunner, bless: bool) -> Result<Vec<Check>
         }
     }
     checks.truncate(1);
+    for (query, labeled) in &labeled {
+        checks.extend(unlabeled(runner, query, labeled)?);
+    }
     let path = case.requests.with_extension("labels");
     if path.exists() || (bless && !lines.is_empty()) {
         checks.push(golden::compare("labels", "the list of labels", &path, lines.concat().as_bytes(), bless)?);
@@ -75,6 +81,17 @@ pub(super) async fn check(runner: &CaseRunner, bless: bool) -> Result<Vec<Check>
         )));
     }
     Ok(checks)
+}
+
+/// Where only some rows have labels, the builder has probably left the others out, or has given their labels to other rows.
+fn unlabeled(runner: &CaseRunner, query: &str, labeled: &BTreeSet<usize>) -> Result<Option<Check>, RehearsalError> {
+    let Some(rows) = runner.case.rows.get(query).filter(|_| !labeled.is_empty()) else { return Ok(None) };
+    let Some(first) = (0..rows.count()).find(|row| !labeled.contains(row)) else { return Ok(None) };
+    let row = row_in_words(Some(first), Some(rows), rows::row_key(&runner.directory, query)?.as_deref());
+    let says = format!(
+        "{row} of the query {query} has no label, although other rows have one, so a host would not retry the rows that the partner refuses. Give each row a label, and count the rows from 0 over all batches"
+    );
+    Ok(Some(every_row::fault(&runner.case, "labels", says)))
 }
 
 /// The labels of a file by query, in the order of the rows.
@@ -99,29 +116,6 @@ async fn read(runner: &CaseRunner, file: &Content) -> Result<BTreeMap<String, La
         labels.sort();
     }
     Ok(all)
-}
-
-/// `row 2 (id "E-1002")`. The first column stands in for a key that is not known.
-fn row_in_words(row: Option<usize>, rows: Option<&FileRows>, key: Option<&[String]>) -> String {
-    let Some(row) = row else { return "no row".to_owned() };
-    let Some(rows) = rows else { return format!("row {}", row + 1) };
-    let values = rows.columns().iter().zip(rows.values().get(row).into_iter().flatten()).enumerate();
-    let shown: Vec<_> = values
-        .filter(|(index, (column, _))| key.map_or(*index == 0, |key| key.contains(&column.name)))
-        .map(|(_, (column, value))| format!("{} {:?}", column.name, text_of(value)))
-        .collect();
-    format!("row {} ({})", row + 1, shown.join(", "))
-}
-
-fn text_of(value: &Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::Boolean(value) => value.to_string(),
-        Value::Integer(number) => number.to_string(),
-        Value::Float(number) => number.to_string(),
-        Value::Text(text) => text.clone(),
-        Value::Bytes(bytes) => data_encoding::BASE64.encode(bytes),
-    }
 }
 
 /// Two rows whose values are in the file in one order, and whose labels are in the other. `text` is in lower case.

@@ -11,7 +11,8 @@
 //!
 //! A bundle fails if a conclusion is false, if a call traps, hangs or exceeds a limit, or if the plugin makes a
 //! forbidden request or reports something other than the host observes. It also fails if its file or final name is not
-//! repeatable, if a declared auxiliary file is missing, or if a file differs from its golden file.
+//! repeatable, if a declared auxiliary file is missing, if a file differs from its golden file, or if a required row does
+//! not reach the file.
 //!
 //! A real partner may behave differently. `waybill partner check` tests the real server, and a recorded session is
 //! replayed in every later rehearsal. The simulated server speaks SFTP, or HTTP if the manifest has `[api]`. It shows
@@ -21,8 +22,10 @@ mod answers;
 mod api;
 mod build;
 mod case;
+mod changed_values;
 mod checks;
 mod deliveries;
+mod every_row;
 mod fault;
 mod findings;
 mod folders;
@@ -36,6 +39,7 @@ mod loaded;
 mod many_rows;
 mod record;
 mod report;
+mod row_probe;
 mod rows;
 mod runner;
 mod sessions;

@@ -139,6 +139,11 @@ fn select(directory: &Path, options: &Options) -> Result<Selection, RehearsalErr
     if cases.is_empty() && samples.is_empty() {
         return Err(RehearsalError::NoCases { directory: directory.to_owned() });
     }
+    // A case that an author adds to a new project is held to the same rule as the first one.
+    let requires_every_row = cases.iter().any(|case| case.requires_every_row);
+    for case in &mut cases {
+        case.requires_every_row = requires_every_row;
+    }
     let known: Vec<String> = cases.iter().map(|case| case.name.clone()).collect();
     if let Some(only) = &options.only {
         let known: Vec<&str> =

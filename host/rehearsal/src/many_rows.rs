@@ -1,26 +1,22 @@
-//! Builds a case again without rows, and with each row repeated. That shows a wrong count, rows that are lost or written
-//! twice, and a builder that fails as data grows.
+//! Builds a case again without rows, and with each row repeated. That shows a wrong count, and a builder that fails as data
+//! grows.
 //!
 //! A builder may merge rows, or refuse repeated ones, and its partner may never get many. So only what cannot be meant fails.
 
 use std::time::Duration;
 
-use waybill_bundle::Member;
 use waybill_plugin::{CallError, LimitKind, Meter};
-use waybill_source::{FileRows, Rows as _, Value};
+use waybill_source::FileRows;
 
-use super::build::{Content, builders, contents};
+use super::build::{Content, builders, contents, is_divided};
+use super::every_row::{IF_MERGED, MANY_ROWS};
 use super::report::Check;
 use super::runner::CaseRunner;
 use super::{RehearsalError, rows};
 
 const NAME: &str = "many rows";
-const ROWS: usize = 5000;
-/// The bytes of a row may grow to this percentage in a file of ten times the rows, because its counters get longer.
-const MOST_GROWTH_PERCENT: u64 = 140;
 /// A builder that computes for longer without rows is taken to be in an endless loop.
 const WITHOUT_ROWS: Duration = Duration::from_secs(30);
-const IF_MERGED: &str = "If it merges rows or leaves some out on purpose, set merges_rows = true under [builder]";
 
 /// The query of a case that has the most rows.
 struct LargestQuery<'a> {
@@ -41,7 +37,7 @@ pub(super) async fn check(runner: &CaseRunner, reported: Option<u64>) -> Result<
     let query = LargestQuery { runner, name, rows, key: rows::row_key(&runner.directory, name)? };
     let mut checks = Vec::from_iter(query.without_rows().await?);
     // More rows would only make more parts or pieces.
-    if runner.bundle.manifest.members().iter().filter_map(Member::data).all(|data| data.split.is_none()) {
+    if !is_divided(runner) {
         checks.push(query.with_many_rows(reported).await?);
     }
     Ok(checks)
@@ -62,7 +58,7 @@ impl LargestQuery<'_> {
     }
 
     async fn with_many_rows(&self, reported: Option<u64>) -> Result<Check, RehearsalError> {
-        let (manifest, times) = (&self.runner.bundle.manifest, ROWS.div_ceil(self.rows.count()).max(2));
+        let (manifest, times) = (&self.runner.bundle.manifest, MANY_ROWS.div_ceil(self.rows.count()).max(2));
         let (given, many) = (self.rows.count() as u64, (self.rows.count() * times) as u64);
         let counted =
             reported.filter(|_| self.runner.case.rows.len() == 1 && !manifest.merges_rows() && manifest.reads_all);
@@ -89,68 +85,7 @@ impl LargestQuery<'_> {
         if reports_fewer {
             return Ok(Check::warning(format!("{counts}; check that it loses none")));
         }
-        let is_one_to_one = counted.is_some() && self.key.is_some();
-        let mut doubt = self.disproportion(&files, self.rows.repeated(times.div_ceil(10)), many, is_one_to_one).await?;
-        // A builder may rely on the keys being different.
-        if doubt.is_some()
-            && self.key.is_some()
-            && let Ok(files) = self.build(self.with_different_keys(times)).await?
-        {
-            doubt =
-                self.disproportion(&files, self.with_different_keys(times.div_ceil(10)), many, is_one_to_one).await?;
-        }
-        Ok(doubt.map_or_else(|| Check::good(NAME, format!("{many} rows, {} bytes", bytes(&files))), Check::warning))
-    }
-
-    /// Compares the files of `many` rows with those of fewer. `is_one_to_one` is true if each row must be in the file,
-    /// whatever the builder reports.
-    async fn disproportion(
-        &self,
-        files: &[Content],
-        fewer: FileRows,
-        many: u64,
-        is_one_to_one: bool,
-    ) -> Result<Option<String>, RehearsalError> {
-        let few = fewer.count() as u64;
-        for (small, large) in self.build(fewer).await?.unwrap_or_default().iter().zip(files) {
-            let Some((before, after)) = small.text().await?.zip(large.text().await?) else { continue };
-            let (before, after) = (before.len() as u64, after.len() as u64);
-            let name = large.name.as_deref().unwrap_or("the file");
-            let sizes = format!("{name} has {before} bytes for {few} rows, but {after} for {many}");
-            if after * few * 100 > before * many * MOST_GROWTH_PERCENT {
-                return Ok(Some(format!(
-                    "{sizes}, so rows may be written more than once. Check that the builder clears its buffer after each write"
-                )));
-            }
-            let added = if is_one_to_one { many - few } else { large.rows.saturating_sub(small.rows) };
-            if after.saturating_sub(before) < added && !self.runner.bundle.manifest.merges_rows() {
-                return Ok(Some(format!(
-                    "{sizes}, so rows with equal values may be lost. Check that the builder does not collect them in a map or set. {IF_MERGED}"
-                )));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Each row so many times, with a running number in its key. A text keeps its length if it has room for the number.
-    fn with_different_keys(&self, times: usize) -> FileRows {
-        let mut values = self.rows.repeated(times).values().to_vec();
-        for (number, row) in (1000_i64..).zip(&mut values) {
-            let columns = self.rows.columns().iter().zip(row);
-            for (column, value) in
-                columns.filter(|(column, _)| self.key.iter().flatten().any(|key| *key == column.name))
-            {
-                match value {
-                    Value::Integer(key) => *key = number,
-                    Value::Text(key) if column.of == "text" => {
-                        let start: String = key.chars().take(key.chars().count().saturating_sub(4)).collect();
-                        *key = format!("{start}{number}");
-                    }
-                    Value::Null | Value::Boolean(_) | Value::Float(_) | Value::Text(_) | Value::Bytes(_) => {}
-                }
-            }
-        }
-        self.rows.with_values(values)
+        Ok(Check::good(NAME, format!("{many} rows, {} bytes", bytes(&files))))
     }
 
     async fn build(&self, rows: FileRows) -> Result<Result<Vec<Content>, CallError>, RehearsalError> {

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use serde::Deserialize;
 use waybill_plugin::OpenQuery;
 use waybill_rules::rows::DELIVERED_UNTIL;
-use waybill_source::{Dialect, FileRows, Rows, SourceError};
+use waybill_source::{Dialect, FileRows, Rows, SourceError, Value};
 
 use super::RehearsalError;
 
@@ -108,4 +108,27 @@ pub(super) fn needed(bundle: &Path) -> Result<RequiredParameters, RehearsalError
         needed.entry(query).or_default().extend(of_builder.map(str::to_owned));
     }
     Ok(needed)
+}
+
+/// `row 2 (id "E-1002")`. The first column stands in for a key that is not known.
+pub(super) fn row_in_words(row: Option<usize>, rows: Option<&FileRows>, key: Option<&[String]>) -> String {
+    let Some(row) = row else { return "no row".to_owned() };
+    let Some(rows) = rows else { return format!("row {}", row + 1) };
+    let values = rows.columns().iter().zip(rows.values().get(row).into_iter().flatten()).enumerate();
+    let shown: Vec<_> = values
+        .filter(|(index, (column, _))| key.map_or(*index == 0, |key| key.contains(&column.name)))
+        .map(|(_, (column, value))| format!("{} {:?}", column.name, text_of(value)))
+        .collect();
+    format!("row {} ({})", row + 1, shown.join(", "))
+}
+
+pub(super) fn text_of(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::Boolean(value) => value.to_string(),
+        Value::Integer(number) => number.to_string(),
+        Value::Float(number) => number.to_string(),
+        Value::Text(text) => text.clone(),
+        Value::Bytes(bytes) => data_encoding::BASE64.encode(bytes),
+    }
 }

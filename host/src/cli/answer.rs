@@ -360,7 +360,7 @@ fn steps_after_reading(answer: &FetchedAnswer, parts: &[AnswerPart], rest: &str)
     let can_be_tied = parts
         .iter()
         .filter_map(|part| part.why_untied)
-        .any(|why| !matches!(why, WhyUntied::Unclear | WhyUntied::Skipped));
+        .any(|why| !matches!(why, WhyUntied::Unclear | WhyUntied::Skipped | WhyUntied::Mentioned));
     let steps = [
         (answer.differences > 0).then(|| {
             "Compare the differences with the partner's file. If the reader is wrong, fix it again. Refused rows can be retried once you dismiss this answer.".to_owned()

@@ -24,6 +24,8 @@
 //! | `too-much-entropy` | asks for as many random bytes as the setting `bytes` says (4 GiB) |
 //! | `label-sorted` | sorts the rows by their last value, and labels them by their new places, counted from `first` |
 //! | `collect-in-a-map` | writes one row for each value of the column with the index `by`, and reports all rows |
+//! | `skip-rows` | counts each row and adds up the keys, but skips rows as `skipped` says; `scrambled` makes the file unreadable |
+//! | `label-per-batch` | labels the rows T0001, T0002 and so on, but each by its index within its batch |
 //! | `keep-the-buffer` | writes its buffer after each 1,000 rows, and never clears it |
 //! | `need-a-row` | panics if there is no row |
 //! | `nothing` | writes nothing and reports a row |
@@ -84,6 +86,8 @@ impl Builder for Misbehaving {
             "too-much-entropy" => Ok(Built { rows: random(job.parsed("bytes")?.unwrap_or(u32::MAX)).len() as u64 }),
             "label-sorted" => label_sorted(job, output),
             "collect-in-a-map" => collect_in_a_map(job, output),
+            "skip-rows" => skip_rows(job, output),
+            "label-per-batch" => label_per_batch(job, output),
             "keep-the-buffer" => keep_the_buffer(job, output),
             "need-a-row" => match well(job, output, u64::MAX)? {
                 Built { rows: 0 } => fail_loudly("no first row"),
@@ -176,6 +180,47 @@ fn collect_in_a_map(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure
     let map: BTreeMap<_, _> = rows.iter().map(|row| (format!("{:?}", row.get(by)), row)).collect();
     map.values().try_for_each(|row| writeln!(output, "{row:?}"))?;
     Ok(Built { rows: rows.len() as u64 })
+}
+
+fn skip_rows(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
+    let (rows, mut text, mut total) = (open(job)?.collect::<Result<Vec<_>, _>>()?, Vec::new(), 0);
+    for (index, row) in rows.iter().enumerate() {
+        if let Some(Value::Integer(key)) = row.first() {
+            total += key;
+        }
+        let is_skipped = match job.setting_or("skipped", "none") {
+            "nulls" => row.iter().any(|value| matches!(value, Value::Null)),
+            "held" => row.iter().any(|value| matches!(value, Value::Text(status) if status == "held")),
+            "block-starts" => index > 0 && index % 999 == 0,
+            _ => false,
+        };
+        if !is_skipped {
+            writeln!(text, "{row:?}")?;
+        }
+    }
+    if job.setting("scrambled").is_some() {
+        text = text.into_iter().flat_map(|byte| [byte ^ 0xff, 0]).collect();
+    } else {
+        writeln!(text, "total {total}")?;
+    }
+    output.append(&text)?;
+    Ok(Built { rows: rows.len() as u64 })
+}
+
+fn label_per_batch(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
+    let (query, mut built) = (job.setting_or("query", "rows"), Built { rows: 0 });
+    let rows = source::open(query, &job.scope)?;
+    loop {
+        let batch = rows.next(4)?;
+        if batch.is_empty() {
+            return Ok(built);
+        }
+        for (index, row) in (0..).zip(batch) {
+            built.rows += 1;
+            output.label_row(query, index, Label::Word(format!("T{:04}", built.rows)))?;
+            write_row(row, output)?;
+        }
+    }
 }
 
 fn keep_the_buffer(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {

@@ -1,6 +1,7 @@
 //! Puts an answer, its parts and its records into words.
 
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::answers::mentions::MENTIONED;
 use waybill_store::answers::notices::{AnswerNotice, FileReading, ReadingChange};
 use waybill_store::answers::read::{AnswerPart, AnswerState, FetchedAnswer, RowVerdict, VerdictSubject, WhyUntied};
 
@@ -140,6 +141,11 @@ fn why_untied(part: &AnswerPart) -> String {
              a refusal, add the status to `accepted` under [answers] in partner.toml."
                 .to_owned()
         }
+        Some(WhyUntied::Mentioned) => format!(
+            "The answer's text has the keys of these rows of {jobs}, but the reader reported nothing about them. It \
+             may have missed a refusal, so they do not count as accepted. If the partner names them for another \
+             reason, have the reader report them as accepted."
+        ),
         Some(WhyUntied::NamesNothing) => "This part does not name a delivery.".to_owned(),
         Some(WhyUntied::FitsNone) | None => "This matches no file that was sent before the answer arrived.".to_owned(),
     }
@@ -158,7 +164,8 @@ pub fn verdict_in_words(verdict: &RowVerdict) -> (String, String) {
         (verdict.is_unknown, ", but no row of the file has this id"),
     ];
     let remarks: String = remarks.into_iter().filter_map(|(applies, words)| applies.then_some(words)).collect();
-    (subject, format!("{}{}{remarks}", result_in_words(verdict.result), in_parentheses(&verdict.code)))
+    let result = if verdict.code == MENTIONED { "undecided" } else { result_in_words(verdict.result) };
+    (subject, format!("{result}{}{remarks}", in_parentheses(&verdict.code)))
 }
 
 /// The partner's code after a result. A result that follows from a list or a count has none.
@@ -175,7 +182,16 @@ pub fn advice_on_keys(verdicts: &[RowVerdict]) -> Option<&'static str> {
 
 /// True of records that must not be called refusals before a person has decided so.
 const fn is_undecided(why: Option<WhyUntied>) -> bool {
-    matches!(why, Some(WhyUntied::Unclear | WhyUntied::Skipped | WhyUntied::OtherAmount | WhyUntied::UnprovenReturn))
+    matches!(
+        why,
+        Some(
+            WhyUntied::Unclear
+                | WhyUntied::Skipped
+                | WhyUntied::Mentioned
+                | WhyUntied::OtherAmount
+                | WhyUntied::UnprovenReturn
+        )
+    )
 }
 
 /// What a record that needs a person is about, and what it says.

@@ -218,6 +218,9 @@ fn completed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool)
             (None, None) => match partner.standing.as_ref().filter(|one| {
                 one.awaited_until.is_some() || one.answer_with_notices.is_some() || one.unmatched_parts > 0
             }) {
+                Some(standing) if standing.unreported_rows > 0 => {
+                    "Review the answer that mentions rows without a result. `waybill job answers` lists those rows."
+                }
                 Some(standing) if standing.is_overdue => "Ask the partner for their decision, which has not arrived.",
                 Some(standing) if standing.unmatched_parts > 0 => {
                     "Match or dismiss the answer that may be about this job. `waybill job answers` shows what it says."

@@ -29,6 +29,10 @@ pub(super) fn steps(job: &Job, partner: &PartnerSide) -> Vec<Step> {
 /// The one thing to do. `None` once all refused rows are released.
 pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
     match &partner.standing {
+        Some(standing) if standing.has_doubtful_labels => Some(Step::elsewhere(
+            "Find the rows that the partner means in the file that was sent, correct them, and resend them by their \
+             keys. Then give this job up.",
+        )),
         Some(standing) if standing.has_rows_to_release => Some(Step::new(
             Action::ReleaseRefusedRows { job: job.into(), destination: job.destination },
             "Correct the refused rows in your database, then retry them. Only those rows are sent again, in the \

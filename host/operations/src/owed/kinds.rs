@@ -39,7 +39,7 @@ pub(crate) const KINDS: [Kind; 26] = [
         code: "answer_needs_person",
         badge: "Answer needs review",
         headline: "A partner's answer needs attention",
-        meaning: "Part of the answer matches no job, or was read differently after the reader changed. It may be a \
+        meaning: "Part of the answer matches no job, was skipped by the reader, or was read differently after the reader changed. It may be a \
                   refusal.",
         advice: "These answers need review: they contain notices, read differently since the reader changed, or may \
                  be refusals that are unreadable or match no job. `waybill answer show` gives the reason and the \

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::answers::identifiers::with_hyphens;
+use waybill_rules::answers::mentions::MENTIONED;
 use waybill_rules::rows::SendRule;
 use waybill_source::{RowLabel, RowSecret};
 use waybill_store::answers::read::{self as answers, UnmatchedRecord, UnmatchedRecords, VerdictOfRow};
@@ -239,6 +240,13 @@ fn told(
 }
 
 fn verdict_in_words(verdict: &VerdictOfRow) -> Option<String> {
+    if verdict.code.as_deref() == Some(MENTIONED) {
+        let answer =
+            verdict.unmatched.as_ref().map(|record| format!(" (answer {})", record.answer)).unwrap_or_default();
+        return Some(format!(
+            "It is undecided: the partner's answer mentions it, but the reader reported no result for it{answer}."
+        ));
+    }
     let doubt = verdict.unmatched.as_ref().map(|record| {
         let what = if record.is_possible_return { "A possible return" } else { "An unmatched record about it" };
         let name = words::bounded(&record.answer_name, 200);

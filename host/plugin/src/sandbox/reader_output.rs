@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::Sender;
 use waybill_rules::answers::Finding;
+use waybill_rules::answers::mentions::ReportedWords;
 use waybill_spool::{Draft, SpoolError, SpoolFile};
 
 #[derive(Clone)]
@@ -13,6 +14,8 @@ pub struct ReaderOutput {
     /// An empty chunk stands between two reports of an archive.
     pub findings: Sender<Vec<Finding>>,
     pub text: ConvertedText,
+    /// It has the words of skipped records too, which are not passed on as findings.
+    pub words: Arc<Mutex<ReportedWords>>,
 }
 
 /// The text that a reader makes of all reports and pages of one answer.

@@ -8,7 +8,7 @@ use super::MOST_WORD_BYTES;
 
 /// Shorter words and numbers, such as codes, amounts and dates, would be ours by chance.
 pub(super) const SHORTEST_WORD: usize = 4;
-const SHORTEST_NUMBER: usize = 9;
+pub(super) const SHORTEST_NUMBER: usize = 9;
 /// What banks write around an identifier, as in `EREF+INV-7`.
 const SEPARATORS: &str = "+:;,=#()'\"";
 

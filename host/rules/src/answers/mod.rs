@@ -5,6 +5,7 @@
 
 mod choice;
 pub mod identifiers;
+pub mod mentions;
 mod pattern;
 pub mod returns;
 pub mod verdict;

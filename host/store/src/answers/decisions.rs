@@ -128,6 +128,8 @@ pub enum ReleaseOutcome {
     ReadDifferently,
     /// The file was built under another `row_numbers`, so the partner's numbers may point to the wrong rows.
     NumberedDifferently,
+    /// Only some rows of the file have labels, so the builder may have given the labels to the wrong rows.
+    PartlyLabeled,
 }
 
 /// Lets the refused rows of a job leave again. Without a person and a reason, it only counts them.

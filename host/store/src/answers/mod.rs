@@ -4,6 +4,7 @@ pub mod adding;
 pub mod api_results;
 pub mod decisions;
 pub mod fetching;
+pub mod mentions;
 pub mod notices;
 pub mod read;
 pub mod reading;

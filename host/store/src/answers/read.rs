@@ -154,7 +154,7 @@ async fn described(pool: &Pool, ids: &[Uuid]) -> Result<Vec<FetchedAnswer>, Stor
                       'notices', notices, 'needs_person', needs_person, 'dismissed_by', dismissed_by, 'dismissed_because', dismissed_because) AS "answer!: Json<FetchedAnswer>"
            FROM answers AS answer,
                 LATERAL (SELECT count(*), count(*) FILTER (WHERE job_id IS NULL) AS untied,
-                                coalesce(sum(named_rows) FILTER (WHERE why_untied IN ('unclear', 'skipped')), 0) AS odd
+                                coalesce(sum(named_rows) FILTER (WHERE why_untied IN ('unclear', 'skipped', 'mentioned')), 0) AS odd
                          FROM answer_parts WHERE answer_id = answer.id AND grouped_by NOT LIKE 'written off %') AS parts
            WHERE id = ANY ($1) ORDER BY listed_at DESC, id DESC"#,
         ids
@@ -235,6 +235,8 @@ pub enum WhyUntied {
     Unclear,
     /// The reader's settings skip these records, although they name our rows.
     Skipped,
+    /// The answer's text has the keys of these rows, but the reader has reported nothing about them.
+    Mentioned,
 }
 
 /// The parts of one answer, with the unmatched first. For jobs, the parts that are matched to them, and then the unmatched

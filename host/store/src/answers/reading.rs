@@ -61,8 +61,8 @@ pub async fn unread(pool: &Pool, round: Round, digest: &str) -> Result<Vec<Unrea
 /// One reading of an answer. Once a later one has begun, it can write nothing.
 #[derive(Debug, Clone, Copy)]
 pub struct Reading {
-    answer: Uuid,
-    token: Uuid,
+    pub(super) answer: Uuid,
+    pub(super) token: Uuid,
 }
 
 /// Returns `None` if another host has read the answer meanwhile.

@@ -32,6 +32,8 @@ pub struct Standing {
     pub released_rows: u64,
     /// Refused rows are still withheld, and a person can release them.
     pub has_rows_to_release: bool,
+    /// The partner names the refused rows by labels or numbers that may point to other rows, so only a person can resend them, by key.
+    pub has_doubtful_labels: bool,
     /// The database has lost commits since the file left, so it cannot tell whether the refused rows have left again.
     pub may_have_left_again: bool,
     /// An answer has accepted the whole file, whatever later ones say.
@@ -80,6 +82,8 @@ pub struct Standing {
     pub unmatched_parts: u64,
     /// How many of those parts may be returned payments.
     pub possible_returns: u64,
+    /// How many rows those parts list because the answer mentions them, although its reader has reported nothing about them.
+    pub unreported_rows: u64,
     /// The first answer with such a part.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unmatched_answer: Option<Uuid>,

@@ -83,3 +83,25 @@ async fn a_word_covers_the_rows_that_a_template_has_sorted_together_unless_two_f
     assert_eq!(refused(&acme), [3, 4, 5]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn no_row_is_retried_by_its_label_if_other_rows_of_its_file_have_none() -> anyhow::Result<()> {
+    // The second four labels go to the first four rows again, as they do if a builder counts within each batch.
+    let template = "{% set all = rows | list %}{% for row in all %}{{ row.id }}\
+                    {{ label(all[loop.index0 % 4], word='T' ~ row.id) }}{% endfor %}";
+    let acme = partner(&format!("format = 'json'\ntemplate = \"{template}\"")).await?;
+    acme.edit(MANIFEST, "builtin = \"csv\"", "builtin = 'template'");
+    let terms = format!("{READER}\nrows_by = 'label'\nunnamed_rows = 'accepted'");
+    read_answers(&acme, &terms, "row_columns = 'trace'\nresult_column = 'result'")?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    answer(&acme, "one", "trace,result\nT7,refused\n").await?;
+    acme.run("waybill job explain a").says(0, &["may point to the wrong rows", "by their keys"]).omits(&["job retry"]);
+    acme.run("waybill job retry a --reason corrected").says(4, &["Only some rows of this file have labels"]);
+    acme.run("waybill job give-up a --rows owed --reason corrected").says(4, &["RowsRefused"]);
+    acme.ok("waybill row resend acme 7 --reason 'found in the file'");
+    acme.ok("waybill job give-up a --rows written-off --reason 'resent by key'");
+    acme.delivered("b").await?;
+    assert_eq!(acme.server.read("/b.csv").unwrap(), b"7");
+    Ok(())
+}

@@ -8,6 +8,7 @@ mod doubts;
 mod fetching;
 mod judged;
 mod labels;
+mod mentions;
 mod notices;
 mod opening;
 mod possible_returns;

@@ -146,10 +146,8 @@ fn a_wrong_count_and_a_write_that_grows_too_large_are_found() -> anyhow::Result<
         ("", "miscount = '-9999'", "got 2 rows and reported 0"),
         ("[builder]\nmerges_rows = true\n", "miscount = '-1'", ""),
     ] {
-        let (_, report, said) =
-            plain(&misbehaving(manifest, "", &format!("behaviour = 'write-once'\n{setting}"))?, &[])?;
+        let (_, _, said) = plain(&misbehaving(manifest, "", &format!("behaviour = 'write-once'\n{setting}"))?, &[])?;
         assert!(said.contains(told) && said.is_empty() == told.is_empty(), "{setting}: {said}");
-        assert!(!report.to_string().contains("warning"), "{report}");
     }
     Ok(())
 }
@@ -176,11 +174,11 @@ fn warnings(bundle: &BundleDirectory, arguments: &[&str]) -> anyhow::Result<Stri
 fn rows_that_are_lost_repeated_or_mislabeled_get_a_warning() -> anyhow::Result<()> {
     let set = "[[member]]\nname = 'contacts-{key}.csv'\nquery = 'two'\n";
     for (manifest, behaviour, told) in [
-        ("", "'collect-in-a-map'\nby = '1'", "equal values"),
+        ("", "'collect-in-a-map'\nby = '1'", "a file of 5000 rows lacks rows"),
         ("", "'collect-in-a-map'\nby = '0'", ""),
         ("[builder]\nmerges_rows = true\n", "'collect-in-a-map'\nby = '1'", ""),
         ("", "'keep-the-buffer'", "more than once"),
-        (set, "'keep-the-buffer'", "contacts-K-1.csv has"),
+        (set, "'keep-the-buffer'", "more than once"),
         ("", "'need-a-row'", "without rows"),
         ("", "'label-sorted'", r#"has row 2 (id "P-2") before row 1 (id "P-1"), but their labels "T0001" and "T0000""#),
         (set, "'label-sorted'\nfirst = '1'", "\"T0002\" is given to a row that the builder did not get"),
@@ -189,6 +187,69 @@ fn rows_that_are_lost_repeated_or_mislabeled_get_a_warning() -> anyhow::Result<(
         with_payees(&bundle)?;
         let said = warnings(&bundle, &["--bless"])?;
         assert!(said.contains(told) && said.is_empty() == told.is_empty(), "{behaviour}: {said}");
+    }
+    Ok(())
+}
+
+/// Gives the case four rows with a numeric key. The third has this name and status.
+fn with_orders(bundle: &BundleDirectory, third: &str) -> anyhow::Result<()> {
+    let rows = format!("id:integer,name,status\n1,Ada,open\n2,Bo,open\n3,{third}\n4,Di,open\n");
+    bundle.write("tests/rows/two.csv", &rows)?;
+    let case = String::from_utf8(bundle.read("tests/one.toml")?)?;
+    bundle.write("tests/one.toml", &case.replace("two.jsonl", "two.csv"))?;
+    bundle.write("destinations.example.toml", "[[destination]]\nqueries.two.row_key = ['id']\n")
+}
+
+#[test]
+fn a_row_that_is_counted_but_not_written_fails_a_new_project_in_any_format() -> anyhow::Result<()> {
+    for format in ["", "scrambled = 'yes'"] {
+        for (skipped, third, told) in [
+            ("none", ",held", ""),
+            ("nulls", ",open", r#"delivered: row 3 (id "3")."#),
+            ("held", "Cy,held", r#"delivered: row 3 (id "3")."#),
+            ("nulls", "Cy,open", r#"a row whose "name" is null"#),
+            ("block-starts", "Cy,open", "delivered: row 1000"),
+        ] {
+            let settings = format!("behaviour = 'skip-rows'\nskipped = '{skipped}'\n{format}");
+            let bundle = misbehaving("", "require_every_row = true\n", &settings)?;
+            with_orders(&bundle, third)?;
+            let (code, _, said) = plain(&bundle, &[])?;
+            assert!(said.contains(told), "{settings}: {said}");
+            assert_eq!(code, Some(if told.is_empty() { 0 } else { 4 }), "{settings}: {said}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_dropped_row_and_a_missing_label_only_warn_in_an_older_project() -> anyhow::Result<()> {
+    for (behaviour, told) in [
+        ("'skip-rows'\nskipped = 'nulls'", r#"delivered: row 3 (id "3")."#),
+        ("'label-per-batch'", r#"row 3 (id "3") of the query two has no label"#),
+    ] {
+        let bundle = misbehaving("", "", &format!("behaviour = {behaviour}"))?;
+        with_orders(&bundle, ",open")?;
+        let said = warnings(&bundle, &["--bless"])?;
+        assert!(said.contains(told), "{behaviour}: {said}");
+        let case = String::from_utf8(bundle.read("tests/one.toml")?)?;
+        bundle.write("tests/other.toml", &format!("require_every_row = true\n{case}"))?;
+        assert_eq!(plain(&bundle, &["--only", "one"])?.0, Some(4), "{behaviour}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_template_that_filters_its_rows_must_say_so() -> anyhow::Result<()> {
+    let template = "{% for row in rows if row.status != 'held' %}{{ row.id }};{{ row.name }}\n{% endfor %}";
+    let settings = format!("[settings]\nformat = 'text'\ntemplate = {template:?}\n");
+    let case = format!("require_every_row = true\n{}", CASE.replace("[settings]\n", &settings));
+    for (terms, expected) in [("", 4), ("builder.merges_rows = true\n", 0)] {
+        let manifest = format!("builder.builtin = 'template'\n{terms}{MANIFEST}");
+        let bundle = BundleDirectory::made(&manifest, &case, "sftp-destination")?;
+        std::fs::remove_file(bundle.path().join("builder.wasm"))?;
+        with_orders(&bundle, "Cy,held")?;
+        let (code, _, said) = plain(&bundle, &[])?;
+        assert_eq!((code, said.contains("row 3")), (Some(expected), expected == 4), "{said}");
     }
     Ok(())
 }

@@ -308,7 +308,7 @@ fn plg_06_a_bundle_of_one_part_is_tested_as_far_as_it_goes() -> anyhow::Result<(
     std::fs::remove_file(builder.path().join("destination.wasm"))?;
     let (code, report) = builder.report(&[])?;
     assert_eq!((code, wrong(&report)), (Some(0), vec![]), "{report}");
-    assert_eq!(checks(&report), ["build", "repeatable", "many rows", "deliveries"]);
+    assert_eq!(checks(&report), ["build", "repeatable", "many rows", "every row", "deliveries"]);
     assert_eq!(list(&report["cases"][0], "faults").len(), 0);
 
     let case = "key = 'K-1'\nfile = 'rows/two.jsonl'\n[settings]\nname = 'contacts-{key}.csv'\n";

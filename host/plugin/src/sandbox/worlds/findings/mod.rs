@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use waybill_rules::answers::mentions::ReportedWords;
 use waybill_rules::job::evidence::A_VALUE;
 use waybill_rules::job::remedy::Remedy;
 use waybill_spool::{SpoolError, SpoolFile};
@@ -152,6 +153,7 @@ impl Reading {
         if self.count + found.len() as u64 > self.bytes.div_ceil(2) {
             return Err(by_the_reader("more findings than the file has room for").into());
         }
+        note_words(&mut *self.output.words.lock().await, &found);
         let mut chunk = Vec::with_capacity(found.len());
         for one in found {
             self.count += 1;
@@ -176,6 +178,19 @@ impl Reading {
             ),
             error => Refusal::Host(error.to_string()),
         })
+    }
+}
+
+fn note_words(words: &mut ReportedWords, found: &[reported::Finding]) {
+    for one in found {
+        match &one.subject {
+            reported::Subject::Row(key) => words.add_row(key),
+            reported::Subject::Group(name) => words.add_remark(name),
+            _ => {}
+        }
+        for text in one.delivery.iter().chain(&one.code).chain(&one.reason) {
+            words.add_remark(text);
+        }
     }
 }
 
@@ -238,7 +253,8 @@ mod tests {
         let words = [("OK".to_owned(), AnswerResult::Accepted), ("PART".to_owned(), AnswerResult::PartlyAccepted)];
         let meanings = Arc::new(Meanings::join(Vec::new(), &words.into()).unwrap());
         let (mut state, (findings, receiver)) = (State::for_test(), tokio::sync::mpsc::channel(4));
-        let output = ReaderOutput { findings, text: ConvertedText::new(spool.create(10).unwrap()) };
+        let output =
+            ReaderOutput { findings, text: ConvertedText::new(spool.create(10).unwrap()), words: Arc::default() };
         state.reading = Some(Reading::new(file.clone(), meanings, output, Arc::default(), true));
         state.input = Some(file);
         (state, receiver)

@@ -122,6 +122,241 @@ COMMENT ON VIEW unread_results IS
 GRANT SELECT ON unread_results TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+CREATE OR REPLACE FUNCTION commit_replies(of_job uuid) RETURNS TABLE (unread_since timestamptz, result text, is_understood boolean)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN QUERY
+    SELECT CASE WHEN read_at IS NULL THEN listed_at END,
+           (SELECT said.result FROM job_answers AS said WHERE job_id = sent.id),
+           NOT needs_person
+               OR (
+                   outcome IS DISTINCT FROM 'unreadable'
+                   AND NOT EXISTS (
+                       SELECT FROM answer_parts
+                       WHERE answer_id = reply.id AND why_untied NOT IN ('skipped', 'mentioned')
+                   )
+               )
+    FROM (
+        SELECT of_job
+        UNION ALL
+        SELECT id
+        FROM export_jobs
+        WHERE piece_of = of_job
+        UNION ALL
+        SELECT id
+        FROM export_jobs
+        WHERE member_of = of_job
+    ) AS sent (id),
+         LATERAL (
+             SELECT *
+             FROM answers
+             WHERE about_job = sent.id AND starts_with(name, 'commit/') AND rereads IS NULL
+             OFFSET 0
+         ) AS reply;
+END $$;
+COMMENT ON FUNCTION commit_replies IS
+    'What has become of the API''s replies to the commits of a job, its pieces and its members.';
+REVOKE ALL ON FUNCTION commit_replies FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION commit_replies TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION jobs_accepted_by_default(of_answer uuid) RETURNS uuid[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
+DECLARE
+    terms jsonb := (SELECT rules FROM answers WHERE id = of_answer);
+BEGIN
+    RETURN ARRAY(
+        SELECT job_id
+        FROM answer_parts AS part,
+             LATERAL (SELECT count(DISTINCT row_digest) FROM answer_rows WHERE part_id = part.id) AS named
+        WHERE answer_id = of_answer AND job_id IS NOT NULL
+        GROUP BY job_id
+        HAVING NOT bool_or(file_result IS NOT DISTINCT FROM 'refused')
+           AND bool_or(
+               terms ? 'accepts_by_silence'
+               OR coalesce(file_result IN ('accepted', 'partly_accepted'), (terms ->> 'accepts_unnamed_rows')::boolean)
+           )
+           -- Nothing is left to a default if the partner names or counts the result of every row.
+           AND (
+               greatest(sum(named.count), sum(counted_accepted + refusals))
+                   >= (SELECT row_count FROM export_jobs WHERE id = job_id)
+           ) IS NOT TRUE
+    );
+END $$;
+COMMENT ON FUNCTION jobs_accepted_by_default IS
+    'The jobs of which an answer accepts some rows without naming them, at once or by later silence.';
+REVOKE ALL ON FUNCTION jobs_accepted_by_default FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION jobs_accepted_by_default TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION rows_behind_words(answer answers, keys uuid[], labels uuid[])
+RETURNS TABLE (number bigint, job uuid, batch bigint, row_digest uuid)
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    defaulted uuid[] := jobs_accepted_by_default(answer.id);
+    matched uuid[] := ARRAY(SELECT job_id FROM answer_parts WHERE answer_id = answer.id AND job_id IS NOT NULL);
+    -- Silence also accepts the files about which the reader has reported nothing at all.
+    silent_since timestamptz := CASE
+        WHEN answer.rules ? 'accepts_by_silence'
+            THEN answer.listed_at - make_interval(secs => (answer.rules ->> 'period_seconds')::float8)
+    END;
+BEGIN
+    RETURN QUERY
+    WITH place AS MATERIALIZED (
+        SELECT asked.number, found.*
+        FROM unnest(keys, labels) WITH ORDINALITY AS asked (key, label, number),
+             LATERAL (
+                 SELECT batch_id, position, NULL::bigint AS file, one.key
+                 FROM entries_of_row(asked.key) AS one
+                 UNION ALL
+                 SELECT given.batch_id, given.position, given.file, entry.key
+                 FROM places_of_label(asked.label) AS given,
+                      LATERAL (
+                          SELECT key
+                          FROM row_entries
+                          WHERE batch_id = given.batch_id
+                            AND position >> 14 = given.position >> 14
+                            AND position = given.position
+                          LIMIT 1
+                      ) AS entry
+             ) AS found
+    ),
+    carrier AS MATERIALIZED (
+        SELECT carrying.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions,
+               (one.job).publish_intended_at AS sent_at
+        FROM row_batches AS carrying, carriers_of(carrying) AS one
+        WHERE carrying.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))
+          AND (
+              (one.job).id = ANY (defaulted)
+              OR (
+                  (one.job).id <> ALL (matched)
+                  AND (one.job).publish_intended_at BETWEEN silent_since AND answer.listed_at
+              )
+          )
+    )
+    SELECT DISTINCT ON (place.number, place.key) place.number, carrier.id, place.batch_id, place.key
+    FROM place
+    JOIN carrier
+        ON carrier.batch_id = place.batch_id
+            AND place.position <@ carrier.positions
+            AND coalesce(place.file = carrier.file, true)
+    ORDER BY place.number, place.key, carrier.id = ANY (defaulted) DESC, carrier.sent_at DESC;
+END $$;
+COMMENT ON FUNCTION rows_behind_words IS
+    'For each word, by its place from 1, the rows that have it as their key or label, in the files that an answer '
+    'would accept by default.';
+REVOKE ALL ON FUNCTION rows_behind_words FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION rows_with_findings(of_answer uuid, job export_jobs) RETURNS SETOF uuid LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
+    SELECT DISTINCT said.row_digest
+    FROM answer_parts AS part,
+         LATERAL (
+             SELECT row_digest FROM answer_rows WHERE part_id = part.id
+             UNION ALL
+             SELECT unnest(keys) FROM labeled_rows(job, part.id)
+         ) AS said
+    WHERE answer_id = of_answer AND job_id = job.id;
+END $$;
+COMMENT ON FUNCTION rows_with_findings IS
+    'The digests that an answer''s findings about a job name, together with the keys of the rows behind its labels.';
+REVOKE ALL ON FUNCTION rows_with_findings FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION leave_undecided(answer answers, of_job uuid, keys uuid[], quoted text[]) RETURNS bigint
+LANGUAGE plpgsql AS $$
+DECLARE
+    -- A later answer may repeat a row that an earlier one has decided.
+    earlier bigint[] := ARRAY(SELECT (part).id FROM parts_of_job(of_job) WHERE listed_at < answer.listed_at);
+    parts bigint[];
+    last_number integer;
+BEGIN
+    SELECT array_agg(key ORDER BY length(word), word), array_agg(word ORDER BY length(word), word)
+    INTO keys, quoted
+    FROM unnest(keys, quoted) AS one (key, word)
+    WHERE NOT EXISTS (SELECT FROM findings_about(key) WHERE result <> 'received' AND part_id = ANY (earlier) OFFSET 0);
+    IF keys IS NULL THEN
+        RETURN 0;
+    END IF;
+    -- The part that is matched to the job keeps the rows undecided. The unmatched one makes the answer need a person.
+    parts := ARRAY(SELECT id FROM answer_parts WHERE answer_id = answer.id AND job_id = of_job ORDER BY number LIMIT 1);
+    parts := parts || part_as_matched(answer.id, 'mentioned ' || of_job, ARRAY[of_job], NULL, 'mentioned');
+    last_number := greatest(
+        0,
+        (SELECT max(number) FROM answer_rows WHERE part_id = parts[1]),
+        (SELECT max(number) FROM answer_notices WHERE part_id = parts[1])
+    );
+    INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words)
+    SELECT part, last_number + place, false, key, 'received', 'mentioned without a result', ARRAY[word]
+    FROM unnest(parts) AS part, unnest(keys, quoted) WITH ORDINALITY AS one (key, word, place);
+    UPDATE answer_parts SET named_rows = named_rows + cardinality(keys) WHERE id = ANY (parts);
+    RETURN cardinality(keys);
+END $$;
+COMMENT ON FUNCTION leave_undecided IS
+    'Records that an answer mentions these rows of a job without a result. Returns how many were not decided before.';
+REVOKE ALL ON FUNCTION leave_undecided FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION note_mentions(
+    of_answer uuid, token uuid, words text[], keys uuid[], labels uuid[], are_certain boolean[], searched_bytes bigint,
+    all_bytes bigint
+) RETURNS bigint
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
+DECLARE
+    answer answers;
+    file record;
+    job export_jobs;
+    unreported record;
+    undecided bigint := 0;
+BEGIN
+    SELECT * INTO answer FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE;
+    IF NOT FOUND THEN
+        RETURN 0;
+    END IF;
+    FOR file IN
+        SELECT behind.job, array_agg(DISTINCT batch) AS batches, array_agg(row_digest) AS digests,
+               array_agg(CASE WHEN is_certain THEN word END) AS certain_words
+        FROM rows_behind_words(answer, keys, labels) AS behind
+        -- PostgreSQL has no nested loop for a full join, which would read one list again for each item of the other.
+        FULL JOIN unnest(words, are_certain) WITH ORDINALITY AS one (word, is_certain, number) USING (number)
+        GROUP BY behind.job
+        HAVING bool_or(is_certain AND behind.job IS NOT NULL)
+        ORDER BY behind.job
+    LOOP
+        SELECT * INTO job FROM export_jobs WHERE id = file.job;
+        -- Grouping compares the three lists in one pass, whatever the planner knows of their sizes.
+        SELECT count(*) AS in_file, count(*) FILTER (WHERE is_mentioned) AS mentioned,
+               array_agg(digest) FILTER (WHERE word IS NOT NULL) AS digests,
+               array_agg(word) FILTER (WHERE word IS NOT NULL) AS certain_words
+        INTO unreported
+        FROM (
+            SELECT digest, bool_or(list = 'text') AS is_mentioned, min(word) AS word
+            FROM (
+                SELECT 'text' AS list, * FROM unnest(file.digests, file.certain_words) AS one (digest, word)
+                UNION ALL
+                SELECT 'findings', rows_with_findings(of_answer, job), NULL
+                UNION ALL
+                SELECT 'file', entry.key, NULL
+                FROM rows_carried_by(job) AS one
+                JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
+                WHERE one.batch_id = ANY (file.batches)
+            ) AS listed
+            GROUP BY digest
+            HAVING NOT bool_or(list = 'findings')
+        ) AS without_finding;
+        -- An answer that has nine in ten of the other rows lists the accepted ones too, and the reader skips them on
+        -- purpose. The search may miss a few keys, such as those that the format escapes.
+        CONTINUE WHEN unreported.mentioned::numeric * all_bytes >= 0.9 * unreported.in_file * searched_bytes;
+        undecided := undecided + leave_undecided(answer, job.id, unreported.digests, unreported.certain_words);
+    END LOOP;
+    RETURN undecided;
+END $$;
+COMMENT ON FUNCTION note_mentions IS
+    'Leaves the rows undecided that some unreported words of an answer name for certain, and counts them. The words '
+    'come from the first searched_bytes of its text.';
+REVOKE ALL ON FUNCTION note_mentions FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION note_mentions TO waybill_worker;
+
 CREATE OR REPLACE FUNCTION number_was_freed(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
@@ -137,6 +372,27 @@ COMMENT ON FUNCTION number_was_freed IS
 REVOKE ALL ON FUNCTION number_was_freed FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION number_was_freed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION identifiers_in(of_answer uuid) RETURNS TABLE (part answer_parts, identifier uuid)
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
+    SELECT one, left(encode(sha256(convert_to(named.words, 'UTF8')), 'hex'), 32)::uuid
+    FROM answer_parts AS one,
+         LATERAL (
+             SELECT concat('quote ', quote)
+             WHERE quote IS NOT NULL OR named_rows = 0 OR grouped_by IN ('nothing', 'request')
+             UNION
+             SELECT coalesce(words::text, row_digest::text)
+             FROM answer_rows
+             WHERE part_id = one.id AND quote IS NULL AND grouped_by NOT IN ('nothing', 'request')
+         ) AS named (words)
+    WHERE answer_id = of_answer AND (why_untied IN ('unclear', 'skipped', 'mentioned')) IS NOT TRUE;
+END $$;
+COMMENT ON FUNCTION identifiers_in IS
+    'Digests by which the parts of two readings can be compared: of the delivery that each quotes, or else of its '
+    'rows.';
+REVOKE ALL ON FUNCTION identifiers_in FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION replace_parts(second answers) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -234,6 +490,50 @@ COMMENT ON FUNCTION best_fits IS
     'and a job within the period before an older one, unless the latest of those still awaits its answer.';
 REVOKE ALL ON FUNCTION best_fits FROM PUBLIC;
 
+CREATE OR REPLACE FUNCTION tie_answer(tenant uuid, of_answer uuid, part_number integer, to_job uuid, person text, reason text)
+RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    answer answers;
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE tenant_id = tenant AND id = to_job);
+    untied bigint[];
+BEGIN
+    SELECT * INTO answer FROM answers WHERE tenant_id = tenant AND id = of_answer FOR NO KEY UPDATE;
+    untied := ARRAY(
+        SELECT id
+        FROM answer_parts
+        WHERE answer_id = answer.id AND job_id IS NULL AND coalesce(number = part_number, true)
+    );
+    IF answer.id IS NULL THEN
+        RETURN 'NoSuchAnswer';
+    ELSIF job.id IS NULL THEN
+        RETURN 'NoSuchJob';
+    ELSIF answer.outcome IS DISTINCT FROM 'read' THEN
+        RETURN 'NotRead';
+    ELSIF cardinality(untied) = 0 THEN
+        RETURN 'NothingToTie';
+    ELSIF cardinality(untied) > 1 THEN
+        RETURN 'SeveralParts';
+    ELSIF job.destination_id <> answer.destination_id THEN
+        RETURN 'OtherDestination';
+    ELSIF NOT coalesce(job.delivery_authorized_at < answer.listed_at AND may_have_arrived(job), false) THEN
+        RETURN 'NotSentBefore';
+    ELSIF (SELECT why_untied IN ('unclear', 'skipped', 'mentioned') FROM answer_parts WHERE id = untied[1])
+          OR (answer.rules ? 'reads_returns' AND names_only_other_rows(job, untied[1], answer.rules ->> 'query')) THEN
+        RETURN 'NotInFile';
+    END IF;
+    UPDATE answer_parts
+    SET job_id = to_job, tied_by = 'person', why_untied = NULL, decided_by = person, decided_because = reason
+    WHERE id = untied[1];
+    PERFORM settle_answer(of_answer);
+    RETURN 'Tied';
+END $$;
+COMMENT ON FUNCTION tie_answer IS
+    'A person ties a part that fits no job, or several. Without a number, it is the only such part of the answer. A '
+    'tie is never undone.';
+REVOKE ALL ON FUNCTION tie_answer FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION tie_answer TO waybill_api;
+
 CREATE OR REPLACE FUNCTION unmatched_parts(of_job uuid)
 RETURNS TABLE (part answer_parts, answer_name text, listed_at timestamptz, lists_returns boolean)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
@@ -258,12 +558,15 @@ COMMENT ON FUNCTION unmatched_parts IS
 REVOKE ALL ON FUNCTION unmatched_parts FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION unmatched_parts TO waybill_api;
 
-CREATE OR REPLACE FUNCTION count_unmatched(of_job uuid, OUT parts bigint, OUT possible_returns bigint, OUT first_answer uuid)
+CREATE OR REPLACE FUNCTION count_unmatched(
+    of_job uuid, OUT parts bigint, OUT possible_returns bigint, OUT unreported_rows bigint, OUT first_answer uuid
+)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     SELECT count(*), count(*) FILTER (WHERE lists_returns AND (part).refusals > 0),
-           (array_agg((part).answer_id ORDER BY lists_returns DESC, listed_at))[1]
-    INTO parts, possible_returns, first_answer
+           coalesce(sum((part).named_rows) FILTER (WHERE (part).why_untied = 'mentioned'), 0),
+           (array_agg((part).answer_id ORDER BY (part).why_untied = 'mentioned' DESC, lists_returns DESC, listed_at))[1]
+    INTO parts, possible_returns, unreported_rows, first_answer
     FROM unmatched_parts(of_job);
 END $$;
 COMMENT ON FUNCTION count_unmatched IS
@@ -325,6 +628,83 @@ COMMENT ON FUNCTION unknown_refused_rows IS
 REVOKE ALL ON FUNCTION unknown_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION unknown_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION count_refused_rows(
+    of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint, OUT has_doubtful_labels boolean
+)
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND withholds_rows(record_id)),
+           count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)), count(*) FILTER (WHERE is_disputed)
+    INTO releasable, released, disputed FROM refused_rows_on_record(of_job);
+    has_doubtful_labels := releasable > 0
+        AND (SELECT doubt_about_labels(job) FROM export_jobs AS job WHERE id = of_job) IS NOT NULL;
+END $$;
+COMMENT ON FUNCTION count_refused_rows IS
+    'How the refused rows of a job stand, for the logins that may not read the rows themselves.';
+REVOKE ALL ON FUNCTION count_refused_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION count_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION facts_for_verdicts() RETURNS TABLE (job uuid, earlier jsonb, facts jsonb)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
+DECLARE
+    sent export_jobs;
+BEGIN
+    FOR job IN SELECT job_id FROM pending_verdicts ORDER BY job_id FOR UPDATE SKIP LOCKED LOOP
+        PERFORM pg_advisory_xact_lock(hashtextextended(job::text, 71));
+        SELECT * INTO sent FROM export_jobs WHERE id = job;
+        earlier := (
+            SELECT to_jsonb(one) || jsonb_build_object('refusals', coalesce(refusals, refused_rows + refused_groups))
+            FROM job_answers AS one
+            WHERE job_id = job
+        );
+        WITH report AS (
+            SELECT (part).id, dense_rank() OVER (ORDER BY listed_at) AS seen_at, (part).file_result,
+                   coalesce(accepts_unnamed_rows, false) AS accepts_unnamed_rows, rules ->> 'query' AS query,
+                   rules ? 'reads_returns' AS lists_returns, named.*,
+                   EXISTS (
+                       SELECT FROM answer_parts WHERE answer_id = tied.answer_id AND grouped_by = 'unclear'
+                   ) AS is_incomplete,
+                   jsonb_build_object(
+                       'total', (part).counted_rows,
+                       'accepted', (part).counted_accepted,
+                       'pending', (part).counted_pending,
+                       'refused', (part).counted_refused
+                   ) AS counts
+            FROM parts_of_job(job) AS tied,
+                 LATERAL (SELECT rules FROM answers WHERE id = tied.answer_id OFFSET 0) AS answer,
+                 LATERAL (
+                     SELECT
+                         count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND NOT is_group) AS refused_rows,
+                         count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND is_group) AS refused_groups,
+                         -- The partner has not called a row pending that the host has only found in its text.
+                         count(*) FILTER (WHERE result = 'received' AND code <> 'mentioned without a result') > 0
+                             AS names_pending
+                     FROM answer_rows
+                     WHERE part_id = (part).id AND result <> 'accepted'
+                 ) AS named
+        )
+        SELECT jsonb_build_object(
+            'rows', sent.row_count,
+            'is_replacement', sent.replaces_job_id IS NOT NULL,
+            'reports', coalesce(reports, '[]'),
+            'named', ARRAY(SELECT to_jsonb(one) FROM tally_named_rows(sent, parts, query) AS one)
+        )
+        INTO facts
+        FROM (
+            SELECT jsonb_agg(report ORDER BY seen_at, id) AS reports, array_agg(id ORDER BY seen_at, id) AS parts,
+                   (array_agg(query ORDER BY seen_at DESC))[1] AS query
+            FROM report
+        ) AS sorted;
+        RETURN NEXT;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION facts_for_verdicts IS
+    'What the answers say of each job that awaits a verdict. Its locks keep that true until the transaction ends.';
+REVOKE ALL ON FUNCTION facts_for_verdicts FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION facts_for_verdicts TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE OR REPLACE FUNCTION take_login_turn(destination uuid, who uuid, presented bytea, seconds float8,
                                 OUT admitted boolean, OUT refused jsonb)
@@ -3449,6 +3829,53 @@ COMMENT ON FUNCTION release_rows IS
 REVOKE ALL ON FUNCTION release_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_rows TO waybill_api;
 
+CREATE OR REPLACE FUNCTION release_refused_rows(
+    tenant uuid, of_job uuid, person text, why text, OUT outcome text, OUT released bigint, OUT released_before bigint,
+    OUT disputed bigint, OUT not_on_record bigint
+)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE tenant_id = tenant AND id = of_job);
+    standing job_answers;
+    label_doubt text;
+BEGIN
+    -- No build takes a row, and no answer changes one, between the choice of the rows and their release.
+    PERFORM FROM row_records WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
+    SELECT * INTO standing FROM job_answers WHERE job_id = job.id;
+    SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
+           count(*) FILTER (WHERE is_current AND is_disputed), count(*) FILTER (WHERE is_current IS NULL)
+    INTO released, released_before, disputed, not_on_record FROM refused_rows_on_record(job.id);
+    label_doubt := doubt_about_labels(job);
+    outcome := CASE
+        WHEN answer_with_differences(job.id) IS NOT NULL THEN 'ReadDifferently'
+        WHEN standing.result = 'refused' THEN 'WhollyRefused'
+        WHEN standing.is_disputed THEN 'Disputed'
+        WHEN EXISTS (SELECT FROM refused_rows_on_record(job.id) WHERE NOT withholds_rows(record_id)) THEN 'SendsAll'
+        WHEN released = 0 THEN 'NothingToRelease'
+        WHEN job.status <> 'Completed' THEN 'NotCompleted'
+        WHEN label_doubt IS NOT NULL THEN label_doubt
+        -- The rows may have been released, and have left again, in the lost time.
+        WHEN was_lost_since(job.publish_intended_at) THEN 'BeforeLoss'
+        ELSE 'Released'
+    END;
+    IF outcome <> 'Released' THEN
+        released := 0;
+    ELSIF person IS NOT NULL THEN
+        PERFORM release_rows(record_id, digests, person, why)
+        FROM (
+            SELECT record_id, array_agg(row_digest) AS digests
+            FROM refused_rows_on_record(job.id)
+            WHERE is_current AND NOT is_disputed
+            GROUP BY record_id
+        ) AS one;
+    END IF;
+END $$;
+COMMENT ON FUNCTION release_refused_rows IS
+    'Marks the refused rows of this job for resending. If person is null, it only counts them.';
+REVOKE ALL ON FUNCTION release_refused_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION release_refused_rows TO waybill_api;
+
 CREATE OR REPLACE FUNCTION release_unconfirmed_rows(named uuid, person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -4700,6 +5127,59 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION open_problem IS 'Opens a problem for the delivery that an event is about, unless one is open.';
 
+CREATE OR REPLACE FUNCTION has_unlabeled_rows(job export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    own_file bigint := labeled_file(job);
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM rows_carried_by(job) AS carried,
+               LATERAL (SELECT carried.positions * held FROM row_batches WHERE id = carried.batch_id) AS sent (places),
+               LATERAL (
+                   SELECT count(DISTINCT position)
+                   FROM row_labels
+                   WHERE batch_id = carried.batch_id AND file = own_file AND position <@ sent.places
+               ) AS labeled
+        WHERE labeled.count > 0
+          AND labeled.count < (
+              SELECT count(*) FROM row_entries WHERE batch_id = carried.batch_id AND position <@ sent.places
+          )
+    );
+END $$;
+COMMENT ON FUNCTION has_unlabeled_rows IS
+    'True if some rows of a query have labels in a job''s file, and others have none. The builder may then have given '
+    'the labels of those to other rows.';
+REVOKE ALL ON FUNCTION has_unlabeled_rows FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION doubt_about_labels(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    built timestamptz := (SELECT min((SELECT began_at FROM row_batches WHERE id = batch_id)) FROM rows_carried_by(job));
+    numbering record;
+BEGIN
+    IF NOT EXISTS (
+        SELECT FROM answer_parts AS part
+        JOIN answer_rows ON part_id = part.id
+        WHERE job_id = job.id AND row_key IS NOT NULL
+    ) THEN
+        RETURN NULL;
+    END IF;
+    SELECT (array_agg(setting ORDER BY chosen_at DESC) FILTER (WHERE chosen_at <= built))[1] AS of_file,
+           min(setting) FILTER (WHERE in_force_since IS NOT NULL) AS in_force
+    INTO numbering
+    FROM destination_versions,
+         coalesce(description ->> 'settings.row_numbers', description ->> 'partner.toml.options.row_numbers') AS setting
+    WHERE destination_id = job.destination_id;
+    RETURN CASE
+        WHEN numbering.of_file <> numbering.in_force THEN 'NumberedDifferently'
+        -- With row_numbers, the numbers end on purpose at a value that has several lines.
+        WHEN numbering.of_file IS NULL AND has_unlabeled_rows(job) THEN 'PartlyLabeled'
+    END;
+END $$;
+COMMENT ON FUNCTION doubt_about_labels IS
+    'Why the labels by which the partner has refused rows of a job may point to other rows. NumberedDifferently: the '
+    'setting row_numbers was changed after the file was built. PartlyLabeled: see has_unlabeled_rows.';
+REVOKE ALL ON FUNCTION doubt_about_labels FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION refusals_are_written_off(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
@@ -4926,3 +5406,4 @@ EXECUTE FUNCTION open_problem();
 DROP FUNCTION file_state(uuid,text);
 DROP FUNCTION record_changed_rows(uuid,boolean,bigint,boolean);
 DROP FUNCTION state_with_rows(uuid,text,text,uuid);
+DROP FUNCTION was_numbered_differently(export_jobs);

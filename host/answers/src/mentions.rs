@@ -1,0 +1,97 @@
+//! Searches an answer for rows about which its reader has reported nothing, so that a missed refusal is not taken for an acceptance.
+
+use waybill_plugin::AnswerError;
+use waybill_rules::answers::Finding;
+use waybill_rules::answers::identifiers::with_hyphens;
+use waybill_rules::answers::mentions::{Mention, MentionSearch, ReportedWords};
+use waybill_source::{RowLabel, RowSecret};
+use waybill_spool::SpoolFile;
+use waybill_store::answers::mentions::{self, MentionedWords};
+use waybill_store::answers::reading::Reading;
+
+use crate::error::RoundError;
+use crate::visit::Visit;
+
+const BLOCK_BYTES: usize = 128 << 10;
+
+/// What a reader has read.
+pub(crate) struct ReadText<'a> {
+    pub fetched: SpoolFile,
+    /// The positions of the archive's reports that are no answers.
+    pub other_kinds: &'a [usize],
+    /// The text that the reader has made of a binary format.
+    pub converted: Option<SpoolFile>,
+}
+
+/// Leaves the mentioned rows undecided. Returns a finding to record if there may be more of them than the search has reached.
+pub(crate) async fn note_unreported(
+    visit: &Visit<'_>,
+    reading: Reading,
+    secret: &RowSecret,
+    text: ReadText<'_>,
+    reported: ReportedWords,
+) -> Result<Option<Finding>, RoundError> {
+    // A list of returns is often a bank statement, which rightly mentions the payments that were made.
+    let is_searched = visit.rules.query.is_some() && !visit.rules.reads_returns && !reported.is_full();
+    if !is_searched || !(visit.rules.accepts_by_silence || mentions::accepts_unnamed_rows(visit.pool, reading).await?) {
+        return Ok(None);
+    }
+    let mut scan = Scan { search: MentionSearch::new(reported), searched_bytes: 0, all_bytes: 0 };
+    match text.converted {
+        Some(converted) => scan.add(&converted).await?,
+        None => scan.add_reports(visit, text.fetched, text.other_kinds).await?,
+    }
+    let Scan { search, searched_bytes, all_bytes } = scan;
+    let mut words = MentionedWords { searched_bytes, all_bytes, ..MentionedWords::default() };
+    for Mention { word, is_certain } in search.finish() {
+        for key in with_hyphens(&word).iter().chain([&word]) {
+            words.keys.push(secret.key([key.as_str()]));
+            words.labels.push(visit.rules.quotes_labels.then(|| RowLabel::Word(key).digest(secret)));
+            words.words.push(word.clone());
+            words.are_certain.push(is_certain);
+        }
+    }
+    let undecided = if words.words.is_empty() { 0 } else { mentions::note(visit.pool, reading, &words).await? };
+    let reason =
+        "The answer mentions rows that the reader has not reported, and is too long to be searched for all of them.";
+    let rest = || Finding::unclear(format!("byte {searched_bytes}"), Some(reason.to_owned()));
+    Ok((undecided > 0 && searched_bytes < all_bytes).then(rest))
+}
+
+struct Scan {
+    search: MentionSearch,
+    searched_bytes: u64,
+    all_bytes: u64,
+}
+
+impl Scan {
+    async fn add_reports(&mut self, visit: &Visit<'_>, fetched: SpoolFile, skip: &[usize]) -> Result<(), RoundError> {
+        let failed = |error: AnswerError| RoundError::Reading(error.to_string());
+        let (served, mut position) = (visit.served, 0);
+        let opened = served.bundle.open_answer(visit.reader, &served.destination, fetched, visit.spool).await;
+        let mut answer = opened.map_err(failed)?;
+        while let Some(report) = answer.next_report().await.map_err(failed)? {
+            if !skip.contains(&position) {
+                self.add(&report.content).await?;
+            }
+            position += 1;
+        }
+        Ok(())
+    }
+
+    async fn add(&mut self, content: &SpoolFile) -> Result<(), RoundError> {
+        self.all_bytes += content.bytes();
+        for offset in (0..content.bytes()).step_by(BLOCK_BYTES) {
+            if self.search.is_full() {
+                return Ok(());
+            }
+            let block = content.read_at(offset, BLOCK_BYTES).await?;
+            self.search.add(&block);
+            self.searched_bytes += block.len() as u64;
+            // A small answer is in memory, so reading it never lets another task run.
+            tokio::task::yield_now().await;
+        }
+        self.search.end_report();
+        Ok(())
+    }
+}
