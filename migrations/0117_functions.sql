@@ -63,6 +63,25 @@ COMMENT ON FUNCTION add_result IS
 REVOKE ALL ON FUNCTION add_result FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION add_result TO waybill_worker;
 
+CREATE OR REPLACE FUNCTION add_failed_import(of_job uuid, why text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    -- An empty list of errors would not mean that the rows were accepted.
+    DELETE FROM awaited_results WHERE job_id = of_job;
+    IF NOT EXISTS (SELECT FROM answers WHERE about_job = of_job AND outcome = 'unreadable')
+       AND NOT EXISTS (
+           SELECT FROM answer_parts WHERE job_id = of_job AND tied_by = 'person' AND file_result IS NOT NULL
+       )
+    THEN
+        PERFORM add_result(of_job, 'failed-import', NULL, NULL, why);
+    END IF;
+END $$;
+COMMENT ON FUNCTION add_failed_import IS
+    'Asks a person which rows the partner has kept of an import that the status route reports as failed, unless that '
+    'was asked or answered before.';
+REVOKE ALL ON FUNCTION add_failed_import FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION add_failed_import TO waybill_reconciler, waybill_recovery;
+
 CREATE OR REPLACE FUNCTION add_refused_result(of_job uuid, route text, with_rules jsonb, words text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -209,16 +228,8 @@ BEGIN
                  SELECT batch_id, position, NULL::bigint AS file, one.key
                  FROM entries_of_row(asked.key) AS one
                  UNION ALL
-                 SELECT given.batch_id, given.position, given.file, entry.key
-                 FROM places_of_label(asked.label) AS given,
-                      LATERAL (
-                          SELECT key
-                          FROM row_entries
-                          WHERE batch_id = given.batch_id
-                            AND position >> 14 = given.position >> 14
-                            AND position = given.position
-                          LIMIT 1
-                      ) AS entry
+                 SELECT batch_id, position, file, NULL
+                 FROM places_of_label(asked.label)
              ) AS found
     ),
     carrier AS MATERIALIZED (
@@ -231,16 +242,39 @@ BEGIN
               OR (
                   (one.job).id <> ALL (matched)
                   AND (one.job).publish_intended_at BETWEEN silent_since AND answer.listed_at
+                  AND may_have_arrived(one.job)
               )
           )
+    ),
+    sent AS MATERIALIZED (
+        SELECT place.number, carrier.id, carrier.sent_at, place.batch_id, place.position, place.key
+        FROM place
+        JOIN carrier
+            ON carrier.batch_id = place.batch_id
+                AND place.position <@ carrier.positions
+                AND coalesce(place.file = carrier.file, true)
+    ),
+    -- A label leads only to a position. The ledger is indexed by chunks of positions, so each chunk is read once.
+    keyed AS (
+        SELECT half.number, id, sent_at, batch_id,
+               first_value(key) OVER (PARTITION BY batch_id, position ORDER BY key NULLS LAST) AS key
+        FROM (
+            TABLE sent
+            UNION ALL
+            SELECT NULL, NULL, NULL, entry.*
+            FROM (SELECT DISTINCT batch_id, position >> 14 AS chunk FROM sent WHERE key IS NULL) AS near,
+                 LATERAL (
+                     SELECT batch_id, position, key
+                     FROM row_entries
+                     WHERE batch_id = near.batch_id AND position >> 14 = chunk
+                     OFFSET 0
+                 ) AS entry
+        ) AS half
     )
-    SELECT DISTINCT ON (place.number, place.key) place.number, carrier.id, place.batch_id, place.key
-    FROM place
-    JOIN carrier
-        ON carrier.batch_id = place.batch_id
-            AND place.position <@ carrier.positions
-            AND coalesce(place.file = carrier.file, true)
-    ORDER BY place.number, place.key, carrier.id = ANY (defaulted) DESC, carrier.sent_at DESC;
+    SELECT DISTINCT ON (keyed.number, key) keyed.number, id, batch_id, key
+    FROM keyed
+    WHERE id IS NOT NULL AND key IS NOT NULL
+    ORDER BY keyed.number, key, id = ANY (defaulted) DESC, sent_at DESC;
 END $$;
 COMMENT ON FUNCTION rows_behind_words IS
     'For each word, by its place from 1, the rows that have it as their key or label, in the files that an answer '
@@ -344,9 +378,19 @@ BEGIN
             GROUP BY digest
             HAVING NOT bool_or(list = 'findings')
         ) AS without_finding;
-        -- An answer that has nine in ten of the other rows lists the accepted ones too, and the reader skips them on
-        -- purpose. The search may miss a few keys, such as those that the format escapes.
-        CONTINUE WHEN unreported.mentioned::numeric * all_bytes >= 0.9 * unreported.in_file * searched_bytes;
+        -- If the answer has all other rows and the reader has reported no acceptance, it skips those on purpose.
+        -- The search may miss a few keys that the format escapes, and a part of the text gives only an estimate.
+        CONTINUE WHEN unreported.mentioned::numeric * all_bytes
+                >= CASE WHEN searched_bytes < all_bytes THEN 0.8 ELSE 0.98 END * unreported.in_file * searched_bytes
+            AND NOT EXISTS (
+                SELECT FROM answer_parts AS part,
+                       LATERAL (
+                           SELECT FROM answer_rows
+                           WHERE part_id = part.id AND result = 'accepted' AND is_warning IS NOT TRUE
+                           LIMIT 1
+                       ) AS said
+                WHERE answer_id = of_answer AND job_id = job.id
+            );
         undecided := undecided + leave_undecided(answer, job.id, unreported.digests, unreported.certain_words);
     END LOOP;
     RETURN undecided;
@@ -534,6 +578,92 @@ COMMENT ON FUNCTION tie_answer IS
 REVOKE ALL ON FUNCTION tie_answer FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION tie_answer TO waybill_api;
 
+CREATE OR REPLACE FUNCTION dismiss_answer(tenant uuid, of_answer uuid, person text, reason text) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF EXISTS (SELECT FROM unread_results WHERE answer_id = of_answer) THEN
+        RETURN 'ResultUnknown';
+    ELSIF (SELECT has_undecided_mentions(id) FROM answers WHERE tenant_id = tenant AND id = of_answer) THEN
+        RETURN 'RowsUndecided';
+    END IF;
+    UPDATE answers
+    SET needs_person = false, dismissed_by = person, dismissed_because = reason, dismissed_at = clock_timestamp()
+    WHERE tenant_id = tenant AND id = of_answer AND needs_person;
+    RETURN CASE
+        WHEN FOUND THEN 'Dismissed'
+        WHEN EXISTS (SELECT FROM answers WHERE tenant_id = tenant AND id = of_answer) THEN 'NothingToDismiss'
+        ELSE 'NoSuchAnswer'
+    END;
+END $$;
+COMMENT ON FUNCTION dismiss_answer IS
+    'A person decides that an answer needs nothing more. Its parts that are tied keep counting.';
+REVOKE ALL ON FUNCTION dismiss_answer FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION dismiss_answer TO waybill_api;
+
+CREATE OR REPLACE FUNCTION dismiss_earlier_answers(tenant uuid, of_answer uuid, person text, reason text) RETURNS bigint
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    WITH dismissed AS (
+        UPDATE answers AS earlier
+        SET needs_person = false, dismissed_by = person, dismissed_because = reason, dismissed_at = clock_timestamp()
+        FROM answers AS named
+        WHERE named.tenant_id = tenant
+          AND named.id = of_answer
+          AND earlier.destination_id = named.destination_id
+          AND earlier.needs_person
+          AND earlier.id NOT IN (SELECT answer_id FROM unread_results)
+          AND of_answer NOT IN (SELECT answer_id FROM unread_results)
+          AND NOT has_undecided_mentions(earlier.id)
+          AND NOT (SELECT has_undecided_mentions(of_answer))
+          AND earlier.listed_at < named.listed_at
+          AND earlier.listed_modified <= named.listed_modified
+        RETURNING 1
+    )
+    SELECT count(*)
+    FROM dismissed
+$$;
+COMMENT ON FUNCTION dismiss_earlier_answers IS
+    'Dismisses the answers of a destination that were both written and fetched before this one, and counts them.';
+REVOKE ALL ON FUNCTION dismiss_earlier_answers FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION dismiss_earlier_answers TO waybill_api;
+
+CREATE OR REPLACE FUNCTION count_undecided_mentions(mentions answer_parts) RETURNS bigint
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = mentions.fitting_jobs[1]);
+    parts bigint[] := ARRAY(SELECT (part).id FROM parts_of_job(job.id));
+BEGIN
+    IF may_have_arrived(job) IS NOT TRUE
+       OR was_accepted_by_hand(job.id)
+       OR EXISTS (SELECT FROM parts_of_job(job.id) WHERE (part).file_result = 'refused')
+    THEN
+        RETURN 0;
+    END IF;
+    RETURN (
+        SELECT count(*)
+        FROM answer_rows AS mention
+        WHERE part_id = mentions.id
+          AND NOT EXISTS (
+              SELECT FROM findings_about(mention.row_digest) AS said
+              WHERE said.result <> 'received' AND said.part_id = ANY (parts)
+              OFFSET 0
+          )
+    );
+END $$;
+COMMENT ON FUNCTION count_undecided_mentions IS
+    'Of the rows that an answer mentions without a result, those that no other answer and no person has decided.';
+REVOKE ALL ON FUNCTION count_undecided_mentions FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION has_undecided_mentions(of_answer uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM answer_parts AS part
+        WHERE answer_id = of_answer AND CASE WHEN why_untied = 'mentioned' THEN count_undecided_mentions(part) > 0 END
+    );
+END $$;
+COMMENT ON FUNCTION has_undecided_mentions IS
+    'True if dismissing an answer would hide a row that the partner may have refused.';
+REVOKE ALL ON FUNCTION has_undecided_mentions FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION unmatched_parts(of_job uuid)
 RETURNS TABLE (part answer_parts, answer_name text, listed_at timestamptz, lists_returns boolean)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
@@ -545,7 +675,13 @@ BEGIN
          LATERAL (
              SELECT one
              FROM answer_parts AS one
-             WHERE answer_id = answer.id AND job_id IS NULL AND of_job = ANY (fitting_jobs)
+             WHERE answer_id = answer.id
+               AND job_id IS NULL
+               AND CASE
+                   WHEN of_job <> ALL (fitting_jobs) THEN false
+                   WHEN why_untied = 'mentioned' THEN count_undecided_mentions(one) > 0
+                   ELSE true
+               END
              OFFSET 0
          ) AS fitting
     WHERE answer.destination_id = (SELECT destination_id FROM export_jobs WHERE id = of_job)
@@ -564,7 +700,7 @@ CREATE OR REPLACE FUNCTION count_unmatched(
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     SELECT count(*), count(*) FILTER (WHERE lists_returns AND (part).refusals > 0),
-           coalesce(sum((part).named_rows) FILTER (WHERE (part).why_untied = 'mentioned'), 0),
+           coalesce(sum(count_undecided_mentions(part)) FILTER (WHERE (part).why_untied = 'mentioned'), 0),
            (array_agg((part).answer_id ORDER BY (part).why_untied = 'mentioned' DESC, lists_returns DESC, listed_at))[1]
     INTO parts, possible_returns, unreported_rows, first_answer
     FROM unmatched_parts(of_job);
@@ -628,6 +764,61 @@ COMMENT ON FUNCTION unknown_refused_rows IS
 REVOKE ALL ON FUNCTION unknown_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION unknown_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION tally_named_rows(job export_jobs, parts bigint[], of_query text)
+RETURNS TABLE (kind text, first_refusal bigint, last_acceptance bigint, last_receipt bigint, count bigint)
+LANGUAGE plpgsql STABLE SET work_mem = '32MB' SET jit = off AS $$
+DECLARE
+    batches bigint[] := ARRAY(
+        SELECT batch.id
+        FROM public.rows_carried_by(job)
+        JOIN public.row_batches AS batch ON batch.id = batch_id
+        JOIN public.row_records AS known ON known.id = batch.record_id
+        WHERE known.query = of_query
+          AND known.retired_at IS NULL
+          AND EXISTS (SELECT FROM public.row_entries WHERE batch_id = batch.id)
+    );
+    ignores_mentions boolean := public.was_accepted_by_hand(job.id);
+BEGIN
+    RETURN QUERY
+    SELECT named.*, count(*)
+    FROM (
+        SELECT
+            CASE
+                WHEN bool_or(is_group) THEN 'group'
+                WHEN batches = '{}' OR bool_or(place IS NULL) THEN 'row'
+                ELSE 'unknown_row'
+            END,
+            min(place) FILTER (WHERE result = 'refused') AS refused,
+            max(place) FILTER (WHERE result = 'accepted') AS accepted,
+            max(place) FILTER (WHERE result = 'received') AS received
+        FROM (
+            -- A mention counts as the latest word on its row, so that no later acceptance of the file passes over it.
+            SELECT row_digest, is_group, result,
+                   CASE WHEN is_mention THEN cardinality(parts) ELSE part.place END - 1 AS place
+            FROM unnest(parts) WITH ORDINALITY AS part (id, place),
+                 LATERAL (
+                     SELECT row_digest, is_group, result, code = 'mentioned without a result' AS is_mention
+                     FROM public.answer_rows
+                     WHERE part_id = part.id
+                     OFFSET 0
+                 ) AS said
+            WHERE NOT (is_mention AND ignores_mentions)
+            UNION ALL
+            SELECT entry.key, NULL, NULL, NULL
+            FROM public.rows_carried_by(job) AS one
+            JOIN public.row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
+            WHERE one.batch_id = ANY (batches) AND EXISTS (SELECT FROM public.answer_rows WHERE part_id = ANY (parts))
+        ) AS every_row
+        GROUP BY row_digest
+    ) AS named
+    WHERE num_nonnulls(refused, accepted, received) > 0
+    GROUP BY 1, 2, 3, 4;
+END $$;
+COMMENT ON FUNCTION tally_named_rows IS
+    'Counts the rows and groups that these parts name, by the positions of the parts that refuse, accept and receive '
+    'them. Only a ledger can show that the job''s file did not have a row.';
+REVOKE ALL ON FUNCTION tally_named_rows FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION count_refused_rows(
     of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint, OUT has_doubtful_labels boolean
@@ -5180,6 +5371,16 @@ COMMENT ON FUNCTION doubt_about_labels IS
     'setting row_numbers was changed after the file was built. PartlyLabeled: see has_unlabeled_rows.';
 REVOKE ALL ON FUNCTION doubt_about_labels FROM PUBLIC;
 
+CREATE OR REPLACE FUNCTION was_accepted_by_hand(job uuid) RETURNS boolean LANGUAGE sql STABLE
+BEGIN ATOMIC
+    SELECT EXISTS (
+        SELECT FROM public.answer_parts WHERE job_id = job AND grouped_by = 'person' AND file_result = 'accepted'
+    );
+END;
+COMMENT ON FUNCTION was_accepted_by_hand IS
+    'True if a person has recorded that the partner accepts a job''s file. Unlike a later answer, that also decides '
+    'the rows of which a reader may have missed a refusal.';
+
 CREATE OR REPLACE FUNCTION refusals_are_written_off(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
@@ -5402,6 +5603,51 @@ CREATE OR REPLACE TRIGGER open_problem AFTER INSERT ON events FOR EACH ROW
 WHEN (NEW.type IN ('job.outcome_unknown', 'job.contradicted', 'job.deadline_missed')
       OR (NEW.type = 'job.ended' AND NEW.detail ->> 'status' IN ('Failed', 'Rejected', 'Canceled')))
 EXECUTE FUNCTION open_problem();
+
+CREATE OR REPLACE FUNCTION row_verdicts(job uuid)
+RETURNS TABLE (row_digest uuid, is_group boolean, result text, is_disputed boolean, part_id bigint, number integer)
+LANGUAGE sql STABLE
+BEGIN ATOMIC
+    WITH doubted AS (
+        SELECT DISTINCT ON (said.row_digest) said.row_digest, said.is_group, said.result, said.part_id, said.number,
+               tied.listed_at,
+               min(tied.listed_at) FILTER (
+                   WHERE said.result = 'refused'
+               ) OVER (PARTITION BY said.row_digest) AS refused_at,
+               bool_or(said.code = 'mentioned without a result') OVER (PARTITION BY said.row_digest) AS is_mentioned
+        FROM public.parts_of_job(job) AS tied
+        JOIN public.answer_rows AS said ON said.part_id = (tied.part).id AND said.result <> 'accepted'
+        ORDER BY said.row_digest, said.result = 'refused' DESC, tied.listed_at DESC, said.number
+    ),
+    weighed AS (
+        SELECT doubted.*,
+               (
+                   SELECT max(tied.listed_at)
+                   FROM public.findings_about(doubted.row_digest) AS said
+                   JOIN public.parts_of_job(job) AS tied ON said.part_id = (tied.part).id
+                   WHERE said.result = 'accepted'
+               ) AS accepted_at
+        FROM doubted
+    )
+    SELECT weighed.row_digest, weighed.is_group, weighed.result,
+           coalesce(weighed.accepted_at >= weighed.refused_at, false), weighed.part_id, weighed.number
+    FROM weighed
+    -- A row that was only received is decided by its acceptance, or by a later one of the whole file.
+    WHERE weighed.result = 'refused'
+       OR (
+           weighed.accepted_at IS NULL
+           AND NOT CASE
+               WHEN weighed.is_mentioned THEN (SELECT public.was_accepted_by_hand(job))
+               ELSE EXISTS (
+                   SELECT FROM public.parts_of_job(job) AS later
+                   WHERE later.listed_at > weighed.listed_at AND (later.part).file_result = 'accepted'
+               )
+           END
+       );
+END;
+COMMENT ON FUNCTION row_verdicts IS
+    'The rows and groups of a job that are refused or not decided yet, each with the finding that says so. A refusal '
+    'always counts; it is disputed if the row was also accepted, in the answer that first refused it or a later one.';
 
 DROP FUNCTION file_state(uuid,text);
 DROP FUNCTION record_changed_rows(uuid,boolean,bigint,boolean);

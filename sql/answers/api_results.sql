@@ -193,6 +193,25 @@ COMMENT ON FUNCTION add_result IS
 REVOKE ALL ON FUNCTION add_result FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION add_result TO waybill_worker;
 
+CREATE FUNCTION add_failed_import(of_job uuid, why text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    -- An empty list of errors would not mean that the rows were accepted.
+    DELETE FROM awaited_results WHERE job_id = of_job;
+    IF NOT EXISTS (SELECT FROM answers WHERE about_job = of_job AND outcome = 'unreadable')
+       AND NOT EXISTS (
+           SELECT FROM answer_parts WHERE job_id = of_job AND tied_by = 'person' AND file_result IS NOT NULL
+       )
+    THEN
+        PERFORM add_result(of_job, 'failed-import', NULL, NULL, why);
+    END IF;
+END $$;
+COMMENT ON FUNCTION add_failed_import IS
+    'Asks a person which rows the partner has kept of an import that the status route reports as failed, unless that '
+    'was asked or answered before.';
+REVOKE ALL ON FUNCTION add_failed_import FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION add_failed_import TO waybill_reconciler, waybill_recovery;
+
 CREATE FUNCTION add_refused_result(of_job uuid, route text, with_rules jsonb, words text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE

@@ -50,16 +50,8 @@ BEGIN
                  SELECT batch_id, position, NULL::bigint AS file, one.key
                  FROM entries_of_row(asked.key) AS one
                  UNION ALL
-                 SELECT given.batch_id, given.position, given.file, entry.key
-                 FROM places_of_label(asked.label) AS given,
-                      LATERAL (
-                          SELECT key
-                          FROM row_entries
-                          WHERE batch_id = given.batch_id
-                            AND position >> 14 = given.position >> 14
-                            AND position = given.position
-                          LIMIT 1
-                      ) AS entry
+                 SELECT batch_id, position, file, NULL
+                 FROM places_of_label(asked.label)
              ) AS found
     ),
     carrier AS MATERIALIZED (
@@ -72,16 +64,39 @@ BEGIN
               OR (
                   (one.job).id <> ALL (matched)
                   AND (one.job).publish_intended_at BETWEEN silent_since AND answer.listed_at
+                  AND may_have_arrived(one.job)
               )
           )
+    ),
+    sent AS MATERIALIZED (
+        SELECT place.number, carrier.id, carrier.sent_at, place.batch_id, place.position, place.key
+        FROM place
+        JOIN carrier
+            ON carrier.batch_id = place.batch_id
+                AND place.position <@ carrier.positions
+                AND coalesce(place.file = carrier.file, true)
+    ),
+    -- A label leads only to a position. The ledger is indexed by chunks of positions, so each chunk is read once.
+    keyed AS (
+        SELECT half.number, id, sent_at, batch_id,
+               first_value(key) OVER (PARTITION BY batch_id, position ORDER BY key NULLS LAST) AS key
+        FROM (
+            TABLE sent
+            UNION ALL
+            SELECT NULL, NULL, NULL, entry.*
+            FROM (SELECT DISTINCT batch_id, position >> 14 AS chunk FROM sent WHERE key IS NULL) AS near,
+                 LATERAL (
+                     SELECT batch_id, position, key
+                     FROM row_entries
+                     WHERE batch_id = near.batch_id AND position >> 14 = chunk
+                     OFFSET 0
+                 ) AS entry
+        ) AS half
     )
-    SELECT DISTINCT ON (place.number, place.key) place.number, carrier.id, place.batch_id, place.key
-    FROM place
-    JOIN carrier
-        ON carrier.batch_id = place.batch_id
-            AND place.position <@ carrier.positions
-            AND coalesce(place.file = carrier.file, true)
-    ORDER BY place.number, place.key, carrier.id = ANY (defaulted) DESC, carrier.sent_at DESC;
+    SELECT DISTINCT ON (keyed.number, key) keyed.number, id, batch_id, key
+    FROM keyed
+    WHERE id IS NOT NULL AND key IS NOT NULL
+    ORDER BY keyed.number, key, id = ANY (defaulted) DESC, sent_at DESC;
 END $$;
 COMMENT ON FUNCTION rows_behind_words IS
     'For each word, by its place from 1, the rows that have it as their key or label, in the files that an answer '
@@ -185,9 +200,19 @@ BEGIN
             GROUP BY digest
             HAVING NOT bool_or(list = 'findings')
         ) AS without_finding;
-        -- An answer that has nine in ten of the other rows lists the accepted ones too, and the reader skips them on
-        -- purpose. The search may miss a few keys, such as those that the format escapes.
-        CONTINUE WHEN unreported.mentioned::numeric * all_bytes >= 0.9 * unreported.in_file * searched_bytes;
+        -- If the answer has all other rows and the reader has reported no acceptance, it skips those on purpose.
+        -- The search may miss a few keys that the format escapes, and a part of the text gives only an estimate.
+        CONTINUE WHEN unreported.mentioned::numeric * all_bytes
+                >= CASE WHEN searched_bytes < all_bytes THEN 0.8 ELSE 0.98 END * unreported.in_file * searched_bytes
+            AND NOT EXISTS (
+                SELECT FROM answer_parts AS part,
+                       LATERAL (
+                           SELECT FROM answer_rows
+                           WHERE part_id = part.id AND result = 'accepted' AND is_warning IS NOT TRUE
+                           LIMIT 1
+                       ) AS said
+                WHERE answer_id = of_answer AND job_id = job.id
+            );
         undecided := undecided + leave_undecided(answer, job.id, unreported.digests, unreported.certain_words);
     END LOOP;
     RETURN undecided;

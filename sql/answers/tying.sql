@@ -374,6 +374,8 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     IF EXISTS (SELECT FROM unread_results WHERE answer_id = of_answer) THEN
         RETURN 'ResultUnknown';
+    ELSIF (SELECT has_undecided_mentions(id) FROM answers WHERE tenant_id = tenant AND id = of_answer) THEN
+        RETURN 'RowsUndecided';
     END IF;
     UPDATE answers
     SET needs_person = false, dismissed_by = person, dismissed_because = reason, dismissed_at = clock_timestamp()
@@ -401,6 +403,8 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
           AND earlier.needs_person
           AND earlier.id NOT IN (SELECT answer_id FROM unread_results)
           AND of_answer NOT IN (SELECT answer_id FROM unread_results)
+          AND NOT has_undecided_mentions(earlier.id)
+          AND NOT (SELECT has_undecided_mentions(of_answer))
           AND earlier.listed_at < named.listed_at
           AND earlier.listed_modified <= named.listed_modified
         RETURNING 1

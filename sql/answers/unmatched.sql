@@ -1,5 +1,43 @@
 -- What waits for a person's match counts for no job, but shows on every job and row that it may be about.
 
+CREATE FUNCTION count_undecided_mentions(mentions answer_parts) RETURNS bigint
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = mentions.fitting_jobs[1]);
+    parts bigint[] := ARRAY(SELECT (part).id FROM parts_of_job(job.id));
+BEGIN
+    IF may_have_arrived(job) IS NOT TRUE
+       OR was_accepted_by_hand(job.id)
+       OR EXISTS (SELECT FROM parts_of_job(job.id) WHERE (part).file_result = 'refused')
+    THEN
+        RETURN 0;
+    END IF;
+    RETURN (
+        SELECT count(*)
+        FROM answer_rows AS mention
+        WHERE part_id = mentions.id
+          AND NOT EXISTS (
+              SELECT FROM findings_about(mention.row_digest) AS said
+              WHERE said.result <> 'received' AND said.part_id = ANY (parts)
+              OFFSET 0
+          )
+    );
+END $$;
+COMMENT ON FUNCTION count_undecided_mentions IS
+    'Of the rows that an answer mentions without a result, those that no other answer and no person has decided.';
+REVOKE ALL ON FUNCTION count_undecided_mentions FROM PUBLIC;
+
+CREATE FUNCTION has_undecided_mentions(of_answer uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM answer_parts AS part
+        WHERE answer_id = of_answer AND CASE WHEN why_untied = 'mentioned' THEN count_undecided_mentions(part) > 0 END
+    );
+END $$;
+COMMENT ON FUNCTION has_undecided_mentions IS
+    'True if dismissing an answer would hide a row that the partner may have refused.';
+REVOKE ALL ON FUNCTION has_undecided_mentions FROM PUBLIC;
+
 CREATE FUNCTION unmatched_parts(of_job uuid)
 RETURNS TABLE (part answer_parts, answer_name text, listed_at timestamptz, lists_returns boolean)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
@@ -11,7 +49,13 @@ BEGIN
          LATERAL (
              SELECT one
              FROM answer_parts AS one
-             WHERE answer_id = answer.id AND job_id IS NULL AND of_job = ANY (fitting_jobs)
+             WHERE answer_id = answer.id
+               AND job_id IS NULL
+               AND CASE
+                   WHEN of_job <> ALL (fitting_jobs) THEN false
+                   WHEN why_untied = 'mentioned' THEN count_undecided_mentions(one) > 0
+                   ELSE true
+               END
              OFFSET 0
          ) AS fitting
     WHERE answer.destination_id = (SELECT destination_id FROM export_jobs WHERE id = of_job)
@@ -30,7 +74,7 @@ CREATE FUNCTION count_unmatched(
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     SELECT count(*), count(*) FILTER (WHERE lists_returns AND (part).refusals > 0),
-           coalesce(sum((part).named_rows) FILTER (WHERE (part).why_untied = 'mentioned'), 0),
+           coalesce(sum(count_undecided_mentions(part)) FILTER (WHERE (part).why_untied = 'mentioned'), 0),
            (array_agg((part).answer_id ORDER BY (part).why_untied = 'mentioned' DESC, lists_returns DESC, listed_at))[1]
     INTO parts, possible_returns, unreported_rows, first_answer
     FROM unmatched_parts(of_job);

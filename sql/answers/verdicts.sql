@@ -13,6 +13,7 @@ DECLARE
           AND known.retired_at IS NULL
           AND EXISTS (SELECT FROM public.row_entries WHERE batch_id = batch.id)
     );
+    ignores_mentions boolean := public.was_accepted_by_hand(job.id);
 BEGIN
     RETURN QUERY
     SELECT named.*, count(*)
@@ -27,11 +28,17 @@ BEGIN
             max(place) FILTER (WHERE result = 'accepted') AS accepted,
             max(place) FILTER (WHERE result = 'received') AS received
         FROM (
-            SELECT said.*, part.place - 1 AS place
+            -- A mention counts as the latest word on its row, so that no later acceptance of the file passes over it.
+            SELECT row_digest, is_group, result,
+                   CASE WHEN is_mention THEN cardinality(parts) ELSE part.place END - 1 AS place
             FROM unnest(parts) WITH ORDINALITY AS part (id, place),
                  LATERAL (
-                     SELECT row_digest, is_group, result FROM public.answer_rows WHERE part_id = part.id OFFSET 0
+                     SELECT row_digest, is_group, result, code = 'mentioned without a result' AS is_mention
+                     FROM public.answer_rows
+                     WHERE part_id = part.id
+                     OFFSET 0
                  ) AS said
+            WHERE NOT (is_mention AND ignores_mentions)
             UNION ALL
             SELECT entry.key, NULL, NULL, NULL
             FROM public.rows_carried_by(job) AS one

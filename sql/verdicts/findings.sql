@@ -15,6 +15,16 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION parts_of_job IS 'The parts that count for a job: those of answers that were read to their end.';
 
+CREATE FUNCTION was_accepted_by_hand(job uuid) RETURNS boolean LANGUAGE sql STABLE
+BEGIN ATOMIC
+    SELECT EXISTS (
+        SELECT FROM public.answer_parts WHERE job_id = job AND grouped_by = 'person' AND file_result = 'accepted'
+    );
+END;
+COMMENT ON FUNCTION was_accepted_by_hand IS
+    'True if a person has recorded that the partner accepts a job''s file. Unlike a later answer, that also decides '
+    'the rows of which a reader may have missed a refusal.';
+
 CREATE FUNCTION findings_about(digest uuid) RETURNS SETOF answer_rows LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT * FROM public.answer_rows WHERE row_digest = digest OFFSET 0;
 END;
@@ -31,7 +41,8 @@ BEGIN ATOMIC
                tied.listed_at,
                min(tied.listed_at) FILTER (
                    WHERE said.result = 'refused'
-               ) OVER (PARTITION BY said.row_digest) AS refused_at
+               ) OVER (PARTITION BY said.row_digest) AS refused_at,
+               bool_or(said.code = 'mentioned without a result') OVER (PARTITION BY said.row_digest) AS is_mentioned
         FROM public.parts_of_job(job) AS tied
         JOIN public.answer_rows AS said ON said.part_id = (tied.part).id AND said.result <> 'accepted'
         ORDER BY said.row_digest, said.result = 'refused' DESC, tied.listed_at DESC, said.number
@@ -53,10 +64,13 @@ BEGIN ATOMIC
     WHERE weighed.result = 'refused'
        OR (
            weighed.accepted_at IS NULL
-           AND NOT EXISTS (
-               SELECT FROM public.parts_of_job(job) AS later
-               WHERE later.listed_at > weighed.listed_at AND (later.part).file_result = 'accepted'
-           )
+           AND NOT CASE
+               WHEN weighed.is_mentioned THEN (SELECT public.was_accepted_by_hand(job))
+               ELSE EXISTS (
+                   SELECT FROM public.parts_of_job(job) AS later
+                   WHERE later.listed_at > weighed.listed_at AND (later.part).file_result = 'accepted'
+               )
+           END
        );
 END;
 COMMENT ON FUNCTION row_verdicts IS

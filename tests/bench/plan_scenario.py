@@ -237,6 +237,9 @@ def mentions(prefix: str) -> Story:
         until("the undecided rows", lambda: partner.rig.sql(undecided, job) == len(late))
         waybill("job", "answers", job)
         partner.look_at(job)
+        decide("answer", "add", "--job", job, "--result", "accepted")
+        answer = partner.rig.sql("SELECT id FROM answers WHERE name LIKE %s", f"%status-{job}.1")
+        decide("answer", "dismiss", str(answer))
 
     return story
 

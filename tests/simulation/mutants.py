@@ -29,7 +29,7 @@ PERFORM make_due(keys);"""
 
 MUTANTS = {
     "a restore forgets write-offs": Mutant("return_write_off", "known.id IS NULL", "true", "once", 16),
-    "a resent row brings old history along": Mutant("report_old_rows", "unsent IS NULL", "true", "once", 11),
+    "a resent row brings old history along": Mutant("report_old_rows", "must_wait IS NOT FALSE", "false", "once", 11),
     "only failed files need a person": Mutant(
         "condition_facts", "coalesce(id = ANY (wanted), true)", "false", "green", 13
     ),

@@ -17,7 +17,7 @@ use crate::error::RoundError;
 use crate::round_session::{LONGEST_ROUND, RoundSession};
 use crate::visit::Visit;
 
-const ASK_THE_PARTNER: &str = "ask the partner which rows they accepted, and record that with `waybill answer add`";
+const ASK_THE_PARTNER: &str = "ask the partner which rows they lack, and record that with `waybill answer add`";
 
 pub(crate) async fn fetch_due(visit: &Visit<'_>, terms: &ApiTerms, sessions: &SessionCache) -> Result<(), RoundError> {
     if visit.round.was_requested {

@@ -66,11 +66,10 @@ struct Scan {
 
 impl Scan {
     async fn add_reports(&mut self, visit: &Visit<'_>, fetched: SpoolFile, skip: &[usize]) -> Result<(), RoundError> {
-        let failed = |error: AnswerError| RoundError::Reading(error.to_string());
         let (served, mut position) = (visit.served, 0);
         let opened = served.bundle.open_answer(visit.reader, &served.destination, fetched, visit.spool).await;
-        let mut answer = opened.map_err(failed)?;
-        while let Some(report) = answer.next_report().await.map_err(failed)? {
+        let Some(mut answer) = if_readable(opened)? else { return Ok(()) };
+        while let Some(report) = if_readable(answer.next_report().await)?.flatten() {
             if !skip.contains(&position) {
                 self.add(&report.content).await?;
             }
@@ -93,5 +92,17 @@ impl Scan {
         }
         self.search.end_report();
         Ok(())
+    }
+}
+
+/// The reader has opened the pages of an API's result one by one. If each is compressed, they may not open as one file.
+fn if_readable<T>(opened: Result<T, AnswerError>) -> Result<Option<T>, RoundError> {
+    match opened {
+        Ok(content) => Ok(Some(content)),
+        Err(AnswerError::Unreadable(why)) => {
+            tracing::info!(why, "an answer is not searched for rows that its reader has missed");
+            Ok(None)
+        }
+        Err(AnswerError::Host(why)) => Err(RoundError::Reading(why)),
     }
 }

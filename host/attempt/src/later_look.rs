@@ -106,28 +106,30 @@ pub async fn observe_attempt(
     if let Some(receipt) = trigger_receipt::receipt(attempt, recorded, observation) {
         observation.count_answer(receipt);
     }
-    if let Some(refusal) = refusal_by_status_route(session, attempt, recorded, observation) {
-        observation.count_answer(refusal);
+    if let Some(refusal) = failed_import(session, attempt, recorded, observation).filter(|one| one.kept_nothing) {
+        observation.count_answer(by_status_route(attempt, AnswerResult::Refused, refusal.words));
     }
     uncounted
 }
 
-/// The partner's refusal of the whole file, if the status route says that nothing of this attempt's import was kept.
-fn refusal_by_status_route(
+/// What the status route has said of this attempt's import, if that has failed.
+pub fn failed_import(
     session: &Session,
     attempt: &AttemptOnRecord,
     recorded: &Recorded,
     observation: &Receipt,
-) -> Option<Acknowledged> {
-    let refusal = ApiRefusal::seen_in(&observation.look.as_ref()?.found).filter(|refusal| refusal.kept_nothing)?;
+) -> Option<ApiRefusal> {
+    let refusal = ApiRefusal::seen_in(&observation.look.as_ref()?.found)?;
     // Asked by the delivery key, the route may still speak of the original's import while a retry's commit is on its way.
     let is_about_this_attempt = !session.fields().is_empty() || attempt.job.replacement.is_none();
     // After a refused commit the route tells nothing new, and an answer would cast doubt on that outcome.
     let publish = compare::publish_on_record(attempt.publish_intended, &attempt.evidence, &recorded.contract)?;
-    (is_about_this_attempt && !matches!(publish, Publish::Refused(_))).then(|| Acknowledged {
-        reason: refusal.words,
-        ..Acknowledged::of_attempt(attempt, "from the status route".to_owned(), AnswerResult::Refused)
-    })
+    (is_about_this_attempt && !matches!(publish, Publish::Refused(_))).then_some(refusal)
+}
+
+/// The status route's reply, as the partner's answer to this attempt.
+pub fn by_status_route(attempt: &AttemptOnRecord, result: AnswerResult, reason: Option<String>) -> Acknowledged {
+    Acknowledged { reason, ..Acknowledged::of_attempt(attempt, "from the status route".to_owned(), result) }
 }
 
 /// Adds the plugin's report to the host's observation, with every difference between the two.

@@ -58,8 +58,8 @@ pub use acknowledgments::UncountedAcknowledgments;
 pub use context::{AttemptContext, SharedResources};
 pub use deliver::LONGEST_SETTLE;
 pub use later_look::{
-    OtherAttempts, add_plugin_report, facts_after_look, observe_attempt, plugin_reader, recorded_names,
-    remove_temporary, remove_unless_published,
+    OtherAttempts, add_plugin_report, by_status_route, facts_after_look, failed_import, observe_attempt, plugin_reader,
+    recorded_names, remove_temporary, remove_unless_published,
 };
 pub use quoted_words::{NoLookup, QuoteLookup, RecordLookup};
 pub use record::{

@@ -247,7 +247,7 @@ pub(crate) fn remark_on_unmatched(standing: &Standing) -> Option<String> {
     if standing.unreported_rows > 0 {
         let rows = counted(standing.unreported_rows, "row");
         return Some(format!(
-            "The answer {answer} mentions {rows} about which the reader reported nothing, so it may have missed a refusal."
+            "The partner mentions {rows} about which the reader reported nothing, so it may have missed a refusal. See the answer {answer}."
         ));
     }
     let what = if standing.possible_returns > 0 { "A possible return" } else { "A result that may be about this file" };

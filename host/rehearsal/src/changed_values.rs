@@ -53,6 +53,17 @@ pub(super) fn marker(value: &Value, index: usize, rows: usize) -> Option<Change>
     Some(Change { trace: lower_case(trace), value: Value::Text(characters.iter().collect()) })
 }
 
+/// An amount whose digits a total is unlikely to repeat. A decimal keeps its fraction.
+pub(super) fn large_amount(value: &Value) -> Option<Change> {
+    const AMOUNT: i64 = 73_946;
+    let value = match value {
+        Value::Integer(_) => Value::Integer(AMOUNT),
+        Value::Text(text) => Value::Text(format!("{AMOUNT}{}", text.trim_start_matches(|one| one != '.'))),
+        _ => return None,
+    };
+    Some(Change { value, trace: AMOUNT.to_string() })
+}
+
 /// The smallest changes to the value's end and to its start, because a builder may cut off either. Neither gives a value
 /// that `is_taken`, which a builder could merge with another row's.
 pub(super) fn neighbours(value: &Value, is_taken: impl Fn(&Value) -> bool) -> Vec<Change> {

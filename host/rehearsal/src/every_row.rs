@@ -5,7 +5,7 @@
 use waybill_source::{FileRows, Rows as _, Value};
 
 use super::build::{has_own_code, is_divided};
-use super::case::Case;
+use super::labels;
 use super::report::Check;
 use super::row_probe::{RowProbe, Table, Trial, mark};
 use super::runner::CaseRunner;
@@ -13,8 +13,7 @@ use super::{RehearsalError, rows};
 
 const NAME: &str = "every row";
 pub(super) const MANY_ROWS: usize = 5000;
-pub(super) const IF_MERGED: &str =
-    "If it merges rows or leaves some out on purpose, set merges_rows = true under [builder]";
+pub(super) const IF_MERGED: &str = "To leave rows out, filter them in the query. If the builder combines several rows into one, set merges_rows = true under [builder]";
 /// So many of the sample's rows can get builds of their own.
 const MOST_SAMPLE_ROWS: usize = 30;
 /// Among many rows, these are tried first, by their index from 0. They stand around the end of a batch of the test's rows, and
@@ -33,11 +32,6 @@ pub(super) async fn check(runner: &CaseRunner) -> Result<Vec<Check>, RehearsalEr
         checks.extend(Query::new(runner, name, rows, key, is_alone).check().await?);
     }
     Ok(checks)
-}
-
-/// A finding about a row that a host would record wrongly. It fails only the projects that have asked for that.
-pub(super) fn fault(case: &Case, name: &'static str, says: String) -> Check {
-    if case.requires_every_row { Check::bad(name, says) } else { Check::warning(says) }
 }
 
 struct Query<'a> {
@@ -76,21 +70,20 @@ impl<'a> Query<'a> {
                 if is_data { "" } else { " If the query is a lookup table, keep only the sample rows in use." };
             return Ok(Some(self.lacks("the file", &self.in_words(&missing), lookup)));
         }
-        if is_data && let Some(check) = self.with_nulls(&sample).await? {
+        // The check of the labels has already reported a sample row without one.
+        let checks_labels = labels::first_unlabeled(self.runner, &sample.files, self.name).await?.is_none();
+        if is_data && let Some(check) = self.with_nulls(&sample, checks_labels).await? {
             return Ok(Some(check));
         }
         // More rows would only make more parts or pieces.
-        if self.is_alone
-            && !is_divided(self.runner)
-            && let Some(check) = self.with_many_rows(&sample).await?
-        {
-            return Ok(Some(check));
+        if self.is_alone && !is_divided(self.runner) {
+            return self.with_many_rows(&sample).await.map(Some);
         }
-        Ok(Some(Check::good(NAME, format!("no row of {} was found to be missing", self.name))))
+        Ok(Some(self.has_all("its sample")))
     }
 
     /// Each row of the sample gets a null in another column, so that one build tries several.
-    async fn with_nulls(&mut self, sample: &Trial) -> Result<Option<Check>, RehearsalError> {
+    async fn with_nulls(&mut self, sample: &Trial, checks_labels: bool) -> Result<Option<Check>, RehearsalError> {
         let is_key = |column: &usize| self.key.is_some() && self.key_columns.contains(column);
         let columns: Vec<_> = (0..self.rows.columns().len()).filter(|column| !is_key(column)).collect();
         let mut groups: Vec<_> = columns.chunks(self.rows.count()).rev().collect();
@@ -106,21 +99,30 @@ impl<'a> Query<'a> {
             };
             let tried = uncounted(&counts).take_while(|row| *row < group.len());
             let missing = self.probe.missing(&trial, tried, false).await?;
-            let column = missing.first().and_then(|row| self.rows.columns().get(*group.get(*row)?));
-            if let Some(column) = column {
-                return Ok(Some(self.lacks("the file", &format!("a row whose {:?} is null", column.name), "")));
+            let in_words = |row: usize| {
+                let column = self.rows.columns().get(*group.get(row)?)?;
+                Some(format!("a row whose {:?} is null", column.name))
+            };
+            if let Some(row) = missing.first().and_then(|row| in_words(*row)) {
+                return Ok(Some(self.lacks("the file", &row, "")));
+            }
+            let unlabeled = labels::first_unlabeled(self.runner, &trial.files, self.name).await?;
+            if let Some(row) = unlabeled.filter(|_| checks_labels).and_then(in_words) {
+                return Ok(Some(labels::unlabeled(self.runner, self.name, &row)));
             }
         }
         Ok(None)
     }
 
-    async fn with_many_rows(&mut self, sample: &Trial) -> Result<Option<Check>, RehearsalError> {
+    async fn with_many_rows(&mut self, sample: &Trial) -> Result<Check, RehearsalError> {
         let mut table: Table = self.rows.values().iter().cycle().take(MANY_ROWS).cloned().collect();
         // A builder may rely on the keys being different.
         if let Some(column) = self.key_columns.last().filter(|column| !self.probe.marks(**column)) {
             mark(&mut table, *column);
         }
-        let Some((trial, counts)) = self.probe.build_and_count(table, sample).await? else { return Ok(None) };
+        let Some((trial, counts)) = self.probe.build_and_count(table, sample).await? else {
+            return Ok(self.has_all(&format!("its sample; the builder refused {MANY_ROWS} rows with made-up keys")));
+        };
         let mut tried: Vec<_> = uncounted(&counts).collect();
         tried.sort_by_key(|row| !AROUND_ENDS.contains(row));
         tried.truncate(AROUND_ENDS.len());
@@ -130,16 +132,21 @@ impl<'a> Query<'a> {
         if !missing.is_empty() {
             let rows: Vec<_> = missing.iter().map(|row| format!("row {}", row + 1)).collect();
             let advice = " Check where the builder's blocks end, and that it does not collect rows in a map or set.";
-            return Ok(Some(self.lacks(&file, &rows.join(", "), advice)));
+            return Ok(self.lacks(&file, &rows.join(", "), advice));
         }
         let mut tenths = counts.chunks(MANY_ROWS / 10).map(|tenth| tenth.iter().sum::<usize>());
         let (first, last) = (tenths.next().unwrap_or_default(), tenths.next_back().unwrap_or_default());
-        Ok((last >= MANY_ROWS / 10 && first >= 2 * last).then(|| {
-            Check::warning(format!(
-                "{file} has the first rows of {} more than once. Check that the builder clears its buffer after each write",
+        if last >= MANY_ROWS / 10 && first >= 2 * last {
+            return Ok(Check::warning(format!(
+                "{file} has the first rows of {:?} more than once. Check that the builder clears its buffer after each write",
                 self.name
-            ))
-        }))
+            )));
+        }
+        Ok(self.has_all(&format!("its sample or from {MANY_ROWS} rows")))
+    }
+
+    fn has_all(&self, tried: &str) -> Check {
+        Check::good(NAME, format!("no row of the query {:?} was missing from {tried}", self.name))
     }
 
     fn in_words(&self, rows: &[usize]) -> String {
@@ -149,11 +156,11 @@ impl<'a> Query<'a> {
 
     fn lacks(&self, file: &str, rows: &str, advice: &str) -> Check {
         let says = format!(
-            "{file} lacks rows of the query {}, which a host would record as delivered: {rows}. Changing their keys and \
-             texts has no effect on it.{advice} The builder must write each row, or fail. {IF_MERGED}",
+            "{file} lacks rows of the query {:?}, which a host would record as delivered: {rows}.{advice} The builder \
+             must write each row, or fail. {IF_MERGED}",
             self.name
         );
-        fault(&self.runner.case, NAME, says)
+        Check::about_a_row(NAME, says, self.runner.case.requires_every_row)
     }
 }
 

@@ -8,7 +8,7 @@ use super::build::{Content, contents, has_own_code};
 use super::report::Check;
 use super::rows::{row_in_words, text_of};
 use super::runner::CaseRunner;
-use super::{RehearsalError, every_row, failed, golden, rows};
+use super::{RehearsalError, failed, golden, rows};
 
 /// So many labeled rows of a query are looked for in the file.
 const SEARCHED_ROWS: usize = 50;
@@ -42,10 +42,8 @@ pub(super) async fn check(runner: &CaseRunner, bless: bool) -> Result<Vec<Check>
         return Ok(checks);
     }
     let Ok(files) = contents(runner, case.rows.clone(), runner.meter()).await? else { return Ok(checks) };
-    let mut labeled = BTreeMap::<String, BTreeSet<usize>>::new();
     for file in &files {
         for (query, labels) in read(runner, file).await? {
-            labeled.entry(query.clone()).or_default().extend(labels.iter().filter_map(|(row, _)| *row));
             let (rows, key) = (case.rows.get(&query), rows::row_key(&runner.directory, &query)?);
             let name = |row: Option<usize>| row_in_words(row, rows, key.as_deref());
             lines.push(format!(
@@ -68,8 +66,11 @@ pub(super) async fn check(runner: &CaseRunner, bless: bool) -> Result<Vec<Check>
         }
     }
     checks.truncate(1);
-    for (query, labeled) in &labeled {
-        checks.extend(unlabeled(runner, query, labeled)?);
+    for (query, rows) in &case.rows {
+        if let Some(row) = first_unlabeled(runner, &files, query).await? {
+            let row = row_in_words(Some(row), Some(rows), rows::row_key(&runner.directory, query)?.as_deref());
+            checks.push(unlabeled(runner, query, &row));
+        }
     }
     let path = case.requests.with_extension("labels");
     if path.exists() || (bless && !lines.is_empty()) {
@@ -84,14 +85,24 @@ pub(super) async fn check(runner: &CaseRunner, bless: bool) -> Result<Vec<Check>
 }
 
 /// Where only some rows have labels, the builder has probably left the others out, or has given their labels to other rows.
-fn unlabeled(runner: &CaseRunner, query: &str, labeled: &BTreeSet<usize>) -> Result<Option<Check>, RehearsalError> {
-    let Some(rows) = runner.case.rows.get(query).filter(|_| !labeled.is_empty()) else { return Ok(None) };
-    let Some(first) = (0..rows.count()).find(|row| !labeled.contains(row)) else { return Ok(None) };
-    let row = row_in_words(Some(first), Some(rows), rows::row_key(&runner.directory, query)?.as_deref());
+pub(super) async fn first_unlabeled(
+    runner: &CaseRunner,
+    files: &[Content],
+    query: &str,
+) -> Result<Option<usize>, RehearsalError> {
+    let mut labeled = BTreeSet::new();
+    for file in files {
+        labeled.extend(read(runner, file).await?.remove(query).into_iter().flatten().filter_map(|(row, _)| row));
+    }
+    let rows = runner.case.rows.get(query).filter(|_| !labeled.is_empty()).map_or(0, FileRows::count);
+    Ok((0..rows).find(|row| !labeled.contains(row)))
+}
+
+pub(super) fn unlabeled(runner: &CaseRunner, query: &str, row: &str) -> Check {
     let says = format!(
-        "{row} of the query {query} has no label, although other rows have one, so a host would not retry the rows that the partner refuses. Give each row a label, and count the rows from 0 over all batches"
+        "{row} has no label, although other rows of the query {query:?} have one, so a host would not retry the rows that the partner refuses. Give each row a label. A plugin must number the rows from 0, and not start again in each batch"
     );
-    Ok(Some(every_row::fault(&runner.case, "labels", says)))
+    Check::about_a_row("labels", says, runner.case.requires_every_row)
 }
 
 /// The labels of a file by query, in the order of the rows.

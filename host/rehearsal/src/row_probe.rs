@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 
 use aho_corasick::AhoCorasick;
-use waybill_rules::job::facts::Sha256;
 use waybill_source::{FileRows, Rows as _, Value};
 
-use super::build::contents;
-use super::changed_values::{Change, marker, neighbours};
+use super::build::{Content, contents};
+use super::changed_values::{Change, large_amount, marker, neighbours};
+use super::rows::text_of;
 use super::runner::CaseRunner;
 use super::{RehearsalError, failed, golden};
 
@@ -24,10 +24,17 @@ pub(super) type Table = Vec<Vec<Value>>;
 /// Some rows, and the files that the builder has made of them.
 pub(super) struct Trial {
     table: Table,
-    files: Vec<(Option<String>, Sha256)>,
+    pub files: Vec<Content>,
     /// The names and contents of the files, in lower case.
     content: String,
     is_text: bool,
+}
+
+impl Trial {
+    fn has_same_files(&self, other: &Self) -> bool {
+        let identity = |one: &Content| (one.name.clone(), one.file.sha256());
+        self.files.iter().map(identity).eq(other.files.iter().map(identity))
+    }
 }
 
 /// What one change to one value has done to the files.
@@ -43,8 +50,11 @@ pub(super) struct RowProbe<'a> {
     runner: &'a CaseRunner,
     query: &'a str,
     rows: &'a FileRows,
-    /// The key's columns, and then those with text. Other values are too likely to go into a total.
+    /// The key's columns and those with text. Those whose values differ from row to row come first, because a change to
+    /// another one can move a row out of a group in which it was lost.
     columns: Vec<usize>,
+    /// The other columns with numbers. They are likely to go into a total, so they are tried last.
+    amounts: Vec<usize>,
     /// A column whose values the file repeats.
     repeated: Option<usize>,
     /// The columns by which some row was found in the file.
@@ -53,9 +63,14 @@ pub(super) struct RowProbe<'a> {
 
 impl<'a> RowProbe<'a> {
     pub fn new(runner: &'a CaseRunner, query: &'a str, rows: &'a FileRows, key: &[usize]) -> Self {
-        let texts = rows.columns().iter().enumerate().filter(|(at, one)| one.of == "text" && !key.contains(at));
-        let columns = key.iter().copied().chain(texts.map(|(at, _)| at)).collect();
-        Self { runner, query, rows, columns, repeated: None, telling: BTreeSet::new() }
+        let of_kind = |kinds: &[&str]| -> Vec<usize> {
+            let all = rows.columns().iter().enumerate();
+            all.filter(|(at, one)| kinds.contains(&one.of.as_str()) && !key.contains(at)).map(|(at, _)| at).collect()
+        };
+        let mut columns: Vec<_> = key.iter().rev().copied().chain(of_kind(&["text"])).collect();
+        columns.sort_by_key(|column| !is_distinct(rows.values(), *column));
+        let amounts = of_kind(&["integer", "decimal"]);
+        Self { runner, query, rows, columns, amounts, repeated: None, telling: BTreeSet::new() }
     }
 
     /// Returns `None` if the builder fails, which proves nothing about any row.
@@ -71,7 +86,7 @@ impl<'a> RowProbe<'a> {
             // Many binary formats store text as it is, and UTF-16 only adds zeros to it.
             let text = text.unwrap_or_else(|| String::from_utf8_lossy(&bytes).replace('\0', ""));
             trial.content.extend([one.name.as_deref().unwrap_or_default(), "\n", &text]);
-            trial.files.push((one.name, one.file.sha256()));
+            trial.files.push(one);
         }
         trial.content.make_ascii_lowercase();
         Ok(Some(trial))
@@ -79,7 +94,8 @@ impl<'a> RowProbe<'a> {
 
     /// Looks for a column whose values the file repeats. Returns how often each sample row is in the file by that column.
     pub async fn find_repeated_column(&mut self, sample: &Trial) -> Result<Vec<usize>, RehearsalError> {
-        for column in self.columns.clone().into_iter().take(MARKED_COLUMNS) {
+        for column in self.columns.clone().into_iter().take(MARKED_COLUMNS).filter(|at| is_distinct(&sample.table, *at))
+        {
             let built = self.build_marked(sample.table.clone(), Some(column), sample).await?;
             if let Some((_, counts)) = built.filter(|(_, counts)| counts.iter().any(|count| *count > 0)) {
                 self.repeated = Some(column);
@@ -161,19 +177,29 @@ impl<'a> RowProbe<'a> {
         trial: &Trial,
         row: usize,
     ) -> Result<Option<Vec<(usize, Effect)>>, RehearsalError> {
-        let mut effects: Vec<(usize, Effect)> = Vec::new();
-        for column in self.columns.clone() {
-            for change in changes(trial, row, column) {
-                let Some((changed, effect)) = self.try_change(trial, row, column, change).await? else { continue };
-                if effect != Effect::ShowsRow {
-                    effects.push((column, effect));
-                } else if !self.was_brought_back(&changed, row, effects.first().filter(|one| one.0 != column)).await? {
-                    self.telling.insert(column);
-                    return Ok(None);
+        let (mut effects, mut showing) = (Vec::new(), Vec::new());
+        for column in [self.columns.as_slice(), &self.amounts].concat() {
+            for change in self.changes(trial, row, column) {
+                match self.try_change(trial, row, column, change).await? {
+                    Some((changed, Effect::ShowsRow)) => {
+                        showing.push((column, changed));
+                        break;
+                    }
+                    other => effects.extend(other.map(|(_, effect)| (column, effect))),
                 }
             }
+            // A value that rows share may be the reason why this one is left out, so a second column must agree.
+            if showing.len() > 1 || showing.iter().any(|(column, _)| is_distinct(self.rows.values(), *column)) {
+                break;
+            }
         }
-        Ok(Some(effects))
+        let is_shown = match showing.as_slice() {
+            [] => false,
+            [(column, changed)] => !self.was_brought_back(changed, row, *column, &effects).await?,
+            _ => true,
+        };
+        self.telling.extend(showing.iter().filter(|_| is_shown).map(|(column, _)| column));
+        Ok((!is_shown).then_some(effects))
     }
 
     /// A builder may skip a row because of a value, such as a status. Changing that value brings the row into the file, and
@@ -182,14 +208,27 @@ impl<'a> RowProbe<'a> {
         &self,
         changed: &Trial,
         row: usize,
-        earlier: Option<&(usize, Effect)>,
+        changed_column: usize,
+        earlier: &[(usize, Effect)],
     ) -> Result<bool, RehearsalError> {
-        let Some(&(column, effect)) = earlier else { return Ok(false) };
-        let is_reliable = effect == Effect::Nothing || self.repeated == Some(column);
-        let Some(change) = changes(changed, row, column).into_iter().next().filter(|_| is_reliable) else {
-            return Ok(false);
-        };
-        Ok(self.try_change(changed, row, column, change).await?.is_some_and(|(_, effect)| effect == Effect::ShowsRow))
+        let reliable = earlier.iter().filter(|(column, effect)| *effect == Effect::Nothing || self.marks(*column));
+        let columns: BTreeSet<_> = reliable.map(|(column, _)| *column).filter(|at| *at != changed_column).collect();
+        for column in columns.into_iter().take(MARKED_COLUMNS) {
+            if let Some(change) = self.changes(changed, row, column).into_iter().next()
+                && let Some((_, Effect::ShowsRow)) = self.try_change(changed, row, column, change).await?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn changes(&self, trial: &Trial, row: usize, column: usize) -> Vec<Change> {
+        let Some(value) = trial.table.get(row).and_then(|values| values.get(column)) else { return Vec::new() };
+        if self.amounts.contains(&column) {
+            return Vec::from_iter(large_amount(value));
+        }
+        neighbours(value, |new| trial.table.iter().any(|values| values.get(column) == Some(new)))
     }
 
     async fn try_change(
@@ -199,14 +238,15 @@ impl<'a> RowProbe<'a> {
         column: usize,
         change: Change,
     ) -> Result<Option<(Trial, Effect)>, RehearsalError> {
-        let needs_trace = !self.runner.case.repeatable || (trial.is_text && change.may_be_summed());
+        let needs_trace =
+            !self.runner.case.repeatable || self.amounts.contains(&column) || (trial.is_text && change.may_be_summed());
         let mut table = trial.table.clone();
         if let Some(value) = table.get_mut(row).and_then(|values| values.get_mut(column)) {
             *value = change.value;
         }
         let Some(changed) = self.build(table).await? else { return Ok(None) };
         let traces = |one: &Trial| one.content.matches(&change.trace).count();
-        let effect = if changed.files == trial.files {
+        let effect = if changed.has_same_files(trial) {
             Effect::Nothing
         } else if needs_trace && traces(&changed) <= traces(trial) {
             Effect::Indirect
@@ -229,8 +269,7 @@ pub(super) fn mark(table: &mut Table, column: usize) -> Vec<(usize, String)> {
     marked.collect()
 }
 
-fn changes(trial: &Trial, row: usize, column: usize) -> Vec<Change> {
-    let is_taken = |new: &Value| trial.table.iter().any(|values| values.get(column) == Some(new));
-    let value = trial.table.get(row).and_then(|values| values.get(column));
-    value.map(|value| neighbours(value, is_taken)).unwrap_or_default()
+fn is_distinct(table: &[Vec<Value>], column: usize) -> bool {
+    let values: BTreeSet<_> = table.iter().filter_map(|values| values.get(column)).map(text_of).collect();
+    values.len() == table.len()
 }

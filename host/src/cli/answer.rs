@@ -337,21 +337,42 @@ fn in_words(shown: &ShownAnswer, tenant: Option<&str>) -> String {
         let tenant = tenant.map(|tenant| format!(" --tenant '{tenant}'")).unwrap_or_default();
         let (id, rest) = (answer.answer, format!("{tenant} --reason WHY --as YOU"));
         lines.push(if answer.state == AnswerState::Unreadable {
-            let destination = answer.destination;
-            format!(
-                "\nNext: Download the answer and read it.\n  waybill answer download {id} --output .{tenant} \
-                 --as YOU\nThen record what it says, or upload a corrected copy.\n  waybill answer add --job JOB \
-                 --result RESULT --for {id}{rest}\n  waybill answer add --job JOB --refused KEY --for \
-                 {id}{rest}\n  waybill answer add {destination} --file FILE --for {id}{rest}\n\
-                 If a setting or a key kept it from being read, fix that, and fetch it again.\n  waybill answer \
-                 fetch {destination}{tenant} --as YOU"
-            )
+            steps_without_reading(answer, &tenant, &rest)
         } else {
             format!("\nNext: {}", steps_after_reading(answer, parts, &rest).join("\n"))
         });
-        lines.push(format!("If no further action is needed:\n  waybill answer dismiss {id}{rest}"));
+        if !answer.is_failed_import() {
+            lines.push(format!("If no further action is needed:\n  waybill answer dismiss {id}{rest}"));
+        }
     }
     lines.join("\n")
+}
+
+/// How to say what an unreadable or missing answer means. `rest` ends each command that decides something.
+fn steps_without_reading(answer: &FetchedAnswer, tenant: &str, rest: &str) -> String {
+    let (id, destination) = (answer.answer, answer.destination);
+    let record = |said: &str| format!("waybill answer add --job JOB {said} --for {id}{rest}");
+    if answer.is_failed_import() {
+        return format!(
+            "\nNext: Ask the partner which rows they kept.\nIf they kept none:\n  {}\nIf they kept some, name each row \
+             that they lack:\n  {}\nIf they kept all:\n  {}",
+            record("--result refused"),
+            record("--result partly-accepted --refused KEY"),
+            record("--result accepted")
+        );
+    }
+    let first = if answer.is_kept {
+        format!("Download the answer and read it.\n  waybill answer download {id} --output .{tenant} --as YOU")
+    } else {
+        "Ask the partner for their answer.".to_owned()
+    };
+    format!(
+        "\nNext: {first}\nThen record what it says, or upload a corrected copy.\n  {}\n  {}\n  waybill answer add \
+         {destination} --file FILE --for {id}{rest}\nIf a setting or a key kept it from being read, fix that, and \
+         fetch it again.\n  waybill answer fetch {destination}{tenant} --as YOU",
+        record("--result RESULT"),
+        record("--refused KEY")
+    )
 }
 
 /// One step for each reason why an answer that was read needs a person. `rest` ends each command.

@@ -17,11 +17,12 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_attempt::{
-    OtherAttempts, QuoteLookup, RecordError, UncountedAcknowledgments, add_plugin_report, facts_after_look,
-    observe_attempt, plugin_reader, recorded_names,
+    OtherAttempts, QuoteLookup, RecordError, UncountedAcknowledgments, add_plugin_report, by_status_route,
+    facts_after_look, failed_import, observe_attempt, plugin_reader, recorded_names,
 };
 use waybill_plugin::{Bundle, Destination, Registry, ServedDestination};
 use waybill_remote::{LoginLimiter, Names, ServerVisibility, Session, SessionCache, SessionLimits};
+use waybill_rules::answers::AnswerResult;
 use waybill_rules::api::{ReplyFields, UncommittedUpload};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Acknowledged, Evidence, PublishForm, Receipt};
@@ -197,6 +198,7 @@ impl Inspector {
                     tracing::error!(%destination, why, "the destination needs attention; its jobs and checks wait");
                     store::mark_attention(pool, destination, &why).await?;
                 }
+                note_half_an_import(pool, &session, &attempt, &recorded, &mut observation).await?;
                 (Some(session), observation)
             }
             Err(why) => (None, nothing_known(&names, &why)),
@@ -390,4 +392,22 @@ impl Inspection {
     pub fn host_observation(&self) -> Option<serde_json::Value> {
         serde_json::to_value(Receipt { reported: None, call: None, ..self.observation.clone() }).ok()
     }
+}
+
+/// An import that has failed halfway shows that the file has arrived, and a person must say which of its rows were kept. That
+/// question is recorded first, so that the job never looks like an ordinary delivery.
+async fn note_half_an_import(
+    pool: &Pool,
+    session: &Session,
+    attempt: &AttemptOnRecord,
+    recorded: &Recorded,
+    observation: &mut Receipt,
+) -> Result<(), StoreError> {
+    let may_have_arrived = attempt.fenced && matches!(attempt.status, Status::OutcomeUnknown | Status::Completed);
+    let failure = failed_import(session, attempt, recorded, observation);
+    let Some(failure) = failure.filter(|one| may_have_arrived && !one.kept_nothing) else { return Ok(()) };
+    let why = waybill_rules::stored_text::failed_import(failure.words.as_deref().unwrap_or("no reason is given"));
+    store::answers::api_results::add_failed_import(pool, attempt.job.id, &why).await?;
+    observation.count_answer(by_status_route(attempt, AnswerResult::Received, None));
+    Ok(())
 }

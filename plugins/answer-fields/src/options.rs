@@ -86,6 +86,15 @@ impl Options {
         options.check().map(|()| options)
     }
 
+    /// Reads the settings of a format whose lists have paths. Each setting can name several, separated by commas.
+    pub fn read_with_paths(settings: &Settings) -> Result<Self, Failure> {
+        let mut options = Self::read(settings)?;
+        let lists = options.lists.iter();
+        let lists = lists.flat_map(|list| items(&list.place).map(|place| List { place: place.to_owned(), ..*list }));
+        options.lists = lists.collect();
+        options.check().map(|()| options)
+    }
+
     pub(crate) fn has(&self, setting: &str) -> bool {
         self.lists.iter().any(|list| list.setting == setting)
             || self.record_fields.iter().chain(&self.file_fields).any(|field| field.setting == setting)

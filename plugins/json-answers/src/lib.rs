@@ -22,11 +22,11 @@ impl AnswerReader for JsonAnswers {
     }
 
     fn meanings(settings: &Settings) -> Result<Vec<Meaning>, Failure> {
-        Tree::<JsonParser>::meanings(&Options::read(settings)?)
+        Tree::<JsonParser>::meanings(&Options::read_with_paths(settings)?)
     }
 
     fn read(answer: &mut Answer, settings: &Settings, findings: &mut Findings) -> Result<FileKind, Failure> {
-        let options = Options::read(settings)?;
+        let options = Options::read_with_paths(settings)?;
         findings.set_notation(Notation::Json)?;
         answer_fields::read(&Tree::<JsonParser>::new(answer, &options), &options, findings)
     }

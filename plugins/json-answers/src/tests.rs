@@ -23,6 +23,14 @@ fn fails(file: &str, settings: &str, cause: &str) {
 const ERRORS: &str = "refused_records: errors; row_fields: id";
 
 #[test]
+fn a_setting_can_name_several_lists() {
+    let settings = "refused_records: errors, duplicates; row_fields: id";
+    let found = read(r#"{"errors":[{"id":1}],"duplicates":[{"id":2}]}"#, settings);
+    assert_eq!(found, "row 1: errors refused | row 2: duplicates refused");
+    fails(r#"{"errors":[{"id":1}]}"#, settings, "has no \"duplicates\"");
+}
+
+#[test]
 fn the_sample_is_read_only_when_it_is_whole() {
     assert_eq!(
         read(format!("\u{feff}{SAMPLE}"), SETTINGS),

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 use waybill_store::Pool;
-use waybill_store::answers::decisions::{self, Tie, TieOutcome};
+use waybill_store::answers::decisions::{self, DismissOutcome, Tie, TieOutcome};
 
 use super::read::find;
 use crate::action::{Action, JobRef};
@@ -71,13 +71,21 @@ pub async fn dismiss(
 ) -> Result<(Uuid, u64), OperationError> {
     let answer = find(pool, tenant, typed).await?.answer;
     let earlier = if and_earlier { decisions::dismiss_earlier(pool, tenant, answer, by, reason).await? } else { 0 };
-    let Some(is_dismissed) = decisions::dismiss(pool, tenant, answer, by, reason).await? else {
-        let text = format!(
-            "This is the result of an import, which may have failed, so nothing was dismissed. Ask the partner, and record what they say with `waybill answer add --job JOB --result RESULT --for {answer}`."
-        );
-        return Err(OperationError::conflict("ResultUnknown", Message::new(text)));
+    let (code, text) = match decisions::dismiss(pool, tenant, answer, by, reason).await? {
+        DismissOutcome::Dismissed => return Ok((answer, earlier + 1)),
+        DismissOutcome::NothingToDismiss | DismissOutcome::NoSuchAnswer => return Ok((answer, earlier)),
+        DismissOutcome::ResultUnknown => (
+            "ResultUnknown",
+            format!(
+                "This is the result of an import, which may have failed, so nothing was dismissed. Ask the partner, and record what they say with `waybill answer add --job JOB --result RESULT --for {answer}`."
+            ),
+        ),
+        DismissOutcome::RowsUndecided => (
+            "RowsUndecided",
+            "This answer mentions rows that the partner may have refused, so nothing was dismissed. First record each refusal with `waybill answer add --job JOB --refused KEY`, and that they accept the rest with `waybill answer add --job JOB --result accepted`.".to_owned(),
+        ),
     };
-    Ok((answer, earlier + u64::from(is_dismissed)))
+    Err(OperationError::conflict(code, Message::new(text)))
 }
 
 pub async fn fetch_now(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<(), OperationError> {

@@ -17,6 +17,9 @@ pub fn state_in_words(answer: &FetchedAnswer) -> String {
         (AnswerState::Reading, ..) => "The answer is being read.".to_owned(),
         (AnswerState::OtherKind, ..) if answer.bytes.is_none() => "The answer was not fetched.".to_owned(),
         (AnswerState::OtherKind, ..) => "This file is not an answer, but another kind of message.".to_owned(),
+        (AnswerState::Unreadable, ..) if answer.is_failed_import() => {
+            sentence(answer.problem.as_deref().unwrap_or_default())
+        }
         (AnswerState::Unreadable, ..) => {
             format!(
                 "The answer cannot be read. {}",

@@ -40,12 +40,25 @@ pub(crate) fn awaits_approval(job: &Job, conditions: &Conditions) -> bool {
             || (conditions.file_to_approve().is_some() && !is_member))
 }
 
+/// The one thing to do while it is not known which rows an API has imported.
+pub(super) fn step_for_unknown_result(conditions: &Conditions) -> Option<Step> {
+    conditions.unknown_result.as_ref().map(|_| {
+        Step::elsewhere(
+            "Ask the partner which rows they have imported, and record their answer. Do not resend anything before \
+             that. `waybill answer show` has the commands.",
+        )
+    })
+}
+
 /// The steps of the job's state, with those that its conditions add or take away.
 pub(super) fn steps(job: &Job, conditions: &Conditions, mut steps: Vec<Step>) -> Vec<Step> {
     if conditions.bars_replacement().is_some() {
         steps.retain(|step| !matches!(step.action, Some(Action::Replace { .. })));
     }
     kept_file::adjust_steps(job, conditions, &mut steps);
+    if let Some(step) = step_for_unknown_result(conditions) {
+        steps = vec![step];
+    }
     if file_set::has_lost_its_file(job, conditions) {
         steps = vec![Step::elsewhere(file_set::CANNOT_BE_COMPLETED)];
     }

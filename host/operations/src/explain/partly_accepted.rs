@@ -31,7 +31,7 @@ pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
     match &partner.standing {
         Some(standing) if standing.has_doubtful_labels => Some(Step::elsewhere(
             "Find the rows that the partner means in the file that was sent, correct them, and resend them by their \
-             keys. Then give this job up.",
+             keys. Give this job up only if it then still needs attention.",
         )),
         Some(standing) if standing.has_rows_to_release => Some(Step::new(
             Action::ReleaseRefusedRows { job: job.into(), destination: job.destination },

@@ -52,10 +52,10 @@ fn not_released(done: &RefusedRows) -> Vec<String> {
             Some("An answer was read differently after the reader changed. Review and dismiss that answer first.")
         }
         ReleaseOutcome::NumberedDifferently => Some(
-            "The setting row_numbers has changed since this file was built, so the partner's numbers may point to the wrong rows. Find the refused rows in the file, resend them by their keys, and give this job up.",
+            "The setting row_numbers has changed since this file was built, so the partner's numbers may point to the wrong rows. Find the refused rows in the file, and resend them by their keys. Give this job up only if it then still needs attention.",
         ),
         ReleaseOutcome::PartlyLabeled => Some(
-            "Only some rows of this file have labels, so the labels that the partner quotes may point to the wrong rows. Find the refused rows in the file, resend them by their keys, and give this job up. Fix the builder, so that it labels every row.",
+            "Only some rows of this file have labels, so the labels that the partner quotes may point to the wrong rows. Find the refused rows in the file, and resend them by their keys. Give this job up only if it then still needs attention. Fix the builder, so that it labels every row.",
         ),
         ReleaseOutcome::NotCompleted => Some("A file with refused rows is not recorded as delivered."),
         ReleaseOutcome::BeforeLoss => Some(AFTER_A_LOSS),

@@ -1,13 +1,15 @@
 //! Finds the words of an answer that may name a row although the reader has reported nothing about them.
 //!
 //! A word such as `INV-2027-0004` is unlikely to equal a key by chance, so it counts wherever it stands. A short number may
-//! as well be a count, an amount or a line number. It counts only in the place where the reported keys stand.
+//! as well be a count, an amount or a line number. It counts only in the place where the reported keys stand. The record of
+//! a reported row may repeat that row's columns, so another key in it, such as that of a parent row, does not count.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use super::MOST_WORD_BYTES;
 use super::identifiers::{SHORTEST_NUMBER, is_distinctive};
+use super::open_records::OpenRecords;
 
 /// An answer of which the reader has reported more words is not searched. This bounds the memory, as the next limit does.
 const MOST_REPORTED_WORDS: usize = 100_000;
@@ -21,6 +23,7 @@ const MOST_PLACES_OF_A_WORD: usize = 8;
 const MOST_PLACES_OF_KEYS: usize = 4096;
 /// The place of a word depends on so much of the text before it.
 const CONTEXT_BYTES: usize = 256;
+const NAME_BYTES: usize = 64;
 
 /// The result code of a row that an answer mentions without a finding. It is stored, and SQL has it too.
 pub const MENTIONED: &str = "mentioned without a result";
@@ -28,7 +31,8 @@ pub const MENTIONED: &str = "mentioned without a result";
 /// The words that a reader has accounted for, in findings of any kind.
 #[derive(Default)]
 pub struct ReportedWords {
-    all: HashSet<u64>,
+    /// Each is true if it names a row.
+    all: HashMap<u64, bool>,
     /// The first keys or labels that are not distinctive.
     short_keys: Vec<String>,
     has_short_numbers: bool,
@@ -46,8 +50,8 @@ impl ReportedWords {
             self.has_short_numbers |= is_number(word);
             self.has_short_words |= !is_number(word);
         }
-        for word in key {
-            self.add_text(word);
+        if !self.is_full() {
+            self.all.extend(key.iter().map(|word| (hash(word.trim()), true)));
         }
     }
 
@@ -55,13 +59,11 @@ impl ReportedWords {
     /// line number, does not account for the row with that key.
     pub fn add_remark(&mut self, text: &str) {
         if !self.is_full() {
-            visit_words(text, |_, word| self.all.extend(stands_out(word).then(|| hash(word))));
-        }
-    }
-
-    fn add_text(&mut self, text: &str) {
-        if !self.is_full() {
-            self.all.insert(hash(text.trim()));
+            visit_words(text, |_, word| {
+                if stands_out(word) {
+                    self.all.entry(hash(word)).or_default();
+                }
+            });
         }
     }
 
@@ -92,8 +94,7 @@ pub struct MentionSearch {
     /// For each place, which of the reported short keys stand there.
     places_of_keys: HashMap<Place, u64>,
     unreported: HashMap<String, Vec<Place>>,
-    /// How many JSON objects or XML elements are open.
-    depth: i32,
+    records: OpenRecords,
     /// The end of the previous block, which may be half a line.
     rest: Vec<u8>,
     searched_bytes: usize,
@@ -105,7 +106,7 @@ impl MentionSearch {
             reported,
             places_of_keys: HashMap::new(),
             unreported: HashMap::new(),
-            depth: 0,
+            records: OpenRecords::default(),
             rest: Vec::new(),
             searched_bytes: 0,
         }
@@ -129,22 +130,27 @@ impl MentionSearch {
     pub fn end_report(&mut self) {
         let rest = std::mem::take(&mut self.rest);
         self.search(&String::from_utf8_lossy(&rest));
-        self.depth = 0;
+        self.records.end_report();
+        self.take_closed_records();
     }
 
     fn search(&mut self, text: &str) {
         self.searched_bytes += text.len();
         let mut passed = 0;
         visit_words(text, |at, word| {
-            if let Some(between) = text.as_bytes().get(passed..=at) {
-                self.depth += between.iter().zip(between.iter().skip(1)).map(change_of_depth).sum::<i32>();
+            if at >= passed {
+                self.records.pass(text.as_bytes(), passed..at);
                 passed = at;
             }
             let (before, rest) = text.split_at(at);
             self.note(word, before, rest.get(word.len()..).unwrap_or_default());
         });
-        let tail = text.as_bytes().get(passed..).unwrap_or_default();
-        self.depth += tail.iter().zip(tail.iter().skip(1).chain(b" ")).map(change_of_depth).sum::<i32>();
+        self.records.pass(text.as_bytes(), passed..text.len());
+        self.take_closed_records();
+    }
+
+    fn take_closed_records(&mut self) {
+        self.unreported.extend(self.records.take_words().map(|word| (word, Vec::new())));
     }
 
     fn note(&mut self, word: &str, before: &str, after: &str) {
@@ -154,13 +160,27 @@ impl MentionSearch {
         if is_short && !needs_place && (is_number(word) || !word.contains(|one: char| one.is_ascii_digit())) {
             return;
         }
-        let place = || place_of(before, after, self.depth);
-        if self.reported.all.contains(&hash(word)) {
+        let depth = self.records.depth();
+        let place = || place_of(before, after, depth);
+        if let Some(names_row) = self.reported.all.get(&hash(word)) {
+            // A short number may equal a reported key by chance, but then hides only the words of its own record.
+            if *names_row {
+                self.records.note_reported_row(before);
+            }
             if let Some(bit) = self.reported.short_keys.iter().position(|key| key == word)
                 && self.places_of_keys.len() < MOST_PLACES_OF_KEYS
                 && let Some(place) = place()
             {
                 *self.places_of_keys.entry(place).or_default() |= 1 << bit;
+            }
+            return;
+        }
+        if !is_short {
+            // A report may give the range of the keys that it has read.
+            let name = before.get(before.ceil_char_boundary(before.len().saturating_sub(NAME_BYTES))..);
+            let name = name.and_then(name_before).unwrap_or_default();
+            if !is_bound(name) && !self.unreported.contains_key(word) {
+                self.records.add_word(word);
             }
             return;
         }
@@ -231,17 +251,12 @@ fn is_end_tag(field: &str, text: &str) -> bool {
     field.starts_with('/') && text.get(..start).is_some_and(|before| before.ends_with('<'))
 }
 
-const fn change_of_depth(pair: (&u8, &u8)) -> i32 {
-    match pair {
-        (b'}', _) | (b'<', b'/') | (b'/', b'>') => -1,
-        (b'<', b'?' | b'!') => 0,
-        (b'{' | b'<', _) => 1,
-        _ => 0,
-    }
+fn is_bound(name: &str) -> bool {
+    ["first", "last"].iter().any(|bound| name.get(..bound.len()).is_some_and(|start| start.eq_ignore_ascii_case(bound)))
 }
 
 /// A number that is alone in its line has no place, because a count looks the same.
-fn place_of(before: &str, after: &str, depth: i32) -> Option<Place> {
+fn place_of(before: &str, after: &str, depth: usize) -> Option<Place> {
     let near = before.get(before.ceil_char_boundary(before.len().saturating_sub(CONTEXT_BYTES))..)?;
     let line = near.rsplit(['\n', '\r', '~', '[']).next()?;
     if let Some(name) = name_before(line) {
@@ -331,6 +346,7 @@ mod tests {
             ("17\n40\n2\n", "17 40", ""),
             (r#"{"id":5,"errors":[{"id":17,"line":18},{"why":"a, b","id":90,"line":91}],"n":2}"#, "17", "90"),
             ("<R><Id>5</Id><E><Id>17</Id><X/></E><E><Id>90</Id><At>91</At></E></R>", "17", "90"),
+            (r#"{"account":{"id":7},"errors":[{"id":57}],"late":[{"id":90}]}"#, "57", "90"),
             ("K|17|NO|closed\n", "", ""),
         ] {
             for block_bytes in [64, 1 << 20] {
@@ -349,6 +365,19 @@ mod tests {
     }
 
     #[test]
+    fn other_keys_in_the_record_of_a_reported_row_and_the_bounds_of_a_range_do_not_count() {
+        for (text, expected) in [
+            ("parent,id\nINV-2,INV-1,[bad\nINV-3,INV-4,late\n", "INV-3 INV-4"),
+            (r#"{"errors":[{"row":{"parent":"INV-2"},"id":"INV-1"},{"id":"INV-4"}],"last_id":"INV-5"}"#, "INV-4"),
+            (r#"{"errors":["INV-1","INV-2"],"late":["INV-4"]}"#, "INV-2 INV-4"),
+            ("<R>\n<E>\n<Id>INV-1</Id>\n<Of>INV-2</Of>\n</E>\n<E><Id>INV-4</Id></E><First>INV-5</First></R>", "INV-4"),
+            (r#"<R><E id="INV-1" of="INV-2"/><E id="INV-4"/></R>"#, "INV-4"),
+        ] {
+            assert_eq!(certain(text.as_bytes(), "INV-1", 1 << 20), expected, "{text}");
+        }
+    }
+
+    #[test]
     fn the_search_keeps_a_bounded_number_of_words() {
         let mut search = MentionSearch::new(ReportedWords::default());
         let blocks = (0..).map(|block| (0..1000).map(|line| format!("A{block}-{line}\n")).collect::<Vec<_>>().concat());
@@ -356,6 +385,6 @@ mod tests {
             search.add(block.as_bytes());
             !search.is_full()
         });
-        assert_eq!(searched.count() + 1, MOST_UNREPORTED_WORDS / 1000);
+        assert_eq!(searched.count(), MOST_UNREPORTED_WORDS / 1000);
     }
 }

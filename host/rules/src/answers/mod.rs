@@ -6,6 +6,7 @@
 mod choice;
 pub mod identifiers;
 pub mod mentions;
+mod open_records;
 mod pattern;
 pub mod returns;
 pub mod verdict;

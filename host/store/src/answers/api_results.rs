@@ -121,6 +121,17 @@ pub async fn add(pool: &Pool, job: Uuid, route: &str, upload: Uuid, pages: &[i64
     crate::uploads::hand_over(pool, &[upload]).await
 }
 
+/// Records that the status route reports a failed import, of which the partner may have kept some rows.
+pub async fn add_failed_import(pool: &Pool, job: Uuid, why: &str) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::add_failed_import
+         SELECT FROM add_failed_import($1, $2)",
+        job,
+        storable::text(why)
+    );
+    run!(pool, "add_failed_import", query.execute).map(drop)
+}
+
 /// Ends the wait with an answer that has no content, and needs a person.
 pub async fn add_missing(pool: &Pool, job: Uuid, route: &str, why: &str) -> Result<(), StoreError> {
     let query = sqlx::query!(

@@ -50,24 +50,33 @@ pub async fn tie(pool: &Pool, tie: &Tie<'_>) -> Result<TieOutcome, StoreError> {
     Ok(run_and_judge!(pool, "tie_answer", query)?.0)
 }
 
-/// False if the answer did not need a person.
-/// `None` if it is an API's result, of which a person must say what it is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub enum DismissOutcome {
+    Dismissed,
+    NothingToDismiss,
+    NoSuchAnswer,
+    /// It is an API's result, and a person must say what became of the import.
+    ResultUnknown,
+    /// It mentions rows without a result, and a person must say what became of them.
+    RowsUndecided,
+}
+
 pub async fn dismiss(
     pool: &Pool,
     tenant: Uuid,
     answer: Uuid,
     person: &str,
     reason: &str,
-) -> Result<Option<bool>, StoreError> {
+) -> Result<DismissOutcome, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::dismiss_answer
-           SELECT nullif(dismiss_answer($1, $2, $3, $4), 'ResultUnknown') = 'Dismissed' AS "dismissed?""#,
+           SELECT to_jsonb(dismiss_answer($1, $2, $3, $4)) AS "outcome!: Json<DismissOutcome>""#,
         tenant,
         answer,
         person,
         reason
     );
-    run!(pool, "dismiss_answer", query.fetch_one)
+    Ok(run!(pool, "dismiss_answer", query.fetch_one)?.0)
 }
 
 /// Dismisses the destination's answers from before this one, and counts them.

@@ -67,6 +67,11 @@ pub struct FetchedAnswer {
 }
 
 impl FetchedAnswer {
+    /// True if it stands for an API's report of a failed import, which does not say what became of the rows.
+    pub fn is_failed_import(&self) -> bool {
+        self.problem.as_deref().and_then(waybill_rules::stored_text::parse_failed_import).is_some()
+    }
+
     pub const fn has_records_to_review(&self) -> bool {
         self.notices.is_some() || self.untied_parts + self.differences > 0
     }

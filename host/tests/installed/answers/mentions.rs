@@ -29,7 +29,9 @@ async fn a_refusal_that_the_reader_misses_leaves_its_row_undecided_until_somebod
     acme.ok("waybill job retry a --reason corrected");
     acme.run("waybill status").says(4, &["Answer needs review"]);
     acme.run(&format!("waybill answer show {id}")).says(0, &["reported nothing about them", "--refused KEY"]);
+    acme.run(&format!("waybill answer dismiss {id} --reason seen")).says(4, &["RowsUndecided"]);
     acme.ok("waybill answer add --job a --refused 5 --reason 'read the report'");
+    acme.run("waybill job answers a").says(0, &["6 of 8 accepted"]).omits(&["undecided row", "unmatched"]);
     acme.ok(&format!("waybill answer dismiss {id} --reason recorded; waybill job retry a --reason corrected"));
     acme.delivered("b").await?;
     assert_eq!(ids(&acme, "b"), [2, 5]);
@@ -37,9 +39,11 @@ async fn a_refusal_that_the_reader_misses_leaves_its_row_undecided_until_somebod
     sql(&acme, "INSERT INTO source.payments SELECT generate_series(11, 14)");
     acme.delivered("c").await?;
     answer(&acme, "c.1", r#"{"read":4,"errors":[{"id":11}],"late":[{"id":12}]}"#).await?;
+    answer(&acme, "c.2", r#"{"read":4,"errors":[]}"#).await?;
     acme.run("waybill job answers c").says(0, &["2 of 4 accepted"]);
-    revise(&acme, "row_fields", "accepted_records = 'late'\nrow_fields").await?;
-    acme.run("waybill job answers c").says(0, &["3 of 4 accepted"]).omits(&["undecided row"]);
+    acme.run("waybill row find 12").says(0, &["It is undecided"]);
+    revise(&acme, "'errors'", "'errors, late'").await?;
+    acme.run("waybill job answers c").says(0, &["refused 2 rows"]).omits(&["undecided row"]);
     Ok(())
 }
 
@@ -67,5 +71,22 @@ async fn silence_does_not_pass_over_an_answer_of_which_the_reader_reports_nothin
     let id = answer(&acme, "today", r#"{"read":8,"errors":[],"note":"INV-5 could not be booked."}"#).await?;
     acme.run("waybill job answers a").says(0, &["1 undecided row", &id]);
     acme.run("waybill status").says(4, &["Answer needs review"]);
+    acme.ok(&format!(
+        "waybill answer add --job a --result accepted --reason asked; waybill answer dismiss {id} --reason asked"
+    ));
+    acme.run("waybill status").says(0, &["Nothing needs attention"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_reader_that_reports_acceptances_does_not_skip_the_last_row_on_purpose() -> anyhow::Result<()> {
+    let acme = partner("name = 'out/{key}.*'\nunnamed_rows = 'accepted'").await?;
+    acme.edit(super::MANIFEST, "row_fields", "accepted_records = 'booked'\nrow_fields");
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    let booked: Vec<_> = (1..8).map(|id| serde_json::json!({ "id": id })).collect();
+    let report = serde_json::json!({ "read": 8, "booked": booked, "late": [{ "id": 8 }] });
+    answer(&acme, "a.1", report.to_string()).await?;
+    acme.run("waybill job answers a").says(0, &["7 of 8 accepted so far, with 1 undecided row"]);
     Ok(())
 }

@@ -52,11 +52,27 @@ async fn a_failed_import_is_a_refusal_only_if_the_partner_has_kept_nothing() -> 
     headline_becomes(&acme, "half", "crm failed to import half.csv: The disk is full.").await?;
     acme.run("waybill status").says(4, &["Disputed", "The disk is full"]);
     acme.run("waybill row find 6").omits(&["accepted it"]);
-    acme.ok("waybill answer add --job half --result partly-accepted --refused 6 --reason 'asked by phone'");
+    acme.run("waybill job explain half").says(0, &["Next: Ask the partner which rows they have imported"]);
+    let id = acme.ok("psql $DB -Atc 'SELECT id FROM answers WHERE needs_person'").stdout.trim().to_owned();
+    let advice = format!("waybill answer add --job JOB --result partly-accepted --refused KEY --for {id}");
+    acme.run(&format!("waybill answer show {id}")).says(0, &[&advice]).omits(&["cannot be read", "download"]);
+    acme.ok(&format!("{} --reason 'asked by phone'", advice.replace("JOB", "half").replace("KEY", "6")));
     acme.ok("psql $DB -c \"UPDATE source.contacts SET name = 'good'\"; waybill job retry half --reason corrected");
     acme.create_at("crm", "rest");
     acme.until("waybill row find 6", "accepted it").await?;
     assert_eq!(api.taken(), [1, 2, 3, 4, 5, 6]);
+
+    // Settling this job either way would lose a row or repeat one.
+    api.once("PATCH", Mishap::Unanswered);
+    send(&acme, "cut", &["good", "fatal"]);
+    acme.until("waybill job explain cut", "which rows they have imported").await?;
+    acme.run("waybill status").says(4, &["Disputed", "The disk is full"]);
+    acme.ok("waybill answer add --job cut --result partly-accepted --refused 8 --reason 'asked by phone'");
+    acme.ok("psql $DB -c \"UPDATE source.contacts SET name = 'good'\"; waybill job retry cut --reason corrected");
+    acme.run("waybill partner resume crm");
+    acme.create_at("crm", "last");
+    acme.until("waybill row find 8", "accepted it").await?;
+    assert_eq!(api.taken(), [1, 2, 3, 4, 5, 6, 7, 8]);
     Ok(())
 }
 

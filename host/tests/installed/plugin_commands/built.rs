@@ -225,7 +225,7 @@ fn a_row_that_is_counted_but_not_written_fails_a_new_project_in_any_format() -> 
 fn a_dropped_row_and_a_missing_label_only_warn_in_an_older_project() -> anyhow::Result<()> {
     for (behaviour, told) in [
         ("'skip-rows'\nskipped = 'nulls'", r#"delivered: row 3 (id "3")."#),
-        ("'label-per-batch'", r#"row 3 (id "3") of the query two has no label"#),
+        ("'label-per-batch'", r#"row 3 (id "3") has no label"#),
     ] {
         let bundle = misbehaving("", "", &format!("behaviour = {behaviour}"))?;
         with_orders(&bundle, ",open")?;
@@ -239,17 +239,43 @@ fn a_dropped_row_and_a_missing_label_only_warn_in_an_older_project() -> anyhow::
 }
 
 #[test]
-fn a_template_that_filters_its_rows_must_say_so() -> anyhow::Result<()> {
-    let template = "{% for row in rows if row.status != 'held' %}{{ row.id }};{{ row.name }}\n{% endfor %}";
-    let settings = format!("[settings]\nformat = 'text'\ntemplate = {template:?}\n");
-    let case = format!("require_every_row = true\n{}", CASE.replace("[settings]\n", &settings));
-    for (terms, expected) in [("", 4), ("builder.merges_rows = true\n", 0)] {
-        let manifest = format!("builder.builtin = 'template'\n{terms}{MANIFEST}");
+fn a_template_must_write_and_label_each_row() -> anyhow::Result<()> {
+    for (body, told) in [
+        ("{% if row.status != 'held' %}{{ row.id }};{{ row.name }}{% endif %}", "filter them in the query"),
+        ("{{ row.id }};{% if row.name %}{{ row.name | label(row) }}{% endif %}", r#""name" is null has no label"#),
+        ("{{ (row.name or '')[:1] }};{{ row.id }}", ""),
+    ] {
+        let template = format!("{{% for row in rows %}}{body}\n{{% endfor %}}");
+        let settings = format!("[settings]\nformat = 'text'\ntemplate = {template:?}\n");
+        let case = format!("require_every_row = true\n{}", CASE.replace("[settings]\n", &settings));
+        let manifest = format!("builder.builtin = 'template'\n{MANIFEST}");
         let bundle = BundleDirectory::made(&manifest, &case, "sftp-destination")?;
         std::fs::remove_file(bundle.path().join("builder.wasm"))?;
         with_orders(&bundle, "Cy,held")?;
-        let (code, _, said) = plain(&bundle, &[])?;
-        assert_eq!((code, said.contains("row 3")), (Some(expected), expected == 4), "{said}");
+        let (_, _, said) = plain(&bundle, &[])?;
+        assert!(said.contains(told) && said.is_empty() == told.is_empty(), "{body}: {said}");
+    }
+    Ok(())
+}
+
+#[test]
+fn the_lines_of_an_invoice_are_each_looked_for_and_an_amount_alone_can_show_one() -> anyhow::Result<()> {
+    for (template, told) in [
+        ("{% for row in rows | unique(attribute='invoice') %}{{ row.invoice }};{{ row.item }}\n{% endfor %}", "row 2"),
+        ("{% for row in rows %}{{ row.invoice }};{{ row.item }}\n{% endfor %}", ""),
+        ("{% for row in rows %}{{ row.cents }}\n{% endfor %}", ""),
+    ] {
+        let settings = format!("[settings]\nformat = 'text'\ntemplate = {template:?}\n");
+        let case = CASE.replace("[settings]\n", &settings).replace("two.jsonl", "two.csv");
+        let manifest = format!("builder.builtin = 'template'\n{MANIFEST}");
+        let bundle =
+            BundleDirectory::made(&manifest, &format!("require_every_row = true\n{case}"), "sftp-destination")?;
+        std::fs::remove_file(bundle.path().join("builder.wasm"))?;
+        let rows = "invoice,line:integer,item,cents:integer\nINV-1,1,nut,5\nINV-1,2,bolt,7\nINV-2,1,nut,5\n";
+        bundle.write("tests/rows/two.csv", rows)?;
+        bundle.write("destinations.example.toml", "[[destination]]\nqueries.two.row_key = ['invoice', 'line']\n")?;
+        let (_, _, said) = plain(&bundle, &[])?;
+        assert!(said.contains(told) && said.is_empty() == told.is_empty(), "{template}: {said}");
     }
     Ok(())
 }

@@ -7,11 +7,12 @@ use waybill_rules::job::status::{FailureReason, Status};
 use super::commands;
 use crate::action::{Action, JobRef, Outcome};
 use crate::explain::alert::Alert;
+use crate::explain::api_words::ApiWords;
 use crate::explain::delivery::DeliveryState;
 use crate::explain::evidence::text;
 use crate::explain::partner_side::AnswerKind;
 use crate::explain::step::Step;
-use crate::explain::{Record, adoption, cause, error_text, file_set, kept_file, partly_accepted, rows};
+use crate::explain::{Record, adoption, cause, conditions, error_text, file_set, kept_file, partly_accepted, rows};
 use crate::words::without_commands;
 
 const NOT_TWICE: &str = "Until you know, do not send it another way: they could get it twice.";
@@ -196,6 +197,7 @@ fn completed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     }
     after_an_answer(record, steps)
         .or_else(|| record.partner.alert.as_ref().map(|alert| in_own_words(&alert.step())))
+        .or_else(|| conditions::step_for_unknown_result(&record.conditions).as_ref().map(in_own_words))
         .or_else(|| is_overdue.then(|| ("Ask the partner for their answer.".to_owned(), None)))
         .or_else(|| Some((crate::standing::advice_on_unmatched(partner.standing.as_ref()?)?, None)))
         .or_else(|| Some((crate::standing::advice_on_notices(partner.standing.as_ref()?)?, None)))
@@ -216,6 +218,10 @@ fn unknown(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     }
     let partner = &record.partner;
     let ask = match (&partner.triggers, partner.awaited) {
+        _ if matches!(ApiWords::of(record), Some(ApiWords::Failed(_))) => {
+            "Ask the partner whether they have the whole file. If they kept only some rows, do not settle it, but \
+             record their answer as partly accepted, with the rows that they lack."
+        }
         (Some(_), _) => "Ask the partner whether they have both the file and its trigger file.",
         (None, Some(awaited)) if !awaited.over => {
             "Wait for the partner's answer, or ask them whether they have the file."
