@@ -45,7 +45,7 @@ EXEMPT = {
     "They run only after a restore.": "compare_with_earlier_files journaled_rows",
     "They are about the results of an API, and read no rows.": """add_result await_unread_results keep_reply_fields
         commit_replies next_awaited_result part_for_own_job result_name add_refused_result answer_for_result
-        words_of_refused_result""",
+        words_of_refused_result add_failed_import""",
     "They follow a change of a partner's settings, and read no rows.": """add_earlier_quotes answer_question
         begin_record_anew confirm_rows doubt_ledger has_sent_rows record_returned_to share_question take_over_record""",
     "They are about unreadable, packed or ambiguous answers as a whole.": """delivery_quoted_by dismiss_replaced_answers
