@@ -69,7 +69,9 @@ pub(super) fn large_amount(value: &Value) -> Option<Change> {
 pub(super) fn neighbours(value: &Value, is_taken: impl Fn(&Value) -> bool) -> Vec<Change> {
     match value {
         Value::Integer(number) => {
-            let mut above = std::iter::successors(number.checked_add(1), |one| one.checked_add(1));
+            // The steps grow, because a large sample may have every number of a long range.
+            let steps = std::iter::successors(Some(1_i64), |step| step.checked_mul(2));
+            let mut above = steps.map_while(|step| number.checked_add(step));
             let free = above.find(|one| !is_taken(&Value::Integer(*one)));
             Vec::from_iter(free.map(|free| Change { value: Value::Integer(free), trace: free.to_string() }))
         }

@@ -16,6 +16,8 @@ pub(super) const MANY_ROWS: usize = 5000;
 pub(super) const IF_MERGED: &str = "To leave rows out, filter them in the query. If the builder combines several rows into one, set merges_rows = true under [builder]";
 /// So many of the sample's rows can get builds of their own.
 const MOST_SAMPLE_ROWS: usize = 30;
+/// Of a large sample, fewer rows do, so that those builds have about so many rows together.
+const MOST_BUILT_ROWS: usize = 100_000;
 /// Among many rows, these are tried first, by their index from 0. They stand around the end of a batch of the test's rows, and
 /// of the block sizes that builders usually have.
 const AROUND_ENDS: [usize; 10] = [258, 259, 499, 500, 998, 999, 1000, 1023, 1024, MANY_ROWS - 1];
@@ -64,7 +66,8 @@ impl<'a> Query<'a> {
         let Some(sample) = self.probe.build(self.rows.values().to_vec()).await? else { return Ok(None) };
         let is_data = self.is_alone || self.key.is_some();
         let counts = self.probe.find_repeated_column(&sample).await?;
-        let missing = self.probe.missing(&sample, uncounted(&counts).take(MOST_SAMPLE_ROWS), is_data).await?;
+        let tried = uncounted(&counts).take(MOST_SAMPLE_ROWS.min(MOST_BUILT_ROWS.div_ceil(self.rows.count())));
+        let missing = self.probe.missing(&sample, tried, is_data).await?;
         if !missing.is_empty() {
             let lookup =
                 if is_data { "" } else { " If the query is a lookup table, keep only the sample rows in use." };
