@@ -7,7 +7,7 @@ use waybill_source::{FileRows, Rows as _, Value};
 use super::build::{has_own_code, is_divided};
 use super::labels;
 use super::report::Check;
-use super::row_probe::{RowProbe, Table, Trial, mark};
+use super::row_probe::{RowProbe, Table, Trial};
 use super::runner::CaseRunner;
 use super::{RehearsalError, rows};
 
@@ -17,7 +17,7 @@ pub(super) const IF_MERGED: &str = "To leave rows out, filter them in the query.
 /// So many of the sample's rows can get builds of their own.
 const MOST_SAMPLE_ROWS: usize = 30;
 /// Of a large sample, fewer rows do, so that those builds have about so many rows together.
-const MOST_BUILT_ROWS: usize = 100_000;
+const MOST_BUILT_ROWS: usize = 10_000;
 /// Among many rows, these are tried first, by their index from 0. They stand around the end of a batch of the test's rows, and
 /// of the block sizes that builders usually have.
 const AROUND_ENDS: [usize; 10] = [258, 259, 499, 500, 998, 999, 1000, 1023, 1024, MANY_ROWS - 1];
@@ -89,9 +89,9 @@ impl<'a> Query<'a> {
     async fn with_nulls(&mut self, sample: &Trial, checks_labels: bool) -> Result<Option<Check>, RehearsalError> {
         let is_key = |column: &usize| self.key.is_some() && self.key_columns.contains(column);
         let columns: Vec<_> = (0..self.rows.columns().len()).filter(|column| !is_key(column)).collect();
-        let mut groups: Vec<_> = columns.chunks(self.rows.count()).rev().collect();
+        let mut groups: Vec<_> = columns.chunks(self.rows.count().min(MOST_SAMPLE_ROWS)).rev().collect();
         while let Some(group) = groups.pop() {
-            let mut table = self.rows.values().to_vec();
+            let mut table: Table = self.rows.values().iter().take(MOST_SAMPLE_ROWS).cloned().collect();
             for value in table.iter_mut().zip(group).filter_map(|(values, column)| values.get_mut(*column)) {
                 *value = Value::Null;
             }
@@ -118,12 +118,9 @@ impl<'a> Query<'a> {
     }
 
     async fn with_many_rows(&mut self, sample: &Trial) -> Result<Check, RehearsalError> {
-        let mut table: Table = self.rows.values().iter().cycle().take(MANY_ROWS).cloned().collect();
-        // A builder may rely on the keys being different.
-        if let Some(column) = self.key_columns.last().filter(|column| !self.probe.marks(**column)) {
-            mark(&mut table, *column);
-        }
-        let Some((trial, counts)) = self.probe.build_and_count(table, sample).await? else {
+        let table = self.rows.values().iter().cycle().take(MANY_ROWS).cloned().collect();
+        let key = self.key_columns.last().copied().unwrap_or_default();
+        let Some((trial, counts)) = self.probe.build_with_different_keys(table, key, sample).await? else {
             return Ok(self.has_all(&format!("its sample; the builder refused {MANY_ROWS} rows with made-up keys")));
         };
         let mut tried: Vec<_> = uncounted(&counts).collect();

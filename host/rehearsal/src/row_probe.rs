@@ -106,11 +106,6 @@ impl<'a> RowProbe<'a> {
         Ok(vec![0; sample.table.len()])
     }
 
-    /// True if [`Self::build_and_count`] puts markers into this column.
-    pub fn marks(&self, column: usize) -> bool {
-        self.repeated == Some(column)
-    }
-
     /// Builds these rows with markers in the column that the file repeats, and counts how often each marker is in the file.
     pub async fn build_and_count(
         &self,
@@ -118,6 +113,20 @@ impl<'a> RowProbe<'a> {
         sample: &Trial,
     ) -> Result<Option<(Trial, Vec<usize>)>, RehearsalError> {
         self.build_marked(table, self.repeated, sample).await
+    }
+
+    /// Like [`Self::build_and_count`], for rows whose keys are repeated. A builder may rely on the keys being different.
+    pub async fn build_with_different_keys(
+        &self,
+        mut table: Table,
+        key: usize,
+        sample: &Trial,
+    ) -> Result<Option<(Trial, Vec<usize>)>, RehearsalError> {
+        let counted = self.repeated.unwrap_or(key);
+        if counted != key {
+            mark(&mut table, key);
+        }
+        self.build_marked(table, Some(counted), sample).await
     }
 
     async fn build_marked(
@@ -211,7 +220,8 @@ impl<'a> RowProbe<'a> {
         changed_column: usize,
         earlier: &[(usize, Effect)],
     ) -> Result<bool, RehearsalError> {
-        let reliable = earlier.iter().filter(|(column, effect)| *effect == Effect::Nothing || self.marks(*column));
+        let reliable =
+            earlier.iter().filter(|(column, effect)| *effect == Effect::Nothing || self.repeated == Some(*column));
         let columns: BTreeSet<_> = reliable.map(|(column, _)| *column).filter(|at| *at != changed_column).collect();
         for column in columns.into_iter().take(MARKED_COLUMNS) {
             if let Some(change) = self.changes(changed, row, column).into_iter().next()
@@ -258,7 +268,7 @@ impl<'a> RowProbe<'a> {
 }
 
 /// Gives each row a marker in this column. Returns the rows that got one, each with its trace.
-pub(super) fn mark(table: &mut Table, column: usize) -> Vec<(usize, String)> {
+fn mark(table: &mut Table, column: usize) -> Vec<(usize, String)> {
     let rows = table.len();
     let marked = table.iter_mut().enumerate().filter_map(|(row, values)| {
         let value = values.get_mut(column)?;
