@@ -2158,6 +2158,8 @@ CREATE TABLE row_records (
     restored_after bigint,
     -- True if the last question about the destination's ledgers was answered with yes.
     last_answer boolean,
+    -- For each column of find_by, the time since which its values are recorded.
+    searchable_since jsonb,
     CONSTRAINT ck_row_records_send CHECK ((send = ANY (ARRAY['once'::text, 'changes'::text, 'all'::text])))
 );
 ALTER TABLE row_records ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
@@ -2169,6 +2171,16 @@ GRANT SELECT (id, destination_id, query, row_key, send, retired_at, lacks_earlie
     ON row_records TO waybill_reader, waybill_reconciler, waybill_recovery;
 GRANT SELECT (id, destination_id, query, row_key, send, secret, retired_at, lacks_earlier_files, known_system,
     known_timeline) ON row_records TO waybill_corrector;
+
+-- The values that rows have had in the columns that their query lists under find_by.
+CREATE TABLE row_search_terms (
+    -- The digest of the column's name and value, with the secret of the ledger.
+    term uuid NOT NULL,
+    -- The digest of the row's key.
+    key uuid NOT NULL
+);
+ALTER TABLE row_search_terms ADD CONSTRAINT row_search_terms_pkey PRIMARY KEY (term, key);
+CREATE INDEX ix_row_search_terms_key ON row_search_terms USING btree (key);
 
 -- The queries with which the job of a period, or its replacement, must be built.
 CREATE TABLE scheduled_jobs (

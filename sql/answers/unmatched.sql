@@ -96,6 +96,7 @@ BEGIN
            jsonb_build_object(
                'answer', (fitting.part).answer_id,
                'answer_name', fitting.answer_name,
+               'seen_at', fitting.listed_at,
                'is_possible_return', fitting.lists_returns AND said.result = 'refused',
                'code', said.code,
                'quoted', said.words,

@@ -56,13 +56,19 @@ COMMENT ON FUNCTION tally_named_rows IS
 REVOKE ALL ON FUNCTION tally_named_rows FROM PUBLIC;
 
 CREATE FUNCTION count_refused_rows(
-    of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint, OUT has_doubtful_labels boolean
+    of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint, OUT has_doubtful_labels boolean,
+    OUT written_off bigint
 )
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND withholds_rows(record_id)),
-           count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)), count(*) FILTER (WHERE is_disputed)
-    INTO releasable, released, disputed FROM refused_rows_on_record(of_job);
+           count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)), count(*) FILTER (WHERE is_disputed),
+           -- The ledger leaves out the refusals that were written off one by one, or before a later refusal.
+           (SELECT count(*) FROM row_verdicts(of_job) WHERE result = 'refused' AND NOT is_group) - count(*)
+    INTO releasable, released, disputed, written_off FROM refused_rows_on_record(of_job);
+    IF releasable > 0 AND refusals_are_written_off(of_job) THEN
+        written_off := written_off + releasable;
+    END IF;
     has_doubtful_labels := releasable > 0
         AND (SELECT doubt_about_labels(job) FROM export_jobs AS job WHERE id = of_job) IS NOT NULL;
 END $$;

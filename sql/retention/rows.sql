@@ -129,6 +129,7 @@ BEGIN
     END IF;
     DELETE FROM row_entries WHERE ctid = ANY (entries);
     DELETE FROM reread_rows WHERE key = ANY (keys);
+    DELETE FROM row_search_terms WHERE key = ANY (keys);
     DELETE FROM row_labels WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     DELETE FROM row_amounts WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     -- Builds that recorded nothing may have read these rows for longer, so a balance must not take them for unsent.

@@ -65,7 +65,9 @@ COMMENT ON FUNCTION hold_rows_of IS
 REVOKE ALL ON FUNCTION hold_rows_of FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION hold_rows_of TO waybill_api;
 
-CREATE FUNCTION decide_rows_of(named uuid, decision text, only_stuck boolean, person text, words_of_person text)
+CREATE FUNCTION decide_rows_of(
+    named uuid, decision text, only_stuck boolean, person text, words_of_person text, selected uuid[] DEFAULT NULL
+)
 RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -81,10 +83,12 @@ BEGIN
         END IF;
         keys := ARRAY(SELECT key FROM debts_in(batch.record_id)
                       WHERE owed_by @> batch.id AND (needs_person OR NOT (is_surplus AND batch_id = batch.id))
+                        AND (selected IS NULL OR key IN (SELECT unnest(selected)))
                         AND CASE decision WHEN 'owed' THEN why = 'held' WHEN 'held' THEN why <> 'held'
                                                                   ELSE needs_person OR NOT only_stuck END LIMIT 16384);
         IF keys = '{}' THEN
-            UPDATE row_batches SET rows_dropped = 0 WHERE id = batch.id AND decision = 'written_off';
+            UPDATE row_batches SET rows_dropped = 0 WHERE id = batch.id AND decision = 'written_off'
+                                                     AND selected IS NULL;
             CONTINUE;
         ELSIF decision = 'written_off' THEN
             PERFORM write_off(batch.record_id, keys, person, words_of_person);
@@ -97,7 +101,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION decide_rows_of IS
     'Makes the rows that a delivery owes owed, held or written_off. With only_stuck, it writes off only those that '
-    'need a person.';
+    'need a person. A selection limits it to those rows.';
 REVOKE ALL ON FUNCTION decide_rows_of FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
 

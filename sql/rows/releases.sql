@@ -73,8 +73,8 @@ REVOKE ALL ON FUNCTION release_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_rows TO waybill_api;
 
 CREATE FUNCTION release_refused_rows(
-    tenant uuid, of_job uuid, person text, why text, OUT outcome text, OUT released bigint, OUT released_before bigint,
-    OUT disputed bigint, OUT not_on_record bigint
+    tenant uuid, of_job uuid, person text, why text, selected uuid[] DEFAULT NULL, OUT outcome text,
+    OUT released bigint, OUT released_before bigint, OUT disputed bigint, OUT not_on_record bigint
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -88,7 +88,8 @@ BEGIN
     SELECT * INTO standing FROM job_answers WHERE job_id = job.id;
     SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
            count(*) FILTER (WHERE is_current AND is_disputed), count(*) FILTER (WHERE is_current IS NULL)
-    INTO released, released_before, disputed, not_on_record FROM refused_rows_on_record(job.id);
+    INTO released, released_before, disputed, not_on_record FROM refused_rows_on_record(job.id)
+    WHERE selected IS NULL OR row_digest IN (SELECT unnest(selected));
     label_doubt := doubt_about_labels(job);
     outcome := CASE
         WHEN answer_with_differences(job.id) IS NOT NULL THEN 'ReadDifferently'
@@ -109,13 +110,13 @@ BEGIN
         FROM (
             SELECT record_id, array_agg(row_digest) AS digests
             FROM refused_rows_on_record(job.id)
-            WHERE is_current AND NOT is_disputed
+            WHERE is_current AND NOT is_disputed AND (selected IS NULL OR row_digest IN (SELECT unnest(selected)))
             GROUP BY record_id
         ) AS one;
     END IF;
 END $$;
 COMMENT ON FUNCTION release_refused_rows IS
-    'Marks the refused rows of this job for resending. If person is null, it only counts them.';
+    'Marks the refused rows of this job, or the selected ones, for resending. If person is null, it only counts them.';
 REVOKE ALL ON FUNCTION release_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_refused_rows TO waybill_api;
 

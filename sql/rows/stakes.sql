@@ -69,8 +69,52 @@ COMMENT ON FUNCTION note_refusals_written_off IS
 REVOKE ALL ON FUNCTION note_refusals_written_off FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_refusals_written_off TO waybill_api;
 
-CREATE FUNCTION rows_at_stake(of_job uuid, is_refused_whole boolean, with_unsent boolean)
-RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
+-- Giving up a whole file closes its problem, and so covers all its refusals. Single rows get a skip instead.
+CREATE FUNCTION write_off_refused_rows(of_job uuid, is_whole boolean, selected uuid[], person text, why text)
+RETURNS bigint
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    refused record;
+    skip bigint;
+    written_off bigint := 0;
+BEGIN
+    -- No person retries a row, and no answer changes one, between the choice of the rows and their write-off.
+    PERFORM FROM row_records
+    WHERE destination_id = (SELECT destination_id FROM export_jobs WHERE id = of_job)
+    ORDER BY id FOR NO KEY UPDATE;
+    PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
+    FOR refused IN
+        SELECT batch_id, array_agg(key) AS keys, array_agg(digest) AS digests, count(*)::integer
+        FROM refused_entries(of_job, is_whole)
+        WHERE (key IN (SELECT unnest(selected))) IS TRUE
+        GROUP BY batch_id
+    LOOP
+        INSERT INTO row_batches (
+            record_id, kind, decided_by, reason, send, built_at, is_open, rows_read, rows_taken, since, scope_digest
+        )
+        SELECT record_id, 'skip', person, why, send, clock_timestamp(), false, refused.count, refused.count, since,
+               scope_digest
+        FROM row_batches
+        WHERE id = refused.batch_id
+        RETURNING id
+        INTO skip;
+        UPDATE row_entries SET is_current = false WHERE key = ANY (refused.keys) AND is_current;
+        UPDATE row_batches SET was_passed = true WHERE id = refused.batch_id;
+        INSERT INTO row_entries (key, digest, batch_id, position)
+        SELECT key, digest, skip, place - 1
+        FROM unnest(refused.keys, refused.digests) WITH ORDINALITY AS one (key, digest, place);
+        PERFORM note_write_off(skip, int4multirange(int4range(0, refused.count)), person, why);
+        written_off := written_off + refused.count;
+    END LOOP;
+    RETURN written_off;
+END $$;
+COMMENT ON FUNCTION write_off_refused_rows IS
+    'Writes off those of the selected rows whose refusal in a job''s file still needs a decision, and counts them.';
+REVOKE ALL ON FUNCTION write_off_refused_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION write_off_refused_rows TO waybill_api;
+
+CREATE FUNCTION rows_at_stake(of_job uuid, is_refused_whole boolean, with_unsent boolean, selected uuid[])
+RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint, ids uuid[])
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off SET work_mem = '32MB' AS $$
 DECLARE
@@ -165,14 +209,16 @@ BEGIN
         )
     )
     SELECT found.kind, (SELECT known.query FROM row_records AS known WHERE id = record_id), found.currency, count(*),
-           sum(amount)::text, bit_xor(uuid_hash_extended(key, 0))
+           sum(amount)::text, bit_xor(uuid_hash_extended(key, 0)), array_agg(key) FILTER (WHERE selected IS NOT NULL)
     FROM found
+    WHERE selected IS NULL OR key IN (SELECT unnest(selected))
     GROUP BY found.kind, record_id, found.currency
     ORDER BY 1, 2, 3;
 END $$;
 COMMENT ON FUNCTION rows_at_stake IS
     'Counts and sums the rows of a file that are refused and not written off, and those of its delivery that are due, '
-    'held, stuck, carried by a later file, or unconfirmed in an incomplete set.';
+    'held, stuck, carried by a later file, or unconfirmed in an incomplete set. With a selection, it considers only '
+    'those rows, and lists them.';
 REVOKE ALL ON FUNCTION rows_at_stake FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION rows_at_stake TO waybill_api, waybill_corrector, waybill_reader;
 

@@ -66,6 +66,7 @@ END $$;
 COMMENT ON FUNCTION refusals_are_written_off IS
     'True if a person has written off everything that the partner''s answers have refused of a job''s file.';
 REVOKE ALL ON FUNCTION refusals_are_written_off FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION refusals_are_written_off TO waybill_api;
 
 CREATE FUNCTION written_off_parts(of_job uuid) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 DECLARE

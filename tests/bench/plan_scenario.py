@@ -162,8 +162,11 @@ def bad_rows(partner: Partner) -> Iterator[str]:
     partner.change(bad, by=-100)
     first = partner.export(None)
     partner.look_at(first, keys)
+    waybill("job", "answers", first, "--csv")
+    waybill("row", "find", bad[0], "--destination", partner.name, ends=(3,))
 
-    yield "they are corrected"
+    yield "they are corrected, and some are written off"
+    decide("job", "give-up", first, "--keys", key_file(bad[::2]))
     partner.change(bad, by=100)
     partner.export(partner.size // 2)
     partner.look_at(first, keys)
@@ -210,6 +213,21 @@ def answers(prefix: str) -> Story:
         partner.export(len(keys[1::4]))
 
     return story
+
+
+def selected_rows(partner: Partner) -> Iterator[str]:
+    yield "an answer refuses half of the rows, and a person searches by their amounts"
+    keys = partner.add()
+    job = partner.export(partner.size)
+    partner.answer(f"status-{job}.1", {str(key): "ok" if key % 2 == 0 else "refused" for key in keys})
+    waybill("row", "find", "12.50", "--destination", partner.name)
+    waybill("partner", "balance", partner.name, "--back", "90d", ends=(0, 4))
+
+    yield "half of those are written off, and the others retried"
+    decide("job", "give-up", job, "--keys", key_file(keys[::4]))
+    decide("job", "retry", job, "--keys", key_file(keys[2::4]))
+    waybill("job", "answers", job, "--csv")
+    partner.export(len(keys[2::4]))
 
 
 def unknown_ids(partner: Partner) -> Iterator[str]:
@@ -366,6 +384,7 @@ STORIES: dict[str, tuple[Story, Terms]] = {
     "by-key": (answers(""), Terms(send="changes", manifest=WHOLE_FILE + readers("{key}.*"))),
     "by-rows": (answers(""), Terms(manifest=WHOLE_FILE + readers("*"))),
     "by-labels": (answers("L"), Terms(builder="template", manifest=BY_LABEL)),
+    "selected": (selected_rows, Terms(manifest=WHOLE_FILE + readers("{key}.*"), query='find_by = ["amount"]')),
     "unknown-ids": (unknown_ids, Terms(manifest=WHOLE_FILE + readers("{key}.*"))),
     "mentions": (mentions(""), Terms(manifest=WHOLE_FILE + JSON_READER)),
     "label-mentions": (mentions("L"), Terms(builder="template", manifest=JSON_BY_LABEL)),

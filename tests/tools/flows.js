@@ -163,7 +163,7 @@ export async function approval(page) {
   await follow(inbox(page), 'Review');
   await becomes(page, 'Needs approval');
   assert.match(await steps(page).innerText(), /^Built.*Approved\s+waiting.*Delivered\s+not yet\s*$/s);
-  const checksum = await page.locator('#kept .checksum').innerText();
+  const checksum = await page.locator('#technical .checksum').textContent();
   await sees(page.locator('#kept'), '2 rows');
   await page.setViewportSize({ width: 390, height: 660 });
   await sees(page.getByRole('region', { name: 'Approval' }), 'Jürg');
@@ -179,7 +179,7 @@ export async function approval(page) {
   assert.equal(file.suggestedFilename(), 'pay.csv');
   assert.match(await readFile(await file.path(), 'utf8'), /2,Jürg/);
   await press(page, 'Approve');
-  await sees(page.getByRole('dialog'), checksum);
+  assert.equal(await page.getByRole('dialog').locator('.checksum').textContent(), checksum);
   await confirm(page, { Reason: 'The totals agree' }, new RegExp(`^Done.*${checksum}`));
   await becomes(page, 'Delivered');
 }
@@ -187,7 +187,7 @@ export async function approval(page) {
 /** The person who asks for the resend cannot approve it. The token of the one who can is in `approver.token`. */
 export async function resend(page) {
   await open(page, 'pay');
-  const checksum = await page.locator('#kept .checksum').innerText();
+  const checksum = await page.locator('#technical .checksum').textContent();
   await act(page, 'Resend', { Reason: 'They deleted it unread' }, /second person must approve/);
   await follow(page, 'resend 1');
   await becomes(page, 'pay/resend-1');
@@ -253,6 +253,7 @@ export async function missedFile(page) {
   await follow(page.getByRole('row', { name: /Failed/ }), /^acme, orders-/);
   await press(page, /^Retry$/);
   await becomes(page, 'Delivered');
+  await unfold(page, 'What you can tell');
   await press(page, 'Copy the receipt');
   assert.match(await page.evaluate('navigator.clipboard.readText()'), /^Delivered .* to \/orders-\d+\.csv: 1 row, /);
   await page.goto(day);
@@ -282,6 +283,7 @@ export async function decisions(page) {
   await submit(page);
   await follow(page, 'Open the new job');
   await becomes(page, 'Delivered');
+  await unfold(page, 'What you can tell');
   await press(page, 'Copy the receipt');
   const receipt = await page.evaluate('navigator.clipboard.readText()');
   assert.match(receipt, /^Delivered \w+day .* UTC, to \/unsent\.csv: 2 rows, checksum verified\.$/);
@@ -297,7 +299,7 @@ export async function decisions(page) {
   await press(page, 'Create a new job');
   await fill(page.getByRole('dialog'), { 'Delivery key': 'late-again' });
   await submit(page);
-  await sees(page, 'to /late-again.csv');
+  await sees(page.locator('.headline'), /^Delivered .* to acme: 2 rows/);
   await search(page, 'late');
   await page.getByRole('checkbox', { name: 'Select all' }).check();
   await act(page, 'Give up', { Reason: 'Too late' }, /^Done for 1 of 2 jobs.*nothing to give up.*no longer needs/s);
@@ -467,12 +469,59 @@ export async function answers(page) {
   // A refresh keeps the rows. The test then finds only one reading of them in the audit.
   for (const _ of [1, 2]) await page.waitForResponse(/shown=refused/);
   await sees(page.getByRole('row', { name: /R-7/ }), 'Closed & <b>gone');
-  await press(page, 'Retry the refused rows…');
+  await sees(page.getByRole('row', { name: /R-7/ }), 'Supplier 7');
+  await sees(page, 'These are the values that were sent');
+  await press(page, 'Retry selected…');
   await confirm(page, { Reason: 'They have new accounts' }, /^Done.*2 refused rows/s);
   await page.goto('/partners/acme');
   await follow(page, 'Statement');
   await sees(page, 'Statement for acme');
   await fitsEachScreen(page, 'statement');
+}
+
+export async function finance(page) {
+  await search(page, 'PO-9999');
+  await sees(page, /Rows can be found by id .* number/);
+  await search(page, 'po-4711');
+  await fitsEachScreen(page, 'found-row');
+  await follow(page, 'Open the row');
+  await becomes(page, /number po-4711\s+Accepted/);
+  await sees(page, 'Payee 1');
+
+  await page.goto('/');
+  await follow(inbox(page), 'Review');
+  await sees(page, '2 rows that acme refused need a decision');
+  const [closed, duplicate] = [/Corrected/, /Payee 3/].map((name) => page.getByRole('row', { name }));
+  assert.match(await closed.innerText(), /20 EUR.*account is closed.*AC04/s);
+  assert.match(await duplicate.innerText(), /30 EUR.*duplicate.*AM05.*Not preselected/s);
+  await sees(page, '1 selected');
+  assert(await closed.getByRole('checkbox').isChecked());
+  await sees(page, /today's values/);
+  await fitsEachScreen(page, 'refused-rows');
+  assert.match(await download(page), /"payee","number"\r\n2,20,"EUR",.*"'=Corrected","PO-4712"/);
+  await press(page, 'Retry selected…');
+  await confirm(page, { Reason: 'They have a new account' }, /^Done.*1 refused row \(total 20 EUR\)/s);
+  await sees(closed, 'retried');
+
+  await follow(duplicate, '3');
+  await becomes(page, 'Refused');
+  await sees(page, 'calls it a duplicate');
+  await fitsEachScreen(page, 'row');
+  await press(page, 'Give up this row…');
+  await confirm(page, { Reason: 'It was paid last week' }, /^Done.*Written off.*1 row \(total 30 EUR\)/s);
+  await becomes(page, 'Written off');
+  await sees(page.locator('.timeline'), /written off by .*It was paid last week/);
+}
+
+export async function lostFile(page) {
+  await open(page, 'tuesday');
+  await press(page, /^Check for the file$/);
+  await sees(page.getByRole('region', { name: 'What happened' }), 'no file with that name');
+  await fitsEachScreen(page, 'lost-file');
+  await press(page, 'Resend…');
+  await sees(page.getByRole('dialog').locator('.plan'), "with today's values");
+  await confirm(page, { Reason: 'They deleted it unread' }, /^Done/);
+  await loaded(page.getByRole('button', { name: 'Run now…' }));
 }
 
 export async function deadLetters(page) {

@@ -224,6 +224,11 @@ dialog?.addEventListener('change', ({ target }) => {
   if (form) showPlan(form);
 });
 
+// A page that does not refresh itself would still offer what has just been done.
+dialog?.addEventListener('close', () => {
+  if (document.querySelector('[data-reloads]') && dialog.querySelector('[data-done]')) location.reload();
+});
+
 let previousKey = '';
 document.addEventListener('keydown', (event) => {
   if (
@@ -260,5 +265,6 @@ else if (dialog && isNewZone) refresh();
 
 if (liveButton) keepFresh();
 showPause();
+showSelection();
 enhanceSearch();
 explainTimes(document);

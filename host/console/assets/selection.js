@@ -2,6 +2,8 @@
 
 /** @type {Map<string, string>} The name of each selected row, by its id. */
 const selected = new Map();
+/** @type {Set<string>} The rows that the page has shown, so that a refresh does not preselect them again. */
+const seen = new Set();
 /** The id of the row that was clicked last, where a range begins. */
 let anchor = '';
 
@@ -18,7 +20,11 @@ function select(some, isSelected) {
 
 export function showSelection() {
   const all = boxes();
-  for (const box of all) box.checked = selected.has(box.value);
+  for (const box of all) {
+    if ('preselected' in box.dataset && !seen.has(box.value)) selected.set(box.value, box.dataset.choice ?? '');
+    seen.add(box.value);
+    box.checked = selected.has(box.value);
+  }
   const shown = all.filter((box) => box.checked).length;
   const head = document.getElementById('select-all');
   if (head instanceof HTMLInputElement) {
@@ -38,7 +44,7 @@ export function clearSelection() {
   showSelection();
 }
 
-/** Fixes the jobs that a form is about, and names each of them. @param {Element} dialog */
+/** Fixes the jobs or rows that a form is about, and names each of them. @param {Element} dialog */
 export function putSelectionInto(dialog) {
   const names = dialog.querySelector('[data-selection]');
   const known = dialog.querySelector('[name=known]');

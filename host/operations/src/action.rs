@@ -84,6 +84,8 @@ pub enum Action {
     Adopt(JobRef),
     /// Sends the kept bytes of a delivered file once more.
     Resend(JobRef),
+    /// Sends the rows of a delivered file once more, with the values that they have now.
+    ResendRows(JobRef),
     /// Lets exactly those rows of a job's file leave again that the partner has refused.
     ReleaseRefusedRows {
         #[serde(flatten)]
@@ -211,6 +213,7 @@ impl Action {
             | Self::Adopt(_)
             | Self::Retry(_)
             | Self::Resend(_)
+            | Self::ResendRows(_)
             | Self::ReleaseRefusedRows { .. }
             | Self::Replace { .. }
             | Self::EnableDestination { .. } => {

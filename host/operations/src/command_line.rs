@@ -55,6 +55,7 @@ fn known_part(action: &Action) -> String {
         }
         Action::Adopt(job) => on("adopt", job),
         Action::Resend(job) => on("resend", job),
+        Action::ResendRows(job) => format!("{} --build-anew", on("resend", job)),
         Action::Cancel(job) => on("cancel", job),
         Action::StartNow { job, version } => format!("{} --version {version} --no-not-before", on("edit", job)),
         Action::Edit { job, version } => format!("{} --version {version}", on("edit", job)),

@@ -40,6 +40,7 @@ pub fn request(action: &Action) -> String {
         Action::Retry(job) => on("POST", job, "/actions/retry"),
         Action::Adopt(job) => on("POST", job, "/adoptions"),
         Action::Resend(job) => on("POST", job, "/resends"),
+        Action::ResendRows(job) => on("POST", job, "/actions/resend"),
         Action::ReleaseRows { job, destination } | Action::ReleaseRefusedRows { job, destination } => {
             format!("POST /v1/destinations/{destination}/row-releases?tenant={}", job.tenant)
         }
@@ -86,6 +87,7 @@ pub fn verb_request(action: &Action) -> Option<VerbRequest> {
             (on(job, "resend"), json!({ "file_removed": file_removed, "anyway": true }))
         }
         Action::Resend(job) => (on(job, "resend"), json!({})),
+        Action::ResendRows(job) => (on(job, "resend"), json!({ "build_anew": true })),
         Action::Reconcile { job, attempt, outcome } => {
             (on(job, "settle"), json!({ "outcome": outcome, "attempt": attempt }))
         }

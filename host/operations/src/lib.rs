@@ -15,6 +15,7 @@ pub mod bundles;
 pub mod command_line;
 pub mod csv;
 pub mod database;
+pub mod decisions;
 pub mod destination_profile;
 pub mod destinations;
 pub mod doctor;

@@ -33,7 +33,12 @@ impl Standings {
 
     /// The standing of the job's own file.
     pub fn of_file(&self, job: Uuid) -> Option<&Standing> {
-        self.0.get(&job)?.iter().find(|file| file.job == job).map(|file| &file.standing)
+        self.of_file_in(job, job)
+    }
+
+    /// The standing of one file of the job's set.
+    pub fn of_file_in(&self, job: Uuid, file: Uuid) -> Option<&Standing> {
+        self.0.get(&job)?.iter().find(|one| one.job == file).map(|one| &one.standing)
     }
 
     /// The standing of the job's file, or the sum over its set if it is the set's own job.
@@ -89,6 +94,7 @@ fn add(one: Standing, other: Standing) -> Standing {
         refused_rows: one.refused_rows + other.refused_rows,
         refused_groups: one.refused_groups + other.refused_groups,
         released_rows: one.released_rows + other.released_rows,
+        written_off_rows: one.written_off_rows + other.written_off_rows,
         has_rows_to_release: one.has_rows_to_release || other.has_rows_to_release,
         has_doubtful_labels: one.has_doubtful_labels || other.has_doubtful_labels,
         may_have_left_again: one.may_have_left_again || other.may_have_left_again,
@@ -271,12 +277,13 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
             remarks.push("The partner did not accept every row, and has not identified the remaining rows.".to_owned());
         }
         (Some(AnswerResult::Refused), ..) | (_, 0, _) => {}
-        (_, refused, 0) => remarks.push(format!("The partner refused {}.", counted(refused, "row"))),
-        (_, refused, released) => remarks.push(format!(
-            "The partner refused {} ({} now marked to be sent again).",
-            counted(refused, "row"),
-            grouped(released)
-        )),
+        (_, refused, released) => {
+            let decided = [(released, "retried"), (standing.written_off_rows, "written off")];
+            let decided =
+                decided.into_iter().filter(|(rows, _)| *rows > 0).map(|(rows, how)| format!("{} {how}", grouped(rows)));
+            let decided = decided.reduce(|one, other| format!("{one}, {other}")).map(|words| format!(" ({words})"));
+            remarks.push(format!("The partner refused {}{}.", counted(refused, "row"), decided.unwrap_or_default()));
+        }
     }
     if standing.has_doubtful_labels {
         remarks.push(

@@ -26,7 +26,7 @@ use waybill_telemetry::log::error_chain;
 use crate::asked::asked;
 use crate::notes::lag_in_words;
 use crate::skip::SkipError;
-use crate::taken::{RowsError, name_rows, open, wait_after};
+use crate::taken::{RowsError, name_rows, note_search_terms, open, wait_after};
 
 const DESCRIBE_WITHIN: Duration = Duration::from_secs(20);
 const MOST_SCOPES: usize = 100;
@@ -203,6 +203,7 @@ impl Balance<'_> {
         let counter = Arc::new(Counter {
             pool: self.pool.clone(),
             batch,
+            secret: RowSecret::new(&secret.0),
             pass,
             tallies: Mutex::default(),
             changed: Mutex::default(),
@@ -242,6 +243,7 @@ impl Balance<'_> {
 struct Counter {
     pool: Pool,
     batch: i64,
+    secret: RowSecret,
     pass: Pass,
     tallies: Mutex<Vec<RowTally>>,
     changed: Mutex<ChangedAmounts>,
@@ -261,6 +263,8 @@ impl Counter {
         };
         let mut chunk = balance::compare(&self.pool, self.batch, self.pass == Pass::Ordinary, &rows).await?;
         self.tallies.lock().await.extend(chunk.tallies);
+        // No build records the terms of rows that were skipped, restored from a journal, or sent before `find_by` was set.
+        note_search_terms(&self.pool, self.batch, &self.secret, offer, None).await?;
         if !chunk.reused_places.is_empty() {
             let mut reused = self.reused.lock().await;
             reused.count += chunk.reused_places.len() as u64;

@@ -10,6 +10,7 @@ mod previewed;
 mod repeats;
 mod skip;
 mod taken;
+mod values;
 
 pub use balance::{Balance, BalancedQuery};
 pub use notes::{lag_in_words, source_notes};
@@ -17,3 +18,4 @@ pub use previewed::PreviewedRows;
 pub use repeats::{RepeatSearch, Repeats};
 pub use skip::{NamedKeys, Skip, SkipCounts, SkipError, loose_spelling};
 pub use taken::{RowsError, TakenRows};
+pub use values::RowValues;

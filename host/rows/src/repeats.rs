@@ -47,7 +47,7 @@ impl RepeatSearch<'_> {
         let Some(record) = record.map_err(|error| error_chain(&error))? else { return Ok(Repeats::default()) };
         let counter = Arc::new(Counter { pool: pool.clone(), record: record.id, found: Mutex::default() });
         let filtered = FilteredQuery {
-            rule: KeyedQuery { amount: None, currency: None, ..rule.clone() },
+            rule: KeyedQuery { amount: None, currency: None, find_by: Vec::new(), ..rule.clone() },
             secret: RowSecret::new(&record.secret.0.0),
             delivered_until: if from_the_start {
                 NOTHING_DELIVERED.to_owned()

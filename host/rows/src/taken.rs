@@ -96,6 +96,7 @@ impl TakenRows {
                 taker: Arc::new(StoredBatch {
                     pool: pool.clone(),
                     id: begun.batch,
+                    secret: RowSecret::new(&begun.secret.0),
                     bad_rows: begun.bad_rows,
                     notes_rereads: begun.notes_rereads,
                     watermark: begun
@@ -217,6 +218,23 @@ pub(crate) async fn name_rows(
     balance::name_rows(pool, batch, &names).await
 }
 
+/// Records the values by which people can find the rows at these positions, or else all offered rows.
+pub(crate) async fn note_search_terms(
+    pool: &Pool,
+    batch: i64,
+    secret: &RowSecret,
+    offer: &RowOffer,
+    positions: Option<&[u32]>,
+) -> Result<(), StoreError> {
+    let columns = offer.search_columns();
+    if columns.is_empty() || positions.is_some_and(<[u32]>::is_empty) {
+        return Ok(());
+    }
+    let positions: Option<HashSet<_>> = positions.map(|all| all.iter().collect());
+    let terms = offer.search_terms(secret, |place| positions.as_ref().is_none_or(|all| all.contains(&place)));
+    rows::search::note_terms(pool, batch, &columns, &terms).await
+}
+
 pub(crate) const fn wait_after(opening: Opening) -> Option<RowsError> {
     match opening {
         Opening::Open => None,
@@ -228,6 +246,7 @@ pub(crate) const fn wait_after(opening: Opening) -> Option<RowsError> {
 struct StoredBatch {
     pool: Pool,
     id: i64,
+    secret: RowSecret,
     bad_rows: u64,
     notes_rereads: bool,
     watermark: Option<String>,
@@ -263,6 +282,7 @@ impl StoredBatch {
             .await?
             .ok_or(RowsError::Lost)?;
         self.note_rereads(offer, &taken).await?;
+        note_search_terms(&self.pool, self.id, &self.secret, offer, Some(&taken)).await?;
         let times = offer.creation_times();
         let latest = taken.iter().filter_map(|position| times.get((position - offer.first) as usize)).max();
         if let Some(latest) = latest.filter(|time| !time.is_empty()) {

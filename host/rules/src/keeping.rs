@@ -133,6 +133,12 @@ pub struct RowTable {
     pub total: u64,
 }
 
+/// A value as a table of rows has it.
+pub fn shown_value(value: &str) -> String {
+    const LONGEST: usize = 200;
+    value.chars().take(LONGEST).chain(value.chars().nth(LONGEST).map(|_| '…')).collect()
+}
+
 /// The delivery whose file a resend sends once more.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct FirstDelivery {

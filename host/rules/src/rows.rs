@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub const DELIVERED_UNTIL: &str = "delivered_until";
 /// Its value before the first delivery.
 pub const NOTHING_DELIVERED: &str = "1970-01-01T00:00:00Z";
+/// A query's `find_by` has at most this many columns, because each adds an entry for every row.
+pub const MOST_SEARCH_COLUMNS: usize = 4;
 
 /// Which of a query's rows leave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -55,6 +57,9 @@ pub struct KeyedQuery {
     /// The column with the time at which a row was created. A later time under an old key shows that the key was reused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created: Option<String>,
+    /// Further columns by which people can find a row.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub find_by: Vec<String>,
 }
 
 impl KeyedQuery {

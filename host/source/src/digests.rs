@@ -32,6 +32,13 @@ impl RowSecret {
         Uuid::from_bytes(first(mac.sign().as_ref()))
     }
 
+    /// The digest by which a row is found that has this value in a column of `find_by`. Case does not count, and a blank
+    /// value has none. No key has a null character, so it is no key's digest.
+    pub fn search_term(&self, column: &str, value: &str) -> Option<Uuid> {
+        let value = value.trim().to_lowercase();
+        (!value.is_empty()).then(|| self.key(["\0find", column, &value]))
+    }
+
     fn values(&self, row: &[u8]) -> i64 {
         i64::from_be_bytes(first(hmac::sign(&self.0, row).as_ref()))
     }

@@ -14,6 +14,8 @@ pub struct Layout {
     pub columns: Vec<LayoutColumn>,
     /// The primary key of the table that the columns come from. It is empty if they come from a view or from several tables.
     pub table_key: Vec<String>,
+    /// The columns of that table that are unique by themselves.
+    pub unique: Vec<String>,
     /// The columns of that table whose default is the current time.
     pub set_to_now: Vec<String>,
 }
@@ -51,6 +53,13 @@ impl Layout {
             let layout = tokio::time::timeout(within, snapshot.layout(name, bound)).await;
             layout.unwrap_or_else(|_| Err(SourceError::NotDescribed { query: name.to_owned(), within }))
         })
+    }
+
+    /// The unique columns that the query returns, under the names that it gives them.
+    pub fn unique_columns(&self) -> impl Iterator<Item = &str> {
+        let is_unique =
+            |column: &&LayoutColumn| column.stored_name.as_ref().is_some_and(|name| self.unique.contains(name));
+        self.columns.iter().filter(is_unique).map(|column| column.name.as_str())
     }
 
     /// The primary key under the names that the query gives it, if the query returns all of it.

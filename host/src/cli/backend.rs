@@ -5,13 +5,14 @@ use std::sync::OnceLock;
 use anyhow::Context;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use waybill_api::requests::answers::{ListNotices, ListRefusedRows};
+use waybill_api::requests::answers::ListNotices;
 use waybill_api::requests::audit::{ExportAudit, ReadAudit};
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::installation::ListTenants;
 use waybill_api::requests::job_reads::DownloadHistory;
 use waybill_api::requests::kept_files::PreviewKeptFile;
 use waybill_api::requests::partners::{PreviewFile, TryQuery};
+use waybill_api::requests::problem_rows::{ListRefusedRows, ReadRowValues};
 use waybill_api::{Call, Caller, Gateway, Operation, Route};
 use waybill_operations::jobs::kept::Download;
 use waybill_operations::{OperationError, Refusal};
@@ -27,7 +28,8 @@ use super::names::{self, Names};
 use super::profiles::{self, Profile};
 
 /// The operations whose answers are records or rows, which are printed as they are stored.
-const RECORDS: [&str; 8] = [
+const RECORDS: [&str; 9] = [
+    ReadRowValues::ROUTE.name,
     ListRefusedRows::ROUTE.name,
     ListNotices::ROUTE.name,
     DownloadHistory::ROUTE.name,

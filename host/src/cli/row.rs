@@ -1,6 +1,5 @@
 //! `waybill row`: which file carried a row, and a person's decisions about the record of rows.
 
-use std::fmt::Write as _;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
@@ -11,8 +10,8 @@ use waybill_api::requests::job_reads::ShowJob;
 use waybill_api::requests::owed_rows::LookUpRows;
 use waybill_api::requests::rows::{ConfirmRows, FindRow, ReleaseRows, SkipRows, YesOrNo};
 use waybill_operations::row_words::{LOOKED_UP_COLUMNS, looked_up_cells};
-use waybill_operations::rows::{FoundRow, MOST_KEY_BYTES};
-use waybill_operations::words::{at, bounded};
+use waybill_operations::rows::{FoundRow, MOST_KEY_BYTES, NextStep, StoryKind};
+use waybill_operations::words::at;
 
 use super::arguments::{By, Tenant, UsageError, job_name, pair, words};
 use super::backend::Backend;
@@ -21,9 +20,9 @@ use super::owed_rows::{Balance, Owed};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum RowCommand {
-    /// Show which file carried a row, when, and what the partner has answered.
+    /// Show a row's files, the partner's answers, people's decisions and the next step.
     ///
-    /// Name the row by its key, or by a label such as its trace number. A partner's reason is shown only to the role
+    /// Name the row by its key, by a column in the query's `find_by`, or by a label such as its trace number. A partner's reason is shown only to the role
     /// downloader, and that is recorded in the audit log.
     #[command(
         after_help = "Examples:\n  waybill row find 4711\n  waybill row find invoice=2026-17 line=3 --destination acme"
@@ -164,9 +163,10 @@ impl RowCommand {
                 Ok(Ended::Done)
             }
             Self::Find { key, key_file: None, destination, query, tenant, by } => {
-                let request = FindRow { key, destination, query, without_reasons: false };
+                let request = FindRow { key, destination, query, ..FindRow::default() };
                 let found = backend.ask(&tenant, by.name.is_some().then_some(&by), request).await?;
-                output.answer(&found, || found.about.rows.iter().map(history).collect::<Vec<_>>().join("\n\n"))?;
+                let rows = found.about.rows.iter().chain(&found.about.unsent_rows);
+                output.answer(&found, || rows.map(story).collect::<Vec<_>>().join("\n\n"))?;
                 Ok(Ended::Done)
             }
             Self::Skip { destination, decision, scope, all, anyway } => {
@@ -202,6 +202,7 @@ impl RowCommand {
                     job,
                     refused,
                     only_own_file: false,
+                    selected: None,
                     anyway,
                     reason,
                     dry_run,
@@ -217,18 +218,39 @@ impl RowCommand {
     }
 }
 
-fn history(row: &FoundRow) -> String {
-    let mut text = format!("{}\n\nIts history in the query {}:", row.sentence, row.query);
-    for event in &row.history {
-        let job = event.job.map(|job| format!(" (job {job})")).unwrap_or_default();
-        // Writing to a string cannot fail.
-        let _ = write!(text, "\n  {}  {}{job}", at(event.at.0), event.sentence);
-        text.extend(
-            event.partner_reason.iter().map(|reason| format!("\n{:24}Their reason: {}", "", bounded(reason, 400))),
-        );
-        text.extend(event.unmatched_in_words().map(|words| format!("\n{:24}{words}", "")));
+fn story(row: &FoundRow) -> String {
+    let amount = row.amount.as_ref().map(|amount| format!(" Its amount was {amount}.")).unwrap_or_default();
+    let mut lines = vec![format!("{}{amount}\n\nIts history in the query {}:", row.sentence, row.query)];
+    for entry in &row.story {
+        let job = entry.job.filter(|_| entry.kind == StoryKind::File).map(|job| format!(" (job {job})"));
+        lines.push(format!("  {}  {}{}", at(entry.at.0), entry.sentence, job.unwrap_or_default()));
+        lines.extend(entry.details().map(|details| format!("{:24}{details}", "")));
     }
-    text
+    if let Some(step) = &row.next_step {
+        lines.push(format!("\nNext: {}", step.advice));
+        lines.extend(commands(row, step).into_iter().map(|command| format!("  waybill {command}")));
+    }
+    lines.join("\n")
+}
+
+fn commands(row: &FoundRow, step: &NextStep) -> Vec<String> {
+    // A key that a shell would change is left for the person to fill in.
+    let is_plain = |word: &String| word.chars().all(|one| one.is_ascii_alphanumeric() || "-_.:/".contains(one));
+    let key = row
+        .key
+        .as_ref()
+        .filter(|key| key.iter().all(|word| is_plain(word) && !word.is_empty() && !word.starts_with('-')));
+    let words = key.cloned().unwrap_or_else(|| row.row_key.iter().map(|column| column.to_uppercase()).collect());
+    let only = words.iter().fold(String::new(), |options, word| options + " --only " + word);
+    let verbs = [("retry", step.can_retry), ("give-up", step.can_give_up)];
+    match (step.answer, step.job) {
+        (Some(answer), _) => vec![format!("answer show {answer}")],
+        (None, Some(job)) if step.can_give_up => {
+            let possible = verbs.into_iter().filter(|(_, is_possible)| *is_possible);
+            possible.map(|(verb, _)| format!("job {verb} {job}{only} --reason WHY")).collect()
+        }
+        (None, job) => job.iter().map(|job| format!("job explain {job}")).collect(),
+    }
 }
 
 /// Reads a text in UTF-8, or in UTF-16 with a byte order mark.

@@ -47,7 +47,7 @@ pub mod uploads;
 pub mod verbs;
 mod wakeups;
 
-pub use access::{audit, idempotency, tokens, worker_requests};
+pub use access::{audit, decisions, idempotency, tokens, worker_requests};
 pub use attempts::append_evidence::append_evidence;
 pub use attempts::authorize_delivery::{Authorization, FileToAuthorize, authorize_delivery};
 pub use attempts::claim::{Claim, claim, claim_with_builder};

@@ -14,6 +14,7 @@ struct Tally {
     count: i64,
     total: Option<String>,
     digest: i64,
+    ids: Option<Vec<Uuid>>,
 }
 
 fn of_kind(tallies: &[Tally], kind: &str) -> Rows {
@@ -21,25 +22,27 @@ fn of_kind(tallies: &[Tally], kind: &str) -> Rows {
         let count = one.count.unsigned_abs();
         let sum = one.currency.clone().zip(one.total.clone());
         let sum = sum.map(|(currency, amount)| Sum { query: one.query.clone(), currency, rows: count, amount });
-        Rows { count, sums: sum.into_iter().collect(), digest: one.digest }
+        Rows { count, sums: sum.into_iter().collect(), digest: one.digest, ids: one.ids.clone().unwrap_or_default() }
     };
     tallies.iter().filter(|one| one.kind == kind).map(rows).sum()
 }
 
-/// `is_refused_whole` is `None` unless the partner has refused the file or rows of it.
+/// `is_refused_whole` is `None` unless the partner has refused the file or rows of it. With a selection, only those rows count.
 pub async fn stakes(
     pool: &Pool,
     job: Uuid,
     is_refused_whole: Option<bool>,
     with_unsent: bool,
+    selected: Option<&[Uuid]>,
 ) -> Result<waybill_rules::verbs::Stakes, StoreError> {
     let query = sqlx::query_as!(
         Tally,
         r#"-- store::rows_at_stake
-           SELECT kind AS "kind!", query AS "query!", currency, count AS "count!", total, digest AS "digest!" FROM rows_at_stake($1, $2, $3)"#,
+           SELECT kind AS "kind!", query AS "query!", currency, count AS "count!", total, digest AS "digest!", ids FROM rows_at_stake($1, $2, $3, $4)"#,
         job,
         is_refused_whole,
-        with_unsent
+        with_unsent,
+        selected
     );
     let mut all = run!(pool, "rows_at_stake", query.fetch_all)?;
     if !all.is_empty() && crate::piece_content::is_amount_masked(pool, job).await? {
@@ -57,7 +60,7 @@ pub async fn ledgers(pool: &Pool, destination: Uuid) -> Result<[Rows; 2], StoreE
     let query = sqlx::query_as!(
         Tally,
         r#"-- store::rows_in_ledgers
-           SELECT kind AS "kind!", query AS "query!", currency, count AS "count!", total, digest AS "digest!" FROM rows_in_ledgers($1)"#,
+           SELECT kind AS "kind!", query AS "query!", currency, count AS "count!", total, digest AS "digest!", NULL::uuid[] AS ids FROM rows_in_ledgers($1)"#,
         destination
     );
     let all = run!(pool, "rows_in_ledgers", query.fetch_all)?;
@@ -69,7 +72,7 @@ pub async fn missed_rows(pool: &Pool, destination: Uuid, sends: bool) -> Result<
     let query = sqlx::query_as!(
         Tally,
         r#"-- store::count_missed_rows
-           SELECT kind AS "kind!", query AS "query!", currency, count AS "count!", total, digest AS "digest!" FROM count_missed_rows($1, $2)"#,
+           SELECT kind AS "kind!", query AS "query!", currency, count AS "count!", total, digest AS "digest!", NULL::uuid[] AS ids FROM count_missed_rows($1, $2)"#,
         destination,
         sends
     );

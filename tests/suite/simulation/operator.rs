@@ -238,6 +238,7 @@ impl World {
             job,
             only_refused,
             only_own_file: false,
+            selected: None,
             anyway: false,
             decision: Some(decision()),
         };

@@ -10,7 +10,7 @@ use waybill_operations::{OperationError, destinations};
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
 use waybill_store::answers::notices::AnswerNotice;
-use waybill_store::answers::read::{self, FetchedAnswer, RowVerdict};
+use waybill_store::answers::read::{self, FetchedAnswer};
 
 use super::fields::{Done, Limit, Page, Words};
 use super::kept_files::{DownloadKeptFile, PreviewKeptFile};
@@ -22,7 +22,7 @@ const fn reading(name: &'static str, path: &'static str) -> Route {
     Route { login: Role::Api, ..Route::get(name, path) }
 }
 
-fn cursor<T: std::str::FromStr>(typed: Option<String>) -> Result<Option<T>> {
+pub(super) fn cursor<T: std::str::FromStr>(typed: Option<String>) -> Result<Option<T>> {
     let wrong = |_| OperationError::invalid("the cursor must be the `next` of an earlier page");
     typed.map(|typed| typed.parse().map_err(wrong)).transpose()
 }
@@ -41,34 +41,6 @@ impl Operation for ListAnswersOfJob {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         answers::of_job(&context.pool, with_own_file(&context.pool, context.job(&self.job).await?).await?).await
-    }
-}
-
-/// List the rows of a job or its set that the partner has named and not accepted, with their keys and reasons.
-///
-/// A reason that they give for the whole file comes first. Each request is recorded in the audit log.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct ListRefusedRows {
-    /// The job's delivery key, id or id prefix.
-    pub job: String,
-    #[serde(default)]
-    pub limit: Limit,
-    /// The `next` value of the previous page.
-    pub cursor: Option<String>,
-}
-
-impl Operation for ListRefusedRows {
-    type Answer = Page<RowVerdict>;
-    const ROUTE: Route = Route { name: "job.refused_rows", path: "/jobs/{job}/refused-rows", ..PreviewKeptFile::ROUTE };
-
-    async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let (job, skip) = (
-            with_own_file(&context.pool, context.job(&self.job).await?).await?,
-            cursor::<u32>(self.cursor)?.unwrap_or_default(),
-        );
-        let rows = answers::refused_rows(&context.pool, job, skip, self.limit.0 + 1).await?;
-        Ok(Page::of(rows, &self.limit, |_| skip.saturating_add(self.limit.0.into()).to_string()))
     }
 }
 

@@ -21,6 +21,7 @@ pub mod owed;
 pub mod owed_rows;
 pub mod partners;
 pub mod periods;
+pub mod problem_rows;
 pub mod recovery;
 pub mod replacements;
 pub mod resends;

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 use waybill_operations::rows::{
-    self, FoundRow, MOST_KEY_BYTES, ReleaseRequest, ReleasedRows, SkipRequest, SkippedRows,
+    self, FoundRow, MOST_KEY_BYTES, ReleaseRequest, ReleasedRows, RowSearch, SkipRequest, SkippedRows,
 };
-use waybill_operations::{OperationError, destinations, jobs, partners};
+use waybill_operations::{Message, OperationError, destinations, jobs, partners};
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
 use waybill_store::audit::{self, NewEntry};
@@ -21,7 +21,7 @@ use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
 /// A file of keys grows when it is written as JSON or as a form.
-pub(super) const MOST_BODY_BYTES: usize = 2 * MOST_KEY_BYTES;
+pub(crate) const MOST_BODY_BYTES: usize = 2 * MOST_KEY_BYTES;
 /// A worker must have answered before the host that relays the request gives up.
 const ON_HOST_WITHIN: Duration = Duration::from_secs(100);
 const AT_DATABASE_WITHIN: Duration = Duration::from_mins(30);
@@ -41,26 +41,36 @@ pub(super) async fn with_queries(context: &Context, typed: &str) -> Result<waybi
     ))
 }
 
-/// Find out which file carried a row, and when.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+/// Find a row, and tell its story: its files, the partner's answers, people's decisions and the next step.
+///
+/// If the rows that it finds have never been in a file, the answer is 404, with those rows under `about.unsent_rows`.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FindRow {
-    /// One value for each column of the `row_key`, as the query returns it. Each can also be written as `column=value`.
+    /// One value for each column of the `row_key`, as the query returns it, or a value of a column in `find_by`. Each can
+    /// also be written as `column=value`.
+    #[serde(default)]
     pub key: Vec<String>,
+    /// The row's id in the ledger, in place of a key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<Uuid>,
     /// The destination's name or id. By default all of the tenant.
     pub destination: Option<String>,
     /// The query's name. By default all.
     pub query: Option<String>,
-    /// Leave out the reasons of a partner who has refused the row. Otherwise a caller with the role downloader gets
-    /// them, and that is recorded in the audit log.
+    /// Leave out the reasons of a partner who has refused the row, and its amount. Otherwise a caller with the role
+    /// downloader gets them, and the audit log records who has read a reason.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub without_reasons: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct FoundRows {
-    /// One entry for each ledger that has a row with this key.
+    /// The rows that were in a file, or that a person has skipped. Both lists together have at most 25.
     pub rows: Vec<FoundRow>,
+    /// The rows that have never been in a file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unsent_rows: Vec<FoundRow>,
 }
 
 impl Operation for FindRow {
@@ -69,24 +79,39 @@ impl Operation for FindRow {
     const ROUTE: Route = Route { login: Role::Api, confidential: true, ..Route::get("row.find", "/rows") };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
+        if self.key.is_empty() && self.id.is_none() {
+            return Err(OperationError::invalid("name the row by its key or its id"));
+        }
         let destination = match &self.destination {
             Some(typed) => Some(destinations::existing(&context.pool, context.tenant, typed).await?),
             None => None,
         };
-        let mut rows = rows::find(&context.pool, context.tenant, destination, self.query.as_deref(), &self.key).await?;
-        let shows_reasons = !self.without_reasons && context.has_role(AccessRole::Downloader);
-        let mut seen = HashSet::new();
-        for event in rows.iter_mut().flat_map(|row| &mut row.history) {
-            if !shows_reasons {
-                event.remove_content();
-            }
-            seen.extend(event.job.filter(|_| event.has_content()));
+        let search = RowSearch {
+            tenant: context.tenant,
+            destination,
+            query: self.query.as_deref(),
+            words: &self.key,
+            id: self.id,
+        };
+        let mut found = Box::pin(rows::find(&context.pool, &search)).await?;
+        if self.without_reasons || !context.has_role(AccessRole::Downloader) {
+            found.iter_mut().for_each(FoundRow::remove_content);
         }
-        for job in seen {
+        for job in found.iter().flat_map(FoundRow::jobs_with_content).collect::<HashSet<_>>() {
             record_reading(context, job).await?;
         }
-        let sentences: Vec<_> = rows.iter().map(|row| row.sentence.as_str()).collect();
-        Ok(Done::new("Found", sentences.join(" "), FoundRows { rows }))
+        let mut sentences: Vec<_> = found.iter().map(|row| row.sentence.as_str()).collect();
+        sentences.extend((found.len() == rows::MOST_FOUND).then_some("Further rows may match."));
+        let sentence = sentences.join(" ");
+        let (unsent_rows, rows): (Vec<_>, Vec<_>) = found.into_iter().partition(|row| row.history.is_empty());
+        // Programs take a success to mean that the ledger has the row in a file or a skip.
+        if rows.is_empty() {
+            let advice =
+                unsent_rows.first().and_then(|row| row.next_step.as_ref()).map(|step| format!(" {}", step.advice));
+            let refusal = OperationError::not_found("NoSuchRow", Message::new(sentence + &advice.unwrap_or_default()));
+            return Err(refusal.with("unsent_rows", serde_json::to_value(unsent_rows)?));
+        }
+        Ok(Done::new("Found", sentence, FoundRows { rows, unsent_rows }))
     }
 }
 
@@ -211,6 +236,9 @@ pub struct ReleaseRows {
     /// A verb names each file of a set by itself.
     #[serde(skip)]
     pub only_own_file: bool,
+    /// A verb can limit it to the rows with these ids.
+    #[serde(skip)]
+    pub selected: Option<Vec<Uuid>>,
     /// Send all rows of a partly refused file again, because the partner confirms that they processed none.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub anyway: bool,
@@ -246,6 +274,7 @@ impl Operation for ReleaseRows {
             job: job.map(|job| job.id),
             only_refused: self.refused,
             only_own_file: self.only_own_file,
+            selected: self.selected.as_deref(),
             anyway: self.anyway,
             decision: (!self.dry_run).then(|| (context.by(), self.reason.0)),
         };

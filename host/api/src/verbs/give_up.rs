@@ -3,8 +3,10 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use waybill_operations::explain::{Reach, Story};
+use uuid::Uuid;
+use waybill_operations::explain::{Reach, Record, Story};
 use waybill_operations::owed::dismiss::OneDismissal;
+use waybill_operations::rows::Selection;
 use waybill_operations::{Message, OperationError, Refusal, RefusalKind, ids, jobs, rows};
 use waybill_rules::access::AccessRole;
 use waybill_rules::verbs::{self, Effect, Plan, Rows, RowsChoice, Step};
@@ -17,12 +19,17 @@ use crate::operation::{Context, Operation, Result};
 use crate::requests::fields::{Done, Words};
 use crate::requests::holds::{GiveUpJob, ReleaseTurn, giving_up_as};
 use crate::requests::owed::DismissJobs;
+use crate::requests::rows::MOST_BODY_BYTES;
 use crate::route::Route;
+
+const ONLY_THESE_VALUES: &str = "This covers only the values that were in the file. A row that has changed since, or \
+    changes later, is sent as a new version. `waybill row skip --keys` skips the present version.";
 
 /// Abandon the unfinished parts of a file, set or run, and unblock later deliveries.
 ///
 /// Giving up one file of an incomplete set gives up the set. An approver can use this to refuse a file that needs
 /// approval, which puts its rows on hold and leaves the delivery owed. One request handles up to 500 pieces.
+/// With a selection of rows, only those are written off, and the rest of the delivery stays as it is.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GiveUp {
@@ -31,6 +38,15 @@ pub struct GiveUp {
     /// What happens to the delivery's rows. Required if the query sends each row only once, or only when the row
     /// changes.
     pub rows: Option<RowsDecision>,
+    /// Only the rows with these keys: one key after another, each with one value for each column of the `row_key`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<String>,
+    /// The same as the text of a file with one key a line, or of a CSV file whose first line names the key's columns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_file: Option<String>,
+    /// Only the rows with these ids. A selection has at most 10,000 rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub row_ids: Option<Vec<Uuid>>,
     /// Required unless this is a dry run.
     pub reason: Option<Words>,
     /// Unblock later jobs even though this job's outcome is still unknown.
@@ -47,6 +63,7 @@ impl Operation for GiveUp {
     type Answer = Done<Performed>;
     const ROUTE: Route = Route {
         other_role: Some(AccessRole::Approver),
+        most_body_bytes: MOST_BODY_BYTES,
         ..Route::post("action.give_up", "/jobs/{job}/actions/give-up", AccessRole::Operator)
     };
 
@@ -56,8 +73,23 @@ impl Operation for GiveUp {
                 let plan = self.of_expected_file(context).await?.ok_or(error)?;
                 return Ok(self.carry_out(context, plan).await?.finish());
             }
-            found => jobs::job_to_give_up(&context.pool, found?).await?,
+            found => found?,
         };
+        let selection =
+            Selection::read(&context.pool, &record.job, &self.keys, self.key_file.as_deref(), self.row_ids.as_deref())
+                .await?;
+        let Some(selection) = selection else { return Box::pin(self.of_delivery(context, record)).await };
+        let Some(mut execution) = Box::pin(self.write_off(context, &record, &selection)).await? else {
+            return Box::pin(Self { rows: Some(RowsDecision::WrittenOff), ..self }.of_delivery(context, record)).await;
+        };
+        execution.lines.extend(record.sends_changes().then(|| ONLY_THESE_VALUES.to_owned()));
+        Ok(execution.finish())
+    }
+}
+
+impl GiveUp {
+    async fn of_delivery(self, context: &Context, found: Record) -> Result<Done<Performed>> {
+        let record = jobs::job_to_give_up(&context.pool, found).await?;
         let choice = match self.rows {
             Some(RowsDecision::Owed) => Some(RowsChoice::Owed),
             Some(RowsDecision::AllOwed) => Some(RowsChoice::AllOwed),
@@ -74,14 +106,12 @@ impl Operation for GiveUp {
             execution.lines.push(rows::await_journal(&context.pool).await?.trim_start().to_owned());
         }
         if execution.about.plan.has(Effect::WriteOff) && record.sends_changes() {
-            execution.lines.push("This covers only the values that were in the file. A row that has changed since, or changes later, is sent as a new version. `waybill row skip --keys` skips the present version.".to_owned());
+            execution.lines.push(ONLY_THESE_VALUES.to_owned());
         }
         execution.advise_run(&record);
         Ok(execution.finish())
     }
-}
 
-impl GiveUp {
     async fn of_expected_file(&self, context: &Context) -> Result<Option<Plan>> {
         let Some(subject) = ids::whole(&self.job) else { return Ok(None) };
         let own =

@@ -7,6 +7,7 @@ mod give_up;
 mod resume;
 mod send;
 mod settle;
+mod write_off;
 
 pub use execution::Performed;
 pub use give_up::GiveUp;

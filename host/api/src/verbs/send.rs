@@ -3,17 +3,20 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use uuid::Uuid;
 use waybill_operations::explain::{DeliveryState, Reach, Record};
-use waybill_operations::{JobRef, OperationError, jobs, words};
+use waybill_operations::rows::{self, Selection};
+use waybill_operations::{Action, JobRef, Message, OperationError, jobs, words};
 use waybill_rules::access::AccessRole;
-use waybill_rules::verbs::{self, Effect, Obstacle, Plan, Step};
+use waybill_rules::job::status::Status;
+use waybill_rules::verbs::{self, Delivery, Effect, Obstacle, Plan, Rows, Step};
 
 use super::execution::{self, Execution, Fields, Performed, answer, take};
 use crate::operation::{Context, Operation, Result};
 use crate::requests::fields::{Done, Words};
 use crate::requests::replacements::ReplaceJob;
 use crate::requests::resends::ResendJob;
-use crate::requests::rows::ReleaseRows;
+use crate::requests::rows::{MOST_BODY_BYTES, ReleaseRows};
 use crate::route::Route;
 
 /// Retry the refused or undelivered parts of a file, set or run.
@@ -29,6 +32,15 @@ pub struct Retry {
     pub job: String,
     /// Required unless this is a dry run.
     pub reason: Option<Words>,
+    /// Only the rows with these keys: one key after another, each with one value for each column of the `row_key`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<String>,
+    /// The same as the text of a file with one key a line, or of a CSV file whose first line names the key's columns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_file: Option<String>,
+    /// Only the rows with these ids. A selection has at most 10,000 rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub row_ids: Option<Vec<Uuid>>,
     /// Your confirmation that earlier attempts can no longer upload their file, and why.
     pub cannot_upload: Option<String>,
     /// Where the partner's agreement to an overwrite is recorded.
@@ -51,17 +63,29 @@ pub struct Retry {
 
 impl Operation for Retry {
     type Answer = Done<Performed>;
-    const ROUTE: Route = Route::post("action.retry", "/jobs/{job}/actions/retry", AccessRole::Replacer);
+    const ROUTE: Route = Route {
+        most_body_bytes: MOST_BODY_BYTES,
+        ..Route::post("action.retry", "/jobs/{job}/actions/retry", AccessRole::Replacer)
+    };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let record = execution::delivery(context, &self.job).await?;
-        let facts = Box::pin(record.facts(&context.pool, Reach::TroubledPieces)).await?;
-        let plan = verbs::retry(&facts, self.build_anew);
+        let selection =
+            Selection::read(&context.pool, &record.job, &self.keys, self.key_file.as_deref(), self.row_ids.as_deref())
+                .await?;
+        let selected = selection.as_ref().map(Selection::ids);
+        let facts = Box::pin(record.facts_of_rows(&context.pool, Reach::TroubledPieces, selected.as_deref())).await?;
+        let plan = if selection.is_some() { verbs::retry_rows(&facts) } else { verbs::retry(&facts, self.build_anew) };
         // That refusal names the job which is under way.
         if plan == Err(Obstacle::UnderWay) && !facts.is_run {
             self.replacement(record.job.id, true)?.replace(context, true).await?;
         }
-        let plan = execution::planned(context, &record, plan).await?;
+        let mut plan = execution::planned(context, &record, plan).await?;
+        if let Some(selection) = &selection {
+            let limits = "Single rows can be retried only while the partner's refusal of them awaits a decision.";
+            selection.require_covered(&plan, (&record.job).into(), limits)?;
+        }
+        plan.duplicates = rows::duplicates_in(&context.pool, &plan).await?;
         if self.has_statements() && !plan.steps.iter().any(|step| step.effect.creates_job()) {
             return Err(OperationError::invalid(
                 "refused rows are sent with the next file, so this creates no job; give only a reason",
@@ -138,18 +162,12 @@ impl Retry {
                     json!({ "job": made.get("replacement"), "delivery_key": tried.delivery_key, "notes": tried.notes }),
                 )
             }
-            (Effect::SendRowsOfRefusedFile | Effect::SendRefusedRows, _) => {
+            (Effect::SendRowsOfRefusedFile | Effect::SendRefusedRows | Effect::SendRowsAgain, _) => {
                 let request = ReleaseRows {
-                    destination: record.job.destination.to_string(),
-                    query: None,
-                    keys: Vec::new(),
-                    key_file: None,
-                    job: Some(step.subject.to_string()),
                     refused: step.effect == Effect::SendRefusedRows,
-                    only_own_file: true,
-                    anyway: false,
-                    reason,
-                    dry_run,
+                    only_own_file: step.effect != Effect::SendRowsAgain,
+                    selected: Some(step.rows.ids.clone()).filter(|ids| !ids.is_empty()),
+                    ..release_of(record, step.subject, reason, dry_run)
                 };
                 take(context, request).await
             }
@@ -161,7 +179,7 @@ impl Retry {
         }
     }
 
-    fn replacement(&self, job: uuid::Uuid, only_if_settled: bool) -> Result<ReplaceJob> {
+    fn replacement(&self, job: Uuid, only_if_settled: bool) -> Result<ReplaceJob> {
         let Self { cannot_upload, overwrite_agreement, file_removed, only_if_unsent, build_anew, .. } = self.clone();
         let (job, reason) = (job.to_string(), execution::reason(self.reason.as_ref(), self.dry_run)?.0);
         Ok(ReplaceJob {
@@ -177,10 +195,39 @@ impl Retry {
     }
 }
 
+/// The request that marks all rows of a job's file or set to be sent again.
+fn release_of(record: &Record, job: Uuid, reason: Words, dry_run: bool) -> ReleaseRows {
+    ReleaseRows {
+        destination: record.job.destination.to_string(),
+        query: None,
+        keys: Vec::new(),
+        key_file: None,
+        job: Some(job.to_string()),
+        refused: false,
+        only_own_file: false,
+        selected: None,
+        anyway: false,
+        reason,
+        dry_run,
+    }
+}
+
+/// Sends the rows of a delivered file again, with the values that they have when the next file is built.
+async fn resend_rows(context: &Context, record: &Record, facts: &Delivery, retry: &Retry) -> Result<Done<Performed>> {
+    let reason = execution::reason(retry.reason.as_ref(), retry.dry_run)?;
+    let count = Box::pin(release_of(record, record.job.id, reason, true).run(context)).await?.about.released;
+    // The file's sums would be wrong for a part of its rows.
+    let rows =
+        Some(facts.named.contents.clone()).filter(|all| all.count == count).unwrap_or_else(|| Rows::counted(count));
+    let plan = execution::planned(context, record, verbs::resend_rows(facts, rows, record.is_accepted())).await?;
+    Box::pin(retry.carry_out(context, record, plan, false)).await
+}
+
 /// Resend a file that has arrived, or may have.
 ///
-/// A delivered file or set is sent from its stored copy, as a new delivery. With `anyway`, a file whose outcome is
-/// unknown gets a replacement job. The fields from `cannot_upload` to `build_anew` apply only in that case.
+/// A delivered file or set is sent from its stored copy, as a new delivery. With `build_anew`, its rows go into the next
+/// file instead, with their current values. With `anyway`, a file whose outcome is unknown gets a replacement job. The
+/// fields from `cannot_upload` to `only_if_unsent` apply only in that case.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
@@ -245,6 +292,7 @@ impl Operation for Resend {
             build_anew,
             dry_run,
             confirm,
+            ..Retry::default()
         };
         let (pool, mut record) = (&context.pool, execution::delivery(context, &retry.job).await?);
         if let Some(name) = &file {
@@ -257,6 +305,18 @@ impl Operation for Resend {
         let plan = verbs::resend(&facts, anyway && name.is_none() && file.is_none(), build_anew);
         if !plan.has(Effect::SendCopy) {
             return Box::pin(retry.carry_out(context, &record, plan, false)).await;
+        } else if build_anew && name.is_none() && file.is_none() && record.can_resend_rows() {
+            return Box::pin(resend_rows(context, &record, &facts, &retry)).await;
+        } else if build_anew
+            && record.job.status == Status::Completed
+            && !(Retry { build_anew: false, ..retry.clone() }).has_statements()
+        {
+            let text = "Nothing was changed. Rows can be resent only for a whole file or set that the partner has not \
+                 refused, and whose rows still count as sent by it.";
+            return Err(OperationError::conflict(
+                "RowsMovedOn",
+                Message::new(text).see(Action::Explain((&record.job).into())),
+            ));
         } else if retry.has_statements() {
             return Err(OperationError::invalid(
                 "the options for an unknown outcome need `anyway`, and a file whose outcome is unknown",

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 
 use waybill_rules::keeping::KeepingRules;
 use waybill_rules::policy::DestinationRules;
-use waybill_rules::rows::{DELIVERED_UNTIL, KeyedQuery, RowRules, SendRule};
+use waybill_rules::rows::{DELIVERED_UNTIL, KeyedQuery, MOST_SEARCH_COLUMNS, RowRules, SendRule};
 
 use crate::destinations::written::{BadRows, Position, WrittenDestination, WrittenQuery};
 use crate::document::DocumentError;
@@ -100,6 +100,7 @@ fn keyed(query: &WrittenQuery) -> Result<Option<KeyedQuery>, (&'static str, &'st
                 amount: query.amount.clone(),
                 currency: query.currency.clone(),
                 created: query.created.clone(),
+                find_by: query.find_by.clone(),
             }))
         }
     }
@@ -128,6 +129,12 @@ fn check_options(query: &WrittenQuery, queries: usize) -> Result<(), (&'static s
     }
     if query.created.is_some() && query.row_key.is_none() {
         return Err(("created", "`created` needs a `row_key`, because it only serves to detect a reused key"));
+    }
+    if !query.find_by.is_empty() && query.row_key.is_none() {
+        return Err(("find_by", "`find_by` needs a `row_key`, because only rows in the ledger can be found"));
+    }
+    if query.find_by.len() > MOST_SEARCH_COLUMNS || BTreeSet::from_iter(&query.find_by).len() < query.find_by.len() {
+        return Err(("find_by", "`find_by` can name up to four different columns"));
     }
     match (&query.amount, &query.currency, &query.row_key) {
         (Some(_), _, None) => {

@@ -70,6 +70,8 @@ pub(crate) struct WrittenQuery {
     pub amount: Option<String>,
     pub currency: Option<String>,
     pub created: Option<String>,
+    #[serde(default)]
+    pub find_by: Vec<String>,
     /// `false` states that nothing in its result counts or sums rows that another query withholds.
     pub counts_withheld_rows: Option<bool>,
     pub url: Option<String>,

@@ -1,24 +1,20 @@
 //! The partners' answers: their list, the page of one, and their cards on the pages of a job and a destination.
 
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-
 use maud::{Markup, html};
 use serde_json::json;
 use waybill_api::Operation as _;
 use waybill_api::requests::answers::{
-    DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ListAnswersOfJob, ListNotices, ListRefusedRows,
-    ShowAnswer, TieAnswer,
+    DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ListAnswersOfJob, ListNotices, ShowAnswer, TieAnswer,
 };
 use waybill_api::requests::fields::Limit;
 use waybill_operations::answers::{
-    AnswerDetails, advice_on_keys, first_lines, notice_in_words, part_in_words, result_of_part, state_in_words,
-    verdict_in_words,
+    AnswerDetails, first_lines, notice_in_words, part_in_words, result_of_part, state_in_words,
 };
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::words::counted;
 use waybill_store::answers::notices::AnswerNotice;
-use waybill_store::answers::read::{AnswerPart, AnswerState, FetchedAnswer, RowVerdict};
+use waybill_store::answers::read::{AnswerPart, AnswerState, FetchedAnswer};
 
 use super::answer_forms;
 use crate::layout::Page;
@@ -30,8 +26,6 @@ use crate::widgets::{audited, card};
 
 /// A destination's page has this many of its answers.
 const LATEST: u16 = 5;
-/// A job's page has this many of the rows that were not accepted.
-const FIRST_REFUSED: u16 = 10;
 
 fn link(visit: &Visit<'_>, answer: impl std::fmt::Display) -> String {
     visit.link(&format!("/answers/{answer}"), &[])
@@ -187,63 +181,13 @@ pub(super) async fn of_job(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup
             Cell::text(&part_in_words(one)),
         ]
     };
-    let refused = if standing.has_rows_to_list && visit.may::<ListRefusedRows>() {
-        let version = BuildHasherDefault::<DefaultHasher>::default()
-            .hash_one(json!([standing.summary, answered.answers]).to_string());
-        audited(visit, &format!("refused-{version}"), first_refused(visit, job)).await
-    } else {
-        html! { small { "You need the downloader role to see which rows were not accepted, and why." } }
-    };
     Ok(html! {
-        @if standing.has_rows_to_list { section #refused.card { h2 { "Rows that were not accepted" } (refused) } }
         section #answers.card {
             h2 { "Answers: " (standing.summary) }
             (Table::new(["Fetched", "File", "Result", "Match"], answered.answers.iter().chain(&answered.unmatched).map(row)).markup(""))
             @if let Some(answer) = standing.answer_with_differences.or(standing.unmatched_answer).or(standing.answer_with_notices) { div.buttons { (notices_button(visit, answer)) } }
         }
     })
-}
-
-async fn first_refused(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup> {
-    let page =
-        visit.ask(ListRefusedRows { job: job.job.to_string(), limit: Limit(FIRST_REFUSED), cursor: None }).await?;
-    let all = |format| visit.link(&format!("/jobs/{}/refused-rows", job.job), &[("format", format)]);
-    Ok(html! {
-        (verdicts(visit, &page.items).markup("The answers name no such row."))
-        @if let Some(advice) = advice_on_keys(&page.items) { p { (prose(visit, advice)) } }
-        div.pager {
-            a href=(all("csv")) { "Download as CSV" }
-            @if page.next.is_some() { "These are the first " (FIRST_REFUSED) "." a.button href=(all("")) { "Show all" } }
-        }
-    })
-}
-
-fn verdicts(visit: &Visit<'_>, rows: &[RowVerdict]) -> Table {
-    let row = |one: &RowVerdict| {
-        let (subject, says) = verdict_in_words(one);
-        [
-            Cell::name(&subject),
-            Cell::text(&says),
-            Cell::text(one.reason.as_deref().unwrap_or_default()),
-            Cell::link(&one.answer_name, &link(visit, one.answer)),
-        ]
-    };
-    Table::new(["Row", "Result", "Reason", "Answer"], rows.iter().map(row))
-}
-
-pub(super) async fn refused_rows(visit: &Visit<'_>, typed: &str) -> Result<Page> {
-    let answered = visit.ask(ListAnswersOfJob { job: typed.to_owned() }).await?;
-    let job = answered.job.id;
-    let page = pages(visit, |limit, cursor| visit.ask(ListRefusedRows { job: job.to_string(), limit, cursor })).await?;
-    let table = verdicts(visit, &page.items);
-    let body = html! {
-        div.heading { h1 { "Rows that were not accepted" } a.button href=(visit.job_link(job)) { "Open the job" } }
-        p { (prose(visit, &answered.sentence)) }
-        section.card { (table.markup("The answers name no such row.")) }
-        @if let Some(advice) = advice_on_keys(&page.items) { p { (prose(visit, advice)) } }
-        (pager(visit, page.next.as_deref()))
-    };
-    Ok(Page::new("Rows that were not accepted", body).with(table))
 }
 
 fn notices_button(visit: &Visit<'_>, answer: uuid::Uuid) -> Markup {

@@ -1,23 +1,24 @@
-//! The page of one job: its amount, its steps, a headline and one recommended action. The rest is folded away.
+//! The page of one job: its amount, one headline, the last decision of a person, and its rows. The rest is folded away.
 
 use maud::{Markup, html};
 use waybill_api::requests::destinations::{ListDestinations, ShowDestination};
 use waybill_api::requests::job_reads::{DownloadHistory, ExplainJob, JobHistory, ListJobs};
 use waybill_operations::destination_profile::DestinationProfile;
-use waybill_operations::explain::{Line, Story};
+use waybill_operations::explain::{DeliveryReceipt, Line, Story};
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::owed::states::{Badge, Tone};
-use waybill_operations::row_words;
 use waybill_operations::words::{counted, without_commands};
+use waybill_operations::{decisions, row_words};
 use waybill_rules::zone::Zone;
+use waybill_store::decisions::Decision;
 
 use super::job_actions::{self, Actions};
-use super::{answers, approval, audit, evidence, job_steps, kept_files, receipt};
+use super::{answers, approval, audit, evidence, job_steps, kept_files, problem_rows, receipt};
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::days::{class, state_badge};
 use crate::widgets::table::{Cell, Table};
-use crate::widgets::text::{number, prose, times};
+use crate::widgets::text::{number, prose, recent, times};
 use crate::widgets::{card, copyable};
 
 pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
@@ -35,6 +36,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     let actions = Actions { visit, job, story: &story, destinations: &destinations };
     let answers = answers::of_job(visit, job).await?;
     let to_approve = approval::cards(visit, job, &actions.recommended()).await;
+    let rows = problem_rows::card(visit, job).await;
     let zone = destination.zone();
     let (badge, name) = (Badge::of_job(job), super::jobs::name_of(visit, job));
     let body = html! {
@@ -47,12 +49,13 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                 (figure(job))
             }
             (to_approve)
+            (verdict(visit, &story, &actions, badge.tone))
+            (rows)
             (job_steps::line(visit, job, &story, &destination))
             div.columns.wide-first {
                 div.stack {
-                    (verdict(visit, &story, &actions, badge.tone))
                     (answers)
-                    (kept_files::card(visit, job, &actions.resend()))
+                    (kept_files::card(visit, job))
                     div.card.folds {
                         (folded("actions", "Other actions", &html! {
                             @if let Some(looks) = &story.later_looks { p.faint { (prose(visit, &looks.text)) } }
@@ -61,13 +64,17 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                                 div.buttons { (super::answer_forms::record_for_job(job.job).button(visit)) }
                             }
                         }))
-                        (folded("words", "What you can tell the partner", &to_the_partner(visit, &story.to_the_partner)))
+                        (folded("words", "What you can tell the partner", &html! {
+                            @if let Some(receipt) = &story.receipt { (receipt::sentence(receipt)) }
+                            (to_the_partner(visit, &story.to_the_partner))
+                        }))
                         (folded("evidence", "Evidence", &html! {
                             p { (prose(visit, &without_commands(&story.status))) }
                             (evidence::section(visit, &history, zone.as_ref()))
                         }))
                         (folded("timeline", "Timeline", &timeline(visit, &story.timeline, zone.as_ref())))
                         (folded("requests", "Audit log", &requests(visit, &history)))
+                        (folded("technical", "Technical details", &technical_details(visit, job, &story)))
                     }
                 }
                 div.stack {
@@ -79,6 +86,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                 }
             }
         }
+        @if job.keyed_rows.is_some() { (problem_rows::bar(visit, job.job)) }
     };
     Ok(Page::new(format!("{}, {name}", destination.summary.name), body).live(2))
 }
@@ -101,21 +109,64 @@ fn figure(job: &JobSummary) -> Markup {
     } }
 }
 
-/// The headline with its notes, and the recommended action. The colour only repeats the words.
+/// The headline with its notes, the last decision and the recommended action. The colour only repeats the words.
 fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>, tone: Tone) -> Markup {
     let receipt = story.receipt.as_ref().filter(|receipt| receipt.sentence == story.headline);
+    let delivered = receipt.map(DeliveryReceipt::without_path);
+    let refusal = receipt.and_then(|receipt| refusal_of_rows(actions.job, &receipt.destination_name));
+    let refused_rows = story.standing.as_ref().map_or(0, |standing| standing.refused_rows);
+    // These notes say what the headline, the steps and the details of the page say already.
+    let shown_elsewhere = [
+        refusal.as_ref().map(|_| format!("The partner refused {}.", counted(refused_rows, "row"))),
+        receipt.and_then(|one| one.approved_by.as_ref()).map(|person| format!("{person} approved it.")),
+        receipt.and_then(|one| one.reference.as_ref()).map(|reference| format!("Its reference is {reference}.")),
+    ];
+    let is_repeated = |note: &&String| {
+        shown_elsewhere.iter().flatten().any(|shown| shown == *note)
+            || (note.starts_with("Total: ")
+                && refused_rows == 0
+                && story.keyed_rows.as_ref().is_some_and(|rows| rows.sums.len() == 1))
+            || (note.starts_with("`waybill row owed`") && problem_rows::is_shown(visit, actions.job))
+    };
+    let is_told = |decision: &&Decision| {
+        let mut texts = story.notes.iter().chain([&story.headline]);
+        decision
+            .reason
+            .as_ref()
+            .is_some_and(|reason| texts.any(|text| text.contains(reason) && text.contains(&decision.by)))
+    };
     html! {
         section #verdict.card.verdict.(class(tone)) aria-label="What happened" {
-            @if let Some(receipt) = receipt { (receipt::sentence(receipt)) } @else { p.headline { (story.headline) } }
-            div.notes { @for note in story.notes.iter().filter(|note| receipt.is_none_or(|receipt| !receipt.warnings.contains(note))) {
-                p { (prose(visit, note)) }
-            } }
+            p.headline { (refusal.as_ref().or(delivered.as_ref()).unwrap_or(&story.headline)) }
+            div.notes {
+                @if let Some(delivered) = delivered.as_ref().filter(|_| refusal.is_some()) { p { (delivered) } }
+                @for note in story.notes.iter().filter(|note| !is_repeated(note)) {
+                    p.note[is_warning(receipt, note)].warn[is_warning(receipt, note)] { (prose(visit, note)) }
+                }
+            }
+            @if let Some(decision) = story.last_decision.as_ref().filter(|one| !is_told(one)) {
+                p.decision { (decisions::in_words(decision)) " " span.faint { (recent(visit, decision.at)) } }
+            }
+            @if let Some(result) = &story.check_result { p.note.idle role="status" { (prose(visit, result)) } }
             @if let Some(receipt) = &story.receipt {
                 p { a href=(visit.link(&format!("/jobs/{}/receipt", receipt.job), &[])) { "Print the receipt" } }
             }
             @if actions.job.comparison.is_none() { (actions.recommended()) }
+            (actions.if_lost())
         }
     }
+}
+
+fn is_warning(receipt: Option<&DeliveryReceipt>, note: &String) -> bool {
+    receipt.is_some_and(|receipt| receipt.warnings.contains(note)) && !note.starts_with("The partner refused ")
+}
+
+/// The headline while refused rows await a decision. That the file was delivered matters less then.
+fn refusal_of_rows(job: &JobSummary, partner: &str) -> Option<String> {
+    let standing = job.standing.as_ref().filter(|one| one.needs_person && one.can_decide_by_row())?;
+    let open = standing.refused_rows.saturating_sub(standing.released_rows + standing.written_off_rows);
+    let need = if open == 1 { "needs" } else { "need" };
+    (open > 0).then(|| format!("{} that {partner} refused {need} a decision.", counted(open, "row")))
 }
 
 /// A part that shows only its title until it is opened. Its id keeps it open when the page is refreshed.
@@ -141,6 +192,7 @@ fn details(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &Des
             dt { "Delivery key" } dd { code { (job.delivery_key) } }
             dt { "Partner" } dd { (destination.summary.partner) }
             @if let Some(file) = &job.file { dt { "File" } dd { code { (file) } } }
+            @if let Some(reference) = story.receipt.as_ref().and_then(|one| one.reference.as_ref()) { dt { "Reference" } dd { code { (reference) } } }
             @for (name, value) in &job.reply_fields { dt { "Their " (name) } dd { code { (value) } } }
             @if let Some(name) = &job.uploaded_as { dt { "Uploaded as" } dd { code { (name) } } }
             @if let Some(rows) = job.rows { dt { "Rows" } dd { (number(rows)) } }
@@ -155,6 +207,22 @@ fn details(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &Des
             @if let Some(first) = job.resends { dt { "Resend of" } dd { a href=(visit.job_link(first)) { "the first delivery" } } }
             @for (number, resend) in (1..).zip(&job.resent_by) { dt { "Sent again" } dd { a href=(visit.job_link(resend)) { "resend " (number) } } }
             dt { "Created by" } dd { (job.created_by) }
+        }
+    }
+}
+
+fn technical_details(visit: &Visit<'_>, job: &JobSummary, story: &Story) -> Markup {
+    let receipt = story.receipt.as_ref().filter(|receipt| receipt.job == job.job);
+    html! {
+        dl {
+            @if let Some(server) = receipt.and_then(|one| one.server.as_ref()) { dt { "Server" } dd { code { (server) } } }
+            @if let Some(path) = receipt.and_then(|one| one.path.as_ref()) { dt { "Path" } dd { code { (path) } } }
+            @if let Some(sha256) = receipt.and_then(|one| one.sha256.as_ref()).filter(|_| job.kept_files.is_empty()) {
+                dt { "SHA-256" } dd { code.checksum { (sha256) } }
+            }
+            @for file in &job.kept_files {
+                dt { "SHA-256" } dd { code.checksum { (file.sha256) } @if job.kept_files.len() > 1 { small { (file.name) } } }
+            }
             @for line in job_actions::scope_lines(job) { dt { "Parameter" } dd { code { (line) } } }
             dt { "Attempts" } dd { (job.attempts) }
             dt { "Job id" } dd { a href=(visit.job_link(job.job)) { code { (job.job) } } }

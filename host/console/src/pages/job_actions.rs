@@ -11,6 +11,7 @@ use waybill_operations::jobs::JobSummary;
 use waybill_operations::words::without_commands;
 use waybill_operations::{Action, Input, Outcome};
 use waybill_rules::access::AccessRole;
+use waybill_store::rows::owed::WhyOwed;
 
 use super::kept_files;
 use crate::visit::Visit;
@@ -35,6 +36,9 @@ impl Actions<'_> {
     /// The advice, with the one button that carries it out, and the way out for a file that is no longer needed.
     pub fn recommended(&self) -> Markup {
         let recommended = self.story.recommended.as_ref();
+        if let Some(recommended) = recommended.filter(|_| self.is_decided_by_row()) {
+            return html! { div.advice { p { (prose(self.visit, &recommended.advice)) } } };
+        }
         let way_out = self.way_out().and_then(|action| form(self, action, false));
         html! { @if recommended.is_some() || way_out.is_some() { div.advice {
             @if let Some(recommended) = recommended.filter(|one| !matches!(one.action, Some(Action::Approve { checksum: Some(_), .. })) || self.job.comparison.is_none()) { p { (prose(self.visit, &recommended.advice)) } }
@@ -53,8 +57,8 @@ impl Actions<'_> {
     pub fn in_a_row(&self, title: &str) -> Option<Markup> {
         let recommended = self.story.recommended.as_ref()?;
         let form = match (recommended.action.as_ref()?, self.first_sending().or_else(|| self.settlement())) {
-            // Nobody should approve a file without having seen it.
-            (Action::Approve { .. }, _) => {
+            // Nobody should approve a file, or pay a refused row again, without having seen it.
+            (Action::Approve { .. } | Action::ReleaseRefusedRows { .. }, _) => {
                 return Some(html! { a.button href=(self.visit.job_link(self.job.job)) { "Review" } });
             }
             (Action::Look(_), _) => return None,
@@ -64,10 +68,18 @@ impl Actions<'_> {
                 form(self, action, false)?.means(&self.meaning(action).unwrap_or_else(|| recommended.advice.clone()))
             }
         };
-        let is_about_rows =
-            matches!(recommended.action, Some(Action::ReleaseRows { .. } | Action::ReleaseRefusedRows { .. }));
+        let is_about_rows = matches!(recommended.action, Some(Action::ReleaseRows { .. }));
         let form = if is_about_rows { form.titled("Retry rows") } else { form };
         form.is_allowed(self.visit).then(|| form.about(title).button(self.visit))
+    }
+
+    /// True if the page's table of rows has the buttons, in place of those that treat all rows alike.
+    fn is_decided_by_row(&self) -> bool {
+        let action = self.story.recommended.as_ref().and_then(|one| one.action.as_ref());
+        let has_invalid = self.job.keyed_rows.as_ref().is_some_and(|rows| rows.owed.counts.contains_key(&WhyOwed::Bad));
+        let is_about_rows = matches!(action, Some(Action::ReleaseRefusedRows { .. }))
+            || (has_invalid && matches!(action, Some(Action::ListOwedRows { .. })));
+        is_about_rows && super::problem_rows::is_shown(self.visit, self.job)
     }
 
     /// What gives the delivery up, unless that is what is recommended.
@@ -106,14 +118,24 @@ impl Actions<'_> {
         Some(decision(Form::new::<Settle>("Settle", json!({ "job": job.id, "attempt": attempt })).with(choice)))
     }
 
-    /// The button that sends this job's kept files again, if that is possible.
-    pub fn resend(&self) -> Markup {
-        let step = self.story.next.iter().find(|step| self.is_own_resend(step));
-        html! { @if let Some((step, action)) = step.and_then(|step| Some((step, step.action.as_ref()?))) { (self.button(action, &means(step))) } }
+    /// The buttons for a delivered file that the partner cannot find.
+    pub fn if_lost(&self) -> Markup {
+        let steps: Vec<_> = self.story.next.iter().filter(|step| self.is_for_lost_file(step)).collect();
+        html! { @if !steps.is_empty() { div.advice.if-lost {
+            p.faint { "If the partner cannot find the file:" }
+            div.buttons { @for step in steps { @if let Some(action) = &step.action { (self.button(action, &means(step))) } } }
+        } } }
     }
 
-    fn is_own_resend(&self, step: &OfferedStep) -> bool {
-        matches!(step.action, Some(Action::Resend(job)) if job.id == self.job.job)
+    fn is_for_lost_file(&self, step: &OfferedStep) -> bool {
+        let needs_nobody = self.story.recommended.is_none();
+        self.job.status == "Completed"
+            && match step.action {
+                Some(Action::Resend(job) | Action::ResendRows(job)) => job.id == self.job.job && needs_nobody,
+                Some(Action::Look(_)) => needs_nobody,
+                Some(Action::Create { .. }) => needs_nobody && self.story.check_result.is_some(),
+                _ => false,
+            }
     }
 
     /// True if a replacement would send the kept file, and could build a new one instead.
@@ -132,6 +154,8 @@ impl Actions<'_> {
             .as_ref()
             .filter(|recommended| !(recommended.is_first_sending && self.can_build_anew()));
         let recommended = recommended.and_then(|recommended| recommended.action.as_ref());
+        let by_row = self.is_decided_by_row();
+        let recommended = recommended.filter(|_| !by_row);
         let is_elsewhere = |action: &Action| {
             Some(action) == recommended
                 || (gives_up(action) && self.story.way_out.is_some())
@@ -139,11 +163,14 @@ impl Actions<'_> {
         };
         html! {
             ul.rows {
-                @for step in self.story.next.iter().filter(|step| !self.is_own_resend(step) && !step.action.as_ref().is_some_and(is_elsewhere)) {
+                @for step in self.story.next.iter().filter(|step| !self.is_for_lost_file(step) && !step.action.as_ref().is_some_and(is_elsewhere)) {
                     li {
                         div { (prose(self.visit, &means(step))) }
                         @if let Some(action) = &step.action { (self.button(action, &means(step))) }
                     }
+                }
+                @if let Some(form) = self.way_out().filter(|_| by_row).and_then(|action| form(self, action, false)) {
+                    li { div { "Give up all rows that need a decision." } (form.button(self.visit)) }
                 }
             }
         }
@@ -235,6 +262,7 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::ListOwedRows { destination, .. } => super::rows::owed(destination),
         Action::Adopt(job) => Form::new::<replacements::AdoptFile>("Adopt the file", json!({ "job": job.id })).reason(),
         Action::Resend(job) => kept_files::resend(json!({ "job": job.id }), shown.kept_files.len() > 1),
+        Action::ResendRows(job) => Form::new::<Resend>("Resend", json!({ "job": job.id, "build_anew": true })).reason(),
         Action::StartNow { job, version } => Form::new::<job_changes::EditJob>("Start now", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "start_now": true })),
         Action::Edit { job, version } => Form::new::<job_changes::EditJob>("Change the job", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "scope": {} }))
             .with(parameters)

@@ -20,7 +20,7 @@ use crate::widgets::card;
 use crate::widgets::days::{called, delivery, state_badge};
 use crate::widgets::form::Form;
 use crate::widgets::selection::{self, BulkAction};
-use crate::widgets::table::{Cell, Table, pager, pages};
+use crate::widgets::table::{Cell, Choice, Table, pager, pages};
 use crate::widgets::text::{prose, refusal};
 
 /// The job's page has the whole reason.
@@ -68,8 +68,10 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
             ..ListJobs::default()
         })
     };
+    let rows = super::row::search(visit, &search).await?;
     let mut may_have_open = false;
     let (results, table) = match pages(visit, read).await {
+        Ok(page) if page.items.is_empty() && rows.has_rows => (html! {}, Some(download(visit, &[]))),
         Ok(page) => {
             may_have_open = page.next.is_some()
                 || page
@@ -78,7 +80,9 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
                     .any(|job| job.awaits_standing_order || ["Queued", "Running"].contains(&job.status.as_str()));
             let mut table = table(visit, &page.items);
             if visit.may::<CancelJobs>() {
-                table = table.selectable(page.items.iter().map(|job| (job.job, name_of(visit, job))));
+                let choice =
+                    |job: &JobSummary| Some(Choice { id: job.job, name: name_of(visit, job), is_preselected: false });
+                table = table.with_choices(page.items.iter().map(choice));
             }
             let none = if search.is_empty() {
                 "No jobs yet."
@@ -87,14 +91,13 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
                  newest 5,000 jobs."
             };
             (
-                html! { @if let Some(understood) = &page.understood { p.faint { (understood) } } div.card.jobs { (table.markup(none)) @if page.items.is_empty() { (elsewhere(visit, &search, &destinations)) } } (pager(visit, page.next.as_deref())) },
+                html! { @if let Some(understood) = &page.understood { p.faint { (understood) } } div.card.jobs { (table.markup(none)) @if page.items.is_empty() { @if let Some(why) = rows.why_none.as_ref().filter(|_| !search.contains(':')) { p.empty { (prose(visit, why)) } } (elsewhere(visit, &search, &destinations)) } } (pager(visit, page.next.as_deref())) },
                 Some(download(visit, &page.items)),
             )
         }
         Err(error @ OperationError::Refused(_)) => (refusal(visit, error), None),
         Err(error) => return Err(error),
     };
-    let rows = super::rows::found(visit, &search).await?;
     let body = html! {
         div.heading { h1 { "Jobs" } (search_box(visit, &destinations)) }
         div.heading {
@@ -108,7 +111,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
             }
         }
         div #jobs.stack data-live { (rows.cards) (results) }
-        (selection::bar(visit, bulk_actions()))
+        (selection::bar(visit, "Selected jobs", bulk_actions()))
     };
     let page = Page { table, ..Page::new("Jobs", body) };
     Ok(if rows.has_reasons { page } else { page.live(3) })
@@ -207,7 +210,7 @@ fn remark(job: &JobSummary) -> Option<String> {
 pub(super) fn search_box(visit: &Visit<'_>, destinations: &[DestinationSummary]) -> Markup {
     html! {
         form.search role="search" action=(visit.jobs_path()) {
-            input #search name="q" value=[visit.parameter("q")] aria-label="Search jobs" placeholder="A key or file name, or partner:NAME state:failed on:tuesday"
+            input #search name="q" value=[visit.parameter("q")] aria-label="Search jobs" placeholder="A row, key or file name, or partner:NAME state:failed on:tuesday"
                 autocomplete="off" autocapitalize="off" spellcheck="false" role="combobox" aria-autocomplete="list" aria-expanded="false" aria-controls="completions"
                 data-terms=(json!(search::completions(destinations)));
             input type="hidden" name="tenant" value=[visit.named_tenant()];

@@ -8,7 +8,7 @@ use waybill_api::requests::kept_files::{DownloadKeptFile, PreviewKeptFile, Remov
 use waybill_api::verbs::Resend;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::jobs::kept::KeptFileSummary;
-use waybill_operations::words::{sentence, short};
+use waybill_operations::words::sentence;
 use waybill_rules::access::AccessRole;
 
 use crate::visit::Visit;
@@ -19,8 +19,7 @@ use crate::widgets::text::{prose, time};
 
 const PREVIEWED_LINES: u8 = 20;
 
-/// `resend` is the button that sends all of the job's files again.
-pub(super) fn card(visit: &Visit<'_>, job: &JobSummary, resend: &Markup) -> Markup {
+pub(super) fn card(visit: &Visit<'_>, job: &JobSummary) -> Markup {
     let Some(last) = job.kept_files.last() else { return html! {} };
     let set = job.set.as_ref().filter(|_| job.kept_files.len() > 1);
     html! {
@@ -38,7 +37,6 @@ pub(super) fn card(visit: &Visit<'_>, job: &JobSummary, resend: &Markup) -> Mark
                 div.buttons {
                     (preview(if set.is_some() { "Preview all" } else { "Preview" }, json!({ "job": job.job, "lines": PREVIEWED_LINES })).button(visit))
                     @if set.is_none() { (downloads(visit, job, last)) }
-                    (resend)
                     @if !["Queued", "Running", "Delivering", "OutcomeUnknown"].contains(&job.status.as_str()) { (removal(job).button(visit)) }
                 }
             }
@@ -70,8 +68,8 @@ pub(super) fn approval(
             @if let Some(comparison) = shown.comparison.as_ref().filter(|_| !files.is_empty()) { (super::approval::total(visit, comparison)) }
             dl {
                 @for file in files { dt { "File" } dd { code { (file.name) } small { (file.size()) } } }
-                dt { "Checksum" } dd { code.checksum { (checksum) } }
             }
+            details { summary { "Checksum" } code.checksum { (checksum) } }
         })
         .reason()
         .barred(barred)
@@ -95,7 +93,6 @@ fn facts(file: &KeptFileSummary) -> Markup {
     html! {
         dt { "Name" } dd { code { (file.name) } }
         dt { "Size" } dd { (file.size()) }
-        dt { "SHA-256" } dd { code.checksum { (file.sha256) } }
     }
 }
 
@@ -117,14 +114,10 @@ fn table(visit: &Visit<'_>, job: &JobSummary) -> Markup {
             Cell::new(&file.state, badge(&file.state)),
             Cell::number(file.rows),
             Cell::number(Some(file.bytes)),
-            Cell::new(
-                &file.sha256,
-                html! { code title=(file.sha256) { (short(&file.sha256)) } @if file.is_encrypted { small { "encrypted" } } },
-            ),
             Cell::new("", buttons),
         ]
     };
-    Table::new(["File", "State", "Rows", "Bytes", "SHA-256", "Actions"], job.kept_files.iter().map(row)).markup("")
+    Table::new(["File", "State", "Rows", "Bytes", "Actions"], job.kept_files.iter().map(row)).markup("")
 }
 
 fn preview(title: &str, known: Value) -> Form {

@@ -21,8 +21,10 @@ mod partner;
 mod partner_actions;
 mod partner_setup;
 mod partners;
+mod problem_rows;
 mod receipt;
 pub(crate) mod recovery;
+mod row;
 mod rows;
 mod schedules;
 mod statement;
@@ -39,12 +41,13 @@ use crate::layout::{Page, framed};
 use crate::visit::{Result, Visit};
 use crate::widgets::text::refusal;
 
-pub const PATHS: [&str; 17] = [
+pub const PATHS: [&str; 18] = [
     "/",
     "/jobs",
     "/jobs/{job}",
     "/jobs/{job}/receipt",
     "/jobs/{job}/refused-rows",
+    "/rows/{row}",
     "/answers",
     "/answers/{answer}",
     "/answers/{answer}/notices",
@@ -113,7 +116,8 @@ fn find<'a>(visit: &'a Visit<'a>, path: &'a str) -> BoxFuture<'a, Result<Page>> 
         ["jobs", "cancel"] => jobs::cancel(visit).boxed(),
         ["jobs", job] => job::page(visit, job).boxed(),
         ["jobs", job, "receipt"] => receipt::page(visit, job).boxed(),
-        ["jobs", job, "refused-rows"] => answers::refused_rows(visit, job).boxed(),
+        ["jobs", job, "refused-rows"] => problem_rows::page(visit, job).boxed(),
+        ["rows", row] => row::page(visit, row).boxed(),
         ["answers"] => answers::list(visit).boxed(),
         ["answers", answer, "notices"] => answers::notices(visit, answer).boxed(),
         ["answers", answer] => answers::page(visit, answer).boxed(),

@@ -1,78 +1,20 @@
-//! The record of rows: the answer to a key that was typed into the search, and the forms on a destination's page.
+//! The ledger on a destination's page, and the forms that decide about rows.
 
 use maud::{Markup, html};
 use serde_json::json;
 use uuid::Uuid;
 use waybill_api::requests::owed_rows::{BalanceRows, DecideBalancedRows, ListOwedRows, LookUpRows};
-use waybill_api::requests::rows::{FindRow, ReleaseRows, SkipRows};
+use waybill_api::requests::rows::{ReleaseRows, SkipRows};
 use waybill_api::verbs::{GiveUp, Resume};
-use waybill_operations::OperationError;
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::destinations::RETIRED;
-use waybill_operations::rows::{FoundRow, RowEvent, RowState};
-use waybill_operations::titles::DEFAULT_QUERY;
-use waybill_rules::answers::AnswerResult;
 use waybill_rules::rows::RowsWait;
 use waybill_store::rows::owed::WhyOwed;
 
-use crate::visit::{Result, Visit};
+use crate::visit::Visit;
 use crate::widgets::card;
 use crate::widgets::form::{Form, check, optional};
 use crate::widgets::text::{prose, time};
-
-pub(super) struct FoundRows {
-    pub cards: Markup,
-    /// Each reading of a partner's reason is in the audit, so a page that has one must not refresh itself.
-    pub has_reasons: bool,
-}
-
-/// The rows whose key is the search. The values of a key with several columns are separated by blanks or commas.
-pub(super) async fn found(visit: &Visit<'_>, search: &str) -> Result<FoundRows> {
-    let whole = vec![search.trim_matches('"').to_owned()];
-    let parts: Vec<_> = search.split([' ', ',']).filter(|part| !part.is_empty()).map(str::to_owned).collect();
-    let mut rows = Vec::new();
-    for key in [(!search.is_empty()).then_some(whole), (parts.len() > 1).then_some(parts)].into_iter().flatten() {
-        match visit.ask(FindRow { key, destination: None, query: None, without_reasons: false }).await {
-            Ok(found) => rows.extend(found.about.rows),
-            Err(OperationError::Refused(_)) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    let has_reasons = rows.iter().flat_map(|row| &row.history).any(RowEvent::has_content);
-    Ok(FoundRows { cards: html! { @for row in &rows { (found_row(visit, row)) } }, has_reasons })
-}
-
-/// The sentence says all there is to say of a row that only one file has had.
-fn found_row(visit: &Visit<'_>, row: &FoundRow) -> Markup {
-    let verdict =
-        row.history.iter().rev().find(|event| event.state == RowState::Delivered).and_then(|event| event.verdict);
-    let tone = match verdict {
-        Some(AnswerResult::Refused) => "bad",
-        _ if row.arrived_twice => "bad",
-        _ if row.history.iter().any(|event| event.unmatched.is_some()) => "warn",
-        Some(AnswerResult::Accepted) => "good",
-        _ => "idle",
-    };
-    let reason = |event: &RowEvent| {
-        html! {
-            @if let Some(reason) = &event.partner_reason { " Their reason: " q { (reason) } }
-            @if let Some(words) = event.unmatched_in_words() { " " (words) }
-        }
-    };
-    let link =
-        |event: &RowEvent| html! { @if let Some(job) = event.job { a href=(visit.job_link(job)) { "Open the job" } } };
-    let body = html! {
-        @if let [only] = row.history.as_slice() {
-            p.note.(tone) { (prose(visit, &row.sentence)) (reason(only)) }
-            p { (link(only)) }
-        } @else {
-            p.note.(tone) { (prose(visit, &row.sentence)) }
-            ul.rows { @for event in &row.history { li { div { (event.sentence) (reason(event)) small { (time(visit, event.at)) } } (link(event)) } } }
-        }
-    };
-    let query = if row.query == DEFAULT_QUERY { String::new() } else { format!(" (query: {})", row.query) };
-    card(&format!("Row history{query}"), &body)
-}
 
 /// The card of a destination that has a query with a `row_key`.
 pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
@@ -137,6 +79,7 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
             dd {
                 (rule.send.sentence())
                 " The row key is " code { (rule.row_key.join(", ")) } "."
+                @if !rule.find_by.is_empty() { " Rows can also be found by " code { (rule.find_by.join(", ")) } "." }
                 @if let Some(until) = profile.record_of_rows.delivered_until.get(name) { small { "Watermark (:delivered_until): " (time(visit, *until)) } }
             }
         } }

@@ -5,17 +5,17 @@ use maud::{Markup, html};
 use super::form::Form;
 use crate::visit::Visit;
 
-/// An action on the selected jobs.
+/// An action on the selected jobs or rows.
 pub struct BulkAction {
     pub form: Form,
-    /// The request's field that takes the jobs' ids.
+    /// The request's field that takes their ids.
     pub field: &'static str,
 }
 
 /// The bar appears once a row is selected. It must stand outside the page's live parts.
-pub fn bar(visit: &Visit<'_>, actions: Vec<BulkAction>) -> Markup {
+pub fn bar(visit: &Visit<'_>, label: &str, actions: Vec<BulkAction>) -> Markup {
     html! {
-        div #selection role="region" aria-label="Selected jobs" hidden {
+        div #selection role="region" aria-label=(label) hidden {
             b #selection-count role="status" {}
             @for BulkAction { form, field } in actions { (form.with(html! { p.faint data-selection=(field) {} }).button(visit)) }
             button #selection-clear.quiet type="button" { "Clear" }

@@ -10,11 +10,21 @@ use waybill_store::Timestamp;
 use super::text;
 use crate::visit::{Result, Visit};
 
+/// The most rows of a download.
+pub const MOST_DOWNLOADED: usize = 20_000;
+
 pub struct Table {
-    headers: Vec<&'static str>,
+    headers: Vec<String>,
     rows: Vec<Vec<Cell>>,
-    /// The id and the name of each row, if rows can be selected.
-    choices: Vec<(Uuid, String)>,
+    /// One entry for each row, if any can be selected.
+    choices: Vec<Option<Choice>>,
+}
+
+/// The checkbox of a row.
+pub struct Choice {
+    pub id: Uuid,
+    pub name: String,
+    pub is_preselected: bool,
 }
 
 pub struct Cell {
@@ -55,6 +65,11 @@ impl Cell {
         }
     }
 
+    /// An amount, which is aligned like a number. It is for pages only.
+    pub fn figure(text: &str) -> Self {
+        Self { is_number: true, ..Self::new("", html! { @if !text.is_empty() { span.amount { (text) } } }) }
+    }
+
     pub fn time(visit: &Visit<'_>, at: impl Into<Option<Timestamp>>) -> Self {
         at.into().map_or(Self::text(""), |at| Self::new(visit.preferences.zone.rfc_3339(at.0), text::time(visit, at)))
     }
@@ -70,11 +85,15 @@ impl Cell {
 
 impl Table {
     pub fn new<const N: usize>(headers: [&'static str; N], rows: impl IntoIterator<Item = [Cell; N]>) -> Self {
-        Self { headers: headers.into(), rows: rows.into_iter().map(Vec::from).collect(), choices: Vec::new() }
+        Self::with_columns(headers.map(str::to_owned).into(), rows.into_iter().map(Vec::from).collect())
     }
 
-    /// Gives each row a checkbox, for the actions of [`super::selection::bar`]. `choices` has each row's id and name.
-    pub fn selectable(self, choices: impl IntoIterator<Item = (Uuid, String)>) -> Self {
+    pub const fn with_columns(headers: Vec<String>, rows: Vec<Vec<Cell>>) -> Self {
+        Self { headers, rows, choices: Vec::new() }
+    }
+
+    /// Gives rows a checkbox, for the actions of [`super::selection::bar`].
+    pub fn with_choices(self, choices: impl IntoIterator<Item = Option<Choice>>) -> Self {
         Self { choices: choices.into_iter().collect(), ..self }
     }
 
@@ -89,10 +108,10 @@ impl Table {
                     } }
                     tbody { @for (index, row) in self.rows.iter().enumerate() {
                         @let choice = self.choices.get(index);
-                        tr id=[choice.map(|(id, _)| format!("row-{id}"))] {
-                            @if let Some((id, name)) = choice {
-                                td.choice { label { input id={ "select-" (id) } type="checkbox" autocomplete="off" value=(id) data-choice=(visible(name)) aria-label={ "Select " (visible(name)) }; } }
-                            }
+                        tr id=[choice.and_then(Option::as_ref).map(|choice| format!("row-{}", choice.id))] {
+                            @if let Some(choice) = choice { td.choice { @if let Some(Choice { id, name, is_preselected }) = choice {
+                                label { input id={ "select-" (id) } type="checkbox" autocomplete="off" value=(id) data-choice=(visible(name)) data-preselected[*is_preselected] aria-label={ "Select " (visible(name)) }; }
+                            } } }
                             @for (name, cell) in self.headers.iter().zip(row) {
                                 td.number[cell.is_number] data-label=(name) { @if !cell.markup.0.is_empty() { div { (cell.markup) } } }
                             }
@@ -104,7 +123,10 @@ impl Table {
     }
 
     pub fn csv(&self) -> String {
-        csv::document(&self.headers, self.rows.iter().map(|row| row.iter().map(Cell::field).collect()))
+        csv::document(
+            &self.headers.iter().map(String::as_str).collect::<Vec<_>>(),
+            self.rows.iter().map(|row| row.iter().map(Cell::field).collect()),
+        )
     }
 }
 
@@ -135,13 +157,12 @@ pub async fn pages<T, F>(visit: &Visit<'_>, read: impl Fn(Limit, Option<String>)
 where
     F: Future<Output = Result<Page<T>>>,
 {
-    const MOST_ROWS: usize = 20_000;
     if visit.parameter("format").is_none() {
         return read(Limit::default(), visit.parameter("cursor")).await;
     }
     let mut all = read(Limit(500), None).await?;
     while all.next.is_some() {
-        if all.items.len() >= MOST_ROWS {
+        if all.items.len() >= MOST_DOWNLOADED {
             return Err(OperationError::invalid(
                 "a download has at most 20,000 rows; narrow the search, or use the API",
             ));

@@ -124,6 +124,7 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         | Action::Adopt(job)
         | Action::Retry(job)
         | Action::Resend(job)
+        | Action::ResendRows(job)
         | Action::ReleaseRefusedRows { job, .. }
         | Action::StartNow { job, .. }
         | Action::Edit { job, .. }

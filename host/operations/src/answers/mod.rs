@@ -12,5 +12,5 @@ mod wording;
 pub use add::{AddedAnswer, AnswerAddition, StatedAnswer};
 pub use decide::{TieRequest, dismiss, fetch_now, tie};
 pub use folder::{AnswerFolder, AnswerReader};
-pub use read::{AnswerDetails, AnswersOfJob, download, first_lines, notices, of_job, refused_rows, show};
-pub use wording::{advice_on_keys, notice_in_words, part_in_words, result_of_part, state_in_words, verdict_in_words};
+pub use read::{AnswerDetails, AnswersOfJob, download, first_lines, notices, of_job, show};
+pub use wording::{notice_in_words, part_in_words, result_of_part, state_in_words, verdict_in_words};

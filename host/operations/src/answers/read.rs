@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_store::Pool;
 use waybill_store::answers::notices::{self, AnswerNotice};
-use waybill_store::answers::read::{self, AnswerPart, FetchedAnswer, RowVerdict};
+use waybill_store::answers::read::{self, AnswerPart, FetchedAnswer};
 use waybill_store::answers::summaries::Standing;
 use waybill_uploads::Uploads;
 
@@ -87,13 +87,6 @@ pub async fn of_job(pool: &Pool, job: JobRef) -> Result<AnswersOfJob, OperationE
         answers,
         unmatched,
     })
-}
-
-/// The rows of a job or its set that the answers name and have not accepted.
-pub async fn refused_rows(pool: &Pool, job: JobRef, skip: u32, most: u16) -> Result<Vec<RowVerdict>, OperationError> {
-    jobs::find(pool, job).await?;
-    let files = Standings::read(pool, &[job.id]).await?.files(job.id);
-    Ok(read::not_accepted(pool, &files, skip, most).await?)
 }
 
 /// The notices of an answer, or of one of its parts.

@@ -163,7 +163,8 @@ pub fn verdict_in_words(verdict: &RowVerdict) -> (String, String) {
     };
     let remarks = [
         (verdict.is_disputed, ", but also accepted"),
-        (verdict.is_released, ", marked to be sent again"),
+        (verdict.is_retried, ", retried"),
+        (verdict.is_written_off, ", written off"),
         (verdict.is_unknown, ", but no row of the file has this id"),
     ];
     let remarks: String = remarks.into_iter().filter_map(|(applies, words)| applies.then_some(words)).collect();
@@ -174,13 +175,6 @@ pub fn verdict_in_words(verdict: &RowVerdict) -> (String, String) {
 /// The partner's code after a result. A result that follows from a list or a count has none.
 fn in_parentheses(code: &str) -> String {
     if code.is_empty() { String::new() } else { format!(" ({})", bounded(code, WORDS)) }
-}
-
-/// How to find the keys of refused rows that the partner names only by a number or another label.
-pub fn advice_on_keys(verdicts: &[RowVerdict]) -> Option<&'static str> {
-    verdicts.iter().any(|one| one.row_key.as_ref().is_some_and(Vec::is_empty)).then_some(
-        "To see the keys of these rows here, run `waybill partner balance DESTINATION`. It finds those that the query still returns.",
-    )
 }
 
 /// True of records that must not be called refusals before a person has decided so.

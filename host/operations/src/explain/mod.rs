@@ -12,6 +12,7 @@
 //! - `kept_file`: approvals and resends; `file_set`: a delivery with several files; `pieces`: a run;
 //!   `rows`: a query with a `row_key`
 //! - `partly_accepted`: a file of which the partner has refused some rows
+//! - `requests`: the last decision of a person, and the result of a check that one asked for
 //! - `verb_facts`: what the plan of a verb needs to know; `settling`: whether only a person can settle an outcome
 //! - `step`: a possible step, with its condition and consequence; `plain_text`: the layout for a terminal
 //!
@@ -44,6 +45,7 @@ mod plain_text;
 pub(crate) mod purged;
 mod queue_reason;
 mod receipt;
+mod requests;
 pub(crate) mod rows;
 mod sending;
 mod settling;
@@ -105,6 +107,12 @@ pub struct Story {
     /// What must be read with the headline, such as the cause of a failure.
     #[serde(default)]
     pub notes: Vec<String>,
+    /// The latest decision of a person about the delivery.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_decision: Option<store::decisions::Decision>,
+    /// What the last check that a person asked for has found at the partner.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check_result: Option<String>,
     /// The destination's time zone, or UTC.
     #[serde(default)]
     pub time_zone: String,
@@ -480,6 +488,8 @@ impl Story {
             job: job.id.to_string(),
             headline,
             notes,
+            last_decision: None,
+            check_result: None,
             time_zone: record.zone.name().to_owned(),
             recommended: Recommendation::of(record, &next),
             keyed_rows: record.rows.clone(),

@@ -55,6 +55,13 @@ pub(super) fn steps(job: &Job, family: &Family, partner: &PartnerSide, queue: &Q
     steps
 }
 
+/// The step for a lost file that was not kept, and whose query sends all its rows each time.
+pub(super) fn build_lost_file(job: &Job) -> Step {
+    let instruction = "If the partner has lost the file, create a new job, because the file itself is not kept. The new \
+         file has today's data. If they have already processed the first one, they get its rows twice.";
+    create(job, Scope::Same, instruction)
+}
+
 fn queued(job: &Job, queue: &QueueReason<'_>) -> Vec<Step> {
     let start_now = queue.scheduled.map(|_| {
         Step::new(

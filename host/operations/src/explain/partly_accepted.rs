@@ -60,7 +60,7 @@ pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
                 job.id
             )))
         }
-        Some(standing) if standing.released_rows > 0 && !standing.needs_person => None,
+        Some(standing) if standing.released_rows + standing.written_off_rows > 0 && !standing.needs_person => None,
         Some(standing) if standing.refused_groups == 0 && standing.released_rows >= standing.refused_rows.max(1) => {
             Some(Step::elsewhere(
                 "A later file included the refused rows, so the partner may have them by now. Ask them, and resend \
@@ -79,6 +79,7 @@ pub(super) fn remove_repetitions(steps: &mut Vec<Step>) {
             Some(
                 Action::Replace { .. }
                     | Action::Resend(_)
+                    | Action::ResendRows(_)
                     | Action::Create { .. }
                     | Action::Correct { to: Outcome::NotDelivered, .. }
                     | Action::Reconcile { outcome: Outcome::NotDelivered, .. }

@@ -14,7 +14,7 @@ impl Story {
     pub fn in_short(&self) -> String {
         let mut lines = vec![self.headline.clone()];
         let zone = Zone::try_from(self.time_zone.clone()).unwrap_or_default();
-        lines.extend(self.notes.iter().map(|note| with_times_in(note, &zone)));
+        lines.extend(self.notes.iter().chain(&self.check_result).map(|note| with_times_in(note, &zone)));
         if let Some(DeliveryReceipt { sentence, destination_name, delivery_key, .. }) = &self.receipt
             && *sentence == self.headline
         {
@@ -38,10 +38,13 @@ impl Story {
     /// The headline, the whole status, every possible step, and the timeline. `state` is the heading's name for the state.
     pub fn in_full(&self, state: &str) -> String {
         let checked = self.later_looks.as_ref().map(|looks| format!(" {}", looks.text)).unwrap_or_default();
+        let decided =
+            self.last_decision.as_ref().map(|last| format!("\n\nLast decision: {}", crate::decisions::in_words(last)));
+        let decided = decided.unwrap_or_default();
         let mut lines = vec![
             self.headline.clone(),
             format!("\nJob {}: {state}", self.job),
-            format!("\nStatus: {}{checked}", self.status),
+            format!("\nStatus: {}{checked}{decided}", self.status),
             format!("\nTell the partner: {}", self.to_the_partner),
             "\nWhat you can do next:".to_owned(),
         ];

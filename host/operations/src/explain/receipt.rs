@@ -196,6 +196,17 @@ impl DeliveryReceipt {
         })
     }
 
+    /// The sentence with the destination's name in place of the file's path.
+    pub fn without_path(&self) -> String {
+        let Some(path) = &self.path else { return self.sentence.clone() };
+        let place = format!(" to {}", self.destination_name);
+        self.sentence.replacen(&format!(", the last one to {path}"), &place, 1).replacen(
+            &format!(" to {path}"),
+            &place,
+            1,
+        )
+    }
+
     /// The sentence with its warnings, as people pass it on.
     pub fn text(&self) -> String {
         self.warnings.iter().fold(self.sentence.clone(), |text, warning| text + " " + warning)

@@ -36,6 +36,16 @@ impl Reach {
 
 impl Record {
     pub async fn facts(&self, pool: &Pool, reach: Reach) -> Result<Delivery, StoreError> {
+        Box::pin(self.facts_of_rows(pool, reach, None)).await
+    }
+
+    /// With a selection, the facts have only those rows.
+    pub async fn facts_of_rows(
+        &self,
+        pool: &Pool,
+        reach: Reach,
+        selected: Option<&[Uuid]>,
+    ) -> Result<Delivery, StoreError> {
         let (job, set) = (&self.job, self.conditions.set.as_ref());
         let terms = store::registered_terms(pool, job.tenant, job.destination).await?;
         let mut ids = self.related_files(pool, reach).await?;
@@ -44,13 +54,15 @@ impl Record {
         let mut beneath = Vec::new();
         for id in ids {
             let Some(other) = store::find_job(pool, id).await? else { continue };
-            beneath.push(Box::pin(Self::read_alone(pool, other)).await?.file(pool, terms.as_ref(), reach).await?);
+            beneath.push(
+                Box::pin(Self::read_alone(pool, other)).await?.file(pool, terms.as_ref(), reach, selected).await?,
+            );
         }
         let is_member = set.is_some_and(FileSet::is_member);
         let siblings = if is_member { std::mem::take(&mut beneath) } else { Vec::new() };
         let is_enabled = self.destination.as_ref().is_some_and(|state| state.enabled);
         Ok(Delivery {
-            named: self.file(pool, terms.as_ref(), reach).await?,
+            named: self.file(pool, terms.as_ref(), reach, selected).await?,
             beneath,
             has_more,
             is_run: self.conditions.pieces.is_some(),
@@ -87,14 +99,21 @@ impl Record {
         Ok(ids)
     }
 
-    async fn file(&self, pool: &Pool, terms: Option<&RegisteredTerms>, reach: Reach) -> Result<File, StoreError> {
+    async fn file(
+        &self,
+        pool: &Pool,
+        terms: Option<&RegisteredTerms>,
+        reach: Reach,
+        selected: Option<&[Uuid]>,
+    ) -> Result<File, StoreError> {
         let (job, state, refusal) = (&self.job, self.recorded_state(), self.refusal());
         let with_unsent = (reach != Reach::Advice || self.was_not_approved()) && self.conditions.resends.is_none();
         let mut rows = Stakes::default();
         if let Some(known) = &self.rows {
-            rows =
-                store::verbs::stakes(pool, job.id, refusal.map(|kind| kind == Refusal::WholeFile), with_unsent).await?;
-            rows.stuck.count += known.owed.dropped;
+            let is_refused_whole = refusal.map(|kind| kind == Refusal::WholeFile);
+            rows = store::verbs::stakes(pool, job.id, is_refused_whole, with_unsent, selected).await?;
+            // Nobody knows which rows a builder has dropped, so no selection has them.
+            rows.stuck.count += if selected.is_none() { known.owed.dropped } else { 0 };
         }
         let is_in_doubt = self.rows.as_ref().is_some_and(|rows| rows.fate == FateOfRows::InDoubt);
         Ok(File {

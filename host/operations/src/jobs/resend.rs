@@ -112,8 +112,8 @@ fn require_created(outcome: ResendOutcome, about: JobRef) -> Result<(), Operatio
         ),
         ResendOutcome::NotKept => (
             "NotKept",
-            "The file is not stored, so it cannot be resent. Nothing was created. Create a new job to rebuild it. \
-             If each row is sent only once, first run `waybill row resend --job JOB`. To keep future files, set \
+            "The file is not stored, so it cannot be resent. Nothing was created. If each row is sent only once, \
+             add `--build-anew`, which sends the file's rows with today's values. Otherwise create a new job. To keep future files, set \
              `keep_files` under [destination.rules].",
         ),
         ResendOutcome::Outdated => (

@@ -4,21 +4,31 @@
 
 mod balance;
 mod find;
+mod history;
 mod keys;
 mod look_up;
 mod missed;
+mod problem_table;
+mod problems;
 mod records;
 mod refused;
 mod release;
+mod selection;
 mod skip;
+mod story;
 
 pub use balance::{BalancedRows, Balancer, balance};
-pub use find::{FoundRow, RowEvent, RowState, find};
+pub use find::{FoundRow, MOST_FOUND, RowSearch, find};
+pub use history::{RowEvent, RowState};
 pub use keys::{MOST_KEY_BYTES, MOST_KEYS, digests_in_file};
 pub(crate) use keys::{SPELLING, named_rows};
 pub use look_up::look_up;
 pub use missed::{MissedRows, decide_balanced};
+pub use problem_table::{ProblemLine, ProblemTable};
+pub use problems::{ProblemRows, current_values, duplicates_in};
 pub use records::{ConfirmRequest, await_journal, check_answer, confirm, record_in_force};
 pub use release::{ReleaseRequest, ReleasedRows, release};
+pub use selection::Selection;
 pub use skip::{SkipRequest, SkippedRows, skip};
-pub use waybill_rows::NamedKeys;
+pub use story::{NextStep, StoryEntry, StoryKind};
+pub use waybill_rows::{NamedKeys, RowValues};

@@ -18,6 +18,7 @@ pub(super) async fn release(
     pool: &Pool,
     job: JobRef,
     only_own_file: bool,
+    selected: Option<&[Uuid]>,
     decision: Option<(&str, &str)>,
 ) -> Result<(u64, Vec<String>), OperationError> {
     let (mut released, mut left_out) = (0, Vec::new());
@@ -27,7 +28,7 @@ pub(super) async fn release(
         .into_iter()
         .filter(|file| !only_own_file || *file == job.id)
     {
-        let done = decisions::release_refused_rows(pool, job.tenant, file, decision).await?;
+        let done = decisions::release_refused_rows(pool, job.tenant, file, selected, decision).await?;
         released += done.released;
         left_out.extend(not_released(&done));
     }

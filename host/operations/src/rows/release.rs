@@ -31,6 +31,8 @@ pub struct ReleaseRequest<'a> {
     pub job: Option<Uuid>,
     /// Of the job's rows, only those that the partner has refused.
     pub only_refused: bool,
+    /// Of the job's rows, only those with these ids.
+    pub selected: Option<&'a [Uuid]>,
     /// The job of a set stands only for its own file.
     pub only_own_file: bool,
     /// Release all rows of a file that is refused in part, because the partner confirms that they have taken none.
@@ -90,7 +92,7 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
         records_in_force(pool, tenant, destination, None).await?;
         let decision = request.decision.as_ref().map(|(by, reason)| (by.as_str(), reason.as_str()));
         (answer.released, answer.left_out) =
-            refused::release(pool, JobRef { tenant, id }, request.only_own_file, decision).await?;
+            refused::release(pool, JobRef { tenant, id }, request.only_own_file, request.selected, decision).await?;
         return Ok(answer);
     }
     let (mut files, mut is_refused_part) = (Vec::from_iter(job), request.only_own_file && !request.anyway);
@@ -116,6 +118,9 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
                     } else {
                         decisions::keys_in_file(pool, record.id, *file).await?
                     });
+                }
+                if let Some(selected) = request.selected.map(HashSet::<&Uuid>::from_iter) {
+                    digests.retain(|digest| selected.contains(digest));
                 }
                 plan.push((record.id, withheld(pool, tenant, &files, &digests, &mut answer).await?));
             }

@@ -26,6 +26,7 @@ const fn is_retry(action: &Action) -> bool {
 pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> {
     let record = jobs::record(pool, job).await?;
     let mut story = Story::of(&record);
+    story.add_requests(pool, &record).await?;
     let awaited = record.conditions.set.as_ref().and_then(FileSet::missing);
     let unknown =
         awaited.filter(|file| file.status == Status::OutcomeUnknown && file.delivery_key != record.job.delivery_key);

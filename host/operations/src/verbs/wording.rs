@@ -47,6 +47,12 @@ pub fn lines(plan: &Plan) -> Vec<String> {
         lines
             .push(format!("The partner had accepted {accepted} earlier. Any that they processed would be duplicates."));
     }
+    if plan.duplicates > 0 {
+        lines.push(format!(
+            "The partner refused {} of these as a duplicate, and may already have processed it. Ask them first, or select only the other rows.",
+            grouped(plan.duplicates)
+        ));
+    }
     if !plan.still_owed.is_empty() {
         let owed = rows(&plan.still_owed);
         lines.push(format!(
@@ -87,6 +93,12 @@ fn step(step: &Step) -> String {
             )
         }
         Effect::SendCopy => format!("The partner gets another copy{with}."),
+        Effect::SendRowsAgain => format!(
+            "The file's {all} will go into the next file with today's values, which may differ from those that were \
+             sent. A row that the query no longer selects cannot be sent, and will need attention. If the partner has \
+             processed the first file, they get these rows twice."
+        ),
+        Effect::WriteOffRows => format!("Written off, and excluded from later files: {all}."),
         Effect::RecordDelivered => format!("The file is recorded as delivered{with}."),
         Effect::RecordNotDelivered => format!("The file is recorded as not delivered{with}."),
         Effect::GiveUp if step.rows.is_empty() => "The delivery is given up.".to_owned(),

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-use waybill_rules::keeping::RowTable;
+use waybill_rules::keeping::{RowTable, shown_value};
 use waybill_source::Batch;
 use waybill_spool::{Spool, SpoolFile};
 
@@ -13,7 +13,6 @@ use crate::sandbox::call_error::CallError;
 /// The table of each query ends at this number of rows or of bytes.
 const MOST_ROWS: usize = 5000;
 const MOST_BYTES: usize = 1 << 20;
-const LONGEST_VALUE: usize = 200;
 
 #[derive(Default)]
 pub(crate) struct RowTables(Mutex<Vec<Copied>>);
@@ -45,7 +44,7 @@ impl RowWatcher for RowTables {
             if table.rows.len() >= MOST_ROWS || *bytes >= MOST_BYTES {
                 break;
             }
-            let values: Vec<_> = (0..width).map(|column| cut(batch.text_at(row * width + column))).collect();
+            let values: Vec<_> = (0..width).map(|column| shown_value(batch.text_at(row * width + column))).collect();
             *bytes += width + values.iter().map(String::len).sum::<usize>();
             table.rows.push(values);
         }
@@ -71,10 +70,6 @@ impl RowTables {
     fn take(&self) -> Vec<RowTable> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).drain(..).map(|one| one.table).collect()
     }
-}
-
-fn cut(value: &str) -> String {
-    value.chars().take(LONGEST_VALUE).chain(value.chars().nth(LONGEST_VALUE).map(|_| '…')).collect()
 }
 
 #[cfg(test)]

@@ -92,6 +92,24 @@ impl RowOffer {
         self.layout.created.map(of_rows).unwrap_or_default()
     }
 
+    /// The names of the columns in the query's `find_by`.
+    pub fn search_columns(&self) -> Vec<String> {
+        self.layout.find_by.iter().map(|(_, name)| name.clone()).collect()
+    }
+
+    /// The search terms of the rows whose positions are wanted, each with the digest of its row's key.
+    pub fn search_terms(&self, secret: &RowSecret, is_wanted: impl Fn(u32) -> bool) -> Vec<(Uuid, Uuid)> {
+        let mut terms = Vec::new();
+        for (((batch, at), key), _) in
+            self.rows().zip(&self.keys).zip(self.first..).filter(|(_, place)| is_wanted(*place))
+        {
+            let term =
+                |(column, name): &(usize, String)| Some((secret.search_term(name, batch.text_at(at + column))?, *key));
+            terms.extend(self.layout.find_by.iter().filter_map(term));
+        }
+        terms
+    }
+
     pub fn amounts(&self) -> Amounts<'_> {
         let Some((amount, currency)) = self.layout.amount else { return Amounts::default() };
         let (values, currencies) = self
@@ -115,7 +133,7 @@ fn is_decimal(text: &str) -> bool {
     digits.splitn(2, '.').all(|part| (1..100).contains(&part.len()) && part.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Where a row has its key, its amount and its creation time.
+/// Where a row has its key, its amount, its creation time and its search terms.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Layout {
     pub columns: usize,
@@ -123,6 +141,7 @@ pub(super) struct Layout {
     amount: Option<(usize, Option<usize>)>,
     currency: String,
     created: Option<usize>,
+    find_by: Vec<(usize, String)>,
 }
 
 impl Layout {
@@ -134,11 +153,12 @@ impl Layout {
             amount: amount_columns(rule, columns)?,
             currency: rule.currency.clone().unwrap_or_default(),
             created: creation_column(rule, columns)?,
+            find_by: rule.find_by.iter().map(|name| search_column(name, columns)).collect::<Result<_, _>>()?,
         })
     }
 }
 
-/// Says why a query's columns do not fit the names in its `row_key`, `amount`, `currency` or `created`.
+/// Says why a query's columns do not fit the names in its `row_key`, `amount`, `currency`, `created` or `find_by`.
 pub fn column_fault(rule: &KeyedQuery, columns: &[Column]) -> Option<String> {
     Layout::of(rule, columns).err()
 }
@@ -160,6 +180,15 @@ fn creation_column(rule: &KeyedQuery, columns: &[Column]) -> Result<Option<usize
             "its `created` names the column {name:?}, which it does not return; select it, or remove `created`"
         )),
     }
+}
+
+fn search_column(name: &String, columns: &[Column]) -> Result<(usize, String), String> {
+    let missing = || {
+        format!(
+            "its `find_by` names the column {name:?}, which it does not return; select it, or remove it from `find_by`"
+        )
+    };
+    Ok((find(columns, name)?.ok_or_else(missing)?.0, name.clone()))
 }
 
 /// The position of the amount, and that of its currency if that is a column.

@@ -4,6 +4,7 @@
 //! answers to a file add up to.
 
 mod choice;
+pub mod codes;
 pub mod identifiers;
 pub mod mentions;
 mod open_records;

@@ -1,6 +1,6 @@
 //! Retry, give up, resend and settle.
 
-use super::facts::{Arrival, Delivery, File, Refusal};
+use super::facts::{Arrival, Delivery, File, Refusal, Stakes};
 use super::plan::{Effect, LeftOut, Obstacle, Plan, Step};
 use super::rows::Rows;
 
@@ -11,6 +11,39 @@ pub fn retry(delivery: &Delivery, builds_anew: bool) -> Result<Plan, Obstacle> {
     let accepted = delivery.files().filter(|file| file.was_accepted).filter(is_sent);
     let once_accepted = accepted.map(|file| file.rows.refused.clone()).sum();
     if delivery.is_retired { Err(Obstacle::Retired) } else { Ok(Plan { once_accepted, ..plan }) }
+}
+
+/// Retries the refused rows among those that a person has selected. The facts have only the selected rows.
+pub fn retry_rows(delivery: &Delivery) -> Result<Plan, Obstacle> {
+    let with_refusals = |file: &File| file.arrival == Arrival::Delivered && !file.rows.refused.is_empty();
+    let named = if with_refusals(&delivery.named) {
+        delivery.named.clone()
+    } else {
+        File { arrival: Arrival::Delivered, ..File::default() }
+    };
+    let beneath = delivery.beneath.iter().filter(|file| with_refusals(file)).cloned().collect();
+    match retry(&Delivery { named, beneath, has_more: false, ..delivery.clone() }, false) {
+        Err(Obstacle::Delivered) => Ok(Plan::default()),
+        other => other,
+    }
+}
+
+/// Writes off the selected rows that are refused, or that the delivery owes and no file has. The facts have only the selected rows.
+pub fn write_off_rows(delivery: &Delivery) -> Plan {
+    let step = |file: &File| {
+        let Stakes { refused, due, held, stuck, .. } = file.rows.clone();
+        let rows: Rows = match file.arrival {
+            // Each file of a set reports the rows that the whole set owes, so those count only once.
+            Arrival::Delivered if !delivery.is_run && file.job != delivery.named.job => refused,
+            _ if !delivery.is_run && file.job != delivery.named.job => Rows::default(),
+            Arrival::Delivered => [refused, due, held, stuck].into_iter().sum(),
+            // The due rows of a failed file can still be sent with it.
+            Arrival::NotDelivered => [held, stuck].into_iter().sum(),
+            Arrival::UnderWay | Arrival::Unknown => stuck,
+        };
+        (!rows.is_empty()).then(|| file.step(Effect::WriteOffRows, rows))
+    };
+    Plan::of(delivery.files().filter_map(step).collect())
 }
 
 fn retry_file(file: &File, builds_anew: bool) -> Result<Step, Obstacle> {
@@ -117,6 +150,13 @@ pub fn resend(delivery: &Delivery, may_replace: bool, builds_anew: bool) -> Plan
     let mut missing = delivery.files().filter(|file| may_replace && file.arrival != Arrival::Delivered);
     let (file, replacement) = (&delivery.named, missing.find_map(|file| replacement(file, builds_anew)));
     Plan::of(vec![replacement.unwrap_or_else(|| file.step(Effect::SendCopy, file.contents.clone()))])
+}
+
+/// Sends the rows of a delivered file again, in place of a copy. `rows` are those that still count as sent by it.
+pub fn resend_rows(delivery: &Delivery, rows: Rows, was_accepted: bool) -> Result<Plan, Obstacle> {
+    let once_accepted = if was_accepted { rows.clone() } else { Rows::default() };
+    let plan = finished(delivery, vec![delivery.named.step(Effect::SendRowsAgain, rows)]);
+    if delivery.is_retired { Err(Obstacle::Retired) } else { Ok(Plan { once_accepted, ..plan }) }
 }
 
 /// Records whether the file has arrived. A recorded outcome is overturned only on purpose, or if the partner has refused the file.

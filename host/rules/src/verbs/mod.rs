@@ -11,7 +11,7 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
-pub use deliveries::{RowsChoice, give_up, resend, retry, settle};
+pub use deliveries::{RowsChoice, give_up, resend, resend_rows, retry, retry_rows, settle, write_off_rows};
 pub use facts::{Arrival, Delivery, File, Refusal, Stakes};
 pub use plan::{Effect, LeftOut, Obstacle, Plan, Step};
 pub use resume::{Destination, Statement, Waits, resume};

@@ -15,6 +15,9 @@ pub struct Plan {
     pub held: Rows,
     /// The rows to be sent whose file the partner had accepted before it refused it.
     pub once_accepted: Rows,
+    /// How many of the rows to be sent the partner has refused as duplicates.
+    #[serde(default)]
+    pub duplicates: u64,
     /// The rows that an earlier retry has made due, and that this plan leaves so.
     pub still_owed: Rows,
     /// The files that the partner has of a set that is given up.
@@ -56,11 +59,15 @@ pub enum Effect {
     SendRowsOfRefusedFile,
     SendRefusedRows,
     SendCopy,
+    /// The rows of a delivered file go into the next file, with the values that they have then.
+    SendRowsAgain,
     RecordDelivered,
     RecordNotDelivered,
     /// The delivery ends, and its rows, if it has any, go into the next file.
     GiveUp,
     WriteOff,
+    /// The selected rows are written off, and the rest of the delivery stays as it is.
+    WriteOffRows,
     Hold,
     CloseProblem,
     LetOthersPass,
@@ -109,7 +116,7 @@ impl Effect {
 
     /// True if the step's rows go into whichever file comes next.
     pub const fn awaits_next_file(self) -> bool {
-        matches!(self, Self::SendRowsOfRefusedFile | Self::SendRefusedRows | Self::GiveUp)
+        matches!(self, Self::SendRowsOfRefusedFile | Self::SendRefusedRows | Self::SendRowsAgain | Self::GiveUp)
     }
 
     const fn sends(self) -> bool {
@@ -124,7 +131,7 @@ impl Plan {
         };
         Self {
             sent: total(Effect::sends),
-            written_off: total(|effect| effect == Effect::WriteOff),
+            written_off: total(|effect| matches!(effect, Effect::WriteOff | Effect::WriteOffRows)),
             held: total(|effect| effect == Effect::Hold),
             steps,
             ..Self::default()

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "PlannedRows")]
@@ -12,6 +13,9 @@ pub struct Rows {
     /// Tells two groups of rows apart that have the same count and sums.
     #[serde(skip)]
     pub digest: i64,
+    /// Which rows they are. They are listed only if a person has selected rows.
+    #[serde(skip)]
+    pub ids: Vec<Uuid>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -41,6 +45,7 @@ impl std::iter::Sum for Rows {
         for rows in all {
             total.count += rows.count;
             total.digest ^= rows.digest;
+            total.ids.extend(rows.ids);
             for sum in rows.sums {
                 let mut alike =
                     total.sums.iter_mut().filter(|one| one.query == sum.query && one.currency == sum.currency);

@@ -20,6 +20,10 @@ const SET_TO_NOW: &str =
     WHERE adrelid = $1 AND pg_get_expr(adbin, adrelid) ~* ('^(timezone[(][^,]+, |[(])?'
         '(now|(current_|local|clock_|statement_|transaction_)timestamp)([(][0-9]?[)])?( AT TIME ZONE [^ ]+)?[)]?$')";
 
+const UNIQUE: &str =
+    "SELECT attname::text FROM pg_index JOIN pg_attribute ON (attrelid, attnum) = (indrelid, indkey[0])
+    WHERE indrelid = $1 AND indisunique AND indnkeyatts = 1";
+
 pub(super) async fn read(client: &Client, bound: &BoundQuery) -> Result<Layout, Error> {
     let statement = client.prepare_typed(&bound.sql, &vec![Type::TEXT; bound.values.len()]).await?;
     let table = only_table(statement.columns().iter().filter_map(Column::table_oid));
@@ -42,8 +46,10 @@ pub(super) async fn read(client: &Client, bound: &BoundQuery) -> Result<Layout, 
     };
     let columns = statement.columns().iter().map(column).collect();
     let set_to_now = client.query_typed(SET_TO_NOW, &[(&table, Type::OID)]).await?;
+    let unique = client.query_typed(UNIQUE, &[(&table, Type::OID)]).await?;
     Ok(Layout {
         columns,
+        unique: unique.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
         set_to_now: set_to_now.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
         table_key: stored.into_iter().filter_map(|(_, name, is_key)| is_key.then_some(name)).collect(),
     })

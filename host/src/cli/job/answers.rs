@@ -1,19 +1,24 @@
 //! `waybill job answers`: what the partner has answered to a job, and which rows they have not accepted.
 
 use serde::Serialize;
-use waybill_api::requests::answers::{ListAnswersOfJob, ListNotices, ListRefusedRows};
-use waybill_api::requests::fields::{Limit, Page};
-use waybill_operations::answers::{AnswersOfJob, advice_on_keys, part_in_words, result_of_part, verdict_in_words};
+use uuid::Uuid;
+use waybill_api::requests::answers::{ListAnswersOfJob, ListNotices};
+use waybill_api::requests::fields::Limit;
+use waybill_api::requests::problem_rows::{ListRefusedRows, ReadRowValues};
+use waybill_operations::answers::{AnswersOfJob, part_in_words, result_of_part};
+use waybill_operations::row_words::money;
+use waybill_operations::rows::{ProblemLine, ProblemRows, ProblemTable};
 use waybill_operations::words::bounded;
-use waybill_store::answers::read::RowVerdict;
 
-use crate::cli::arguments::{By, OneJob};
+use crate::cli::arguments::{By, OneJob, Tenant};
 use crate::cli::backend::Backend;
 use crate::cli::notices::{NoticeList, why_not_shown};
-use crate::cli::output::{Ended, Output};
+use crate::cli::output::{self, Ended, Output};
 
 /// The notices of further answers are only counted.
 const MOST_NOTICE_LISTS: usize = 20;
+/// How long it waits for values from the source.
+const WAIT_SECONDS: u8 = 30;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Answers {
@@ -25,6 +30,9 @@ pub(in crate::cli) struct Answers {
     /// Show the next page, using the cursor printed with the previous one.
     #[arg(long)]
     cursor: Option<String>,
+    /// Print only the refused and invalid rows, all of them, as CSV.
+    #[arg(long, conflicts_with_all = ["limit", "cursor"])]
+    csv: bool,
     #[command(flatten)]
     by: By,
 }
@@ -34,7 +42,10 @@ struct Report {
     #[serde(flatten)]
     answered: AnswersOfJob,
     /// Null if the answers name no such row, or if the caller may not see them.
-    rows: Option<Page<RowVerdict>>,
+    rows: Option<ProblemRows>,
+    /// Why the source could not supply the values of some rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    values_not_shown: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rows_not_shown: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -43,13 +54,35 @@ struct Report {
 
 impl Answers {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let Self { target, limit, cursor, by } = self;
+        let Self { target, limit, cursor, csv, by } = self;
         let answered = backend.ask(&target.tenant, None, ListAnswersOfJob { job: target.job }).await?;
-        let mut report = Report { answered, rows: None, rows_not_shown: None, notices: Vec::new() };
+        let job = answered.job.id;
+        let read = |limit, cursor| {
+            backend.ask(
+                &target.tenant,
+                Some(&by),
+                ListRefusedRows { job: job.to_string(), limit: Limit(limit), cursor },
+            )
+        };
+        if csv {
+            let mut rows = read(500, None).await?;
+            while let Some(cursor) = rows.next.take() {
+                rows.append(read(500, Some(cursor)).await?);
+            }
+            if let Some(why) = add_values(backend, &target.tenant, &by, &mut rows, job).await {
+                output.notice(&format!("Some values are missing. {why}"));
+            }
+            output::file(&ProblemTable::of(&rows).csv())?;
+            return Ok(Ended::Done);
+        }
+        let mut report =
+            Report { answered, rows: None, values_not_shown: None, rows_not_shown: None, notices: Vec::new() };
         if report.answered.standing.as_ref().is_some_and(|standing| standing.has_rows_to_list) {
-            let request = ListRefusedRows { job: report.answered.job.id.to_string(), limit: Limit(limit), cursor };
-            match backend.ask(&target.tenant, Some(&by), request).await {
-                Ok(rows) => report.rows = Some(rows),
+            match read(limit, cursor).await {
+                Ok(mut rows) => {
+                    report.values_not_shown = add_values(backend, &target.tenant, &by, &mut rows, job).await;
+                    report.rows = Some(rows);
+                }
                 Err(error) => report.rows_not_shown = Some(why_not_shown(error)?),
             }
         }
@@ -71,6 +104,31 @@ impl Answers {
     }
 }
 
+/// Adds the values that were not kept, and says why if they cannot be read. The list is still useful without them.
+async fn add_values(backend: &Backend, tenant: &Tenant, by: &By, rows: &mut ProblemRows, job: Uuid) -> Option<String> {
+    match backend.ask(tenant, Some(by), ReadRowValues::missing_in(rows, job, Some(WAIT_SECONDS))?).await {
+        Ok(current) => rows.values.extend(current.values),
+        Err(error) => return Some(format!("{error:#}")),
+    }
+    None
+}
+
+fn line_in_words(columns: &[String], line: &ProblemLine) -> String {
+    let amount = line.amount.as_ref().map(|(amount, currency)| format!("  {}", money(amount, currency)));
+    let meaning = (!line.meaning.is_empty()).then(|| format!("{}: {}", line.code, line.meaning));
+    let reason = (!line.reason.is_empty()).then(|| bounded(&line.reason, 600));
+    let values = columns
+        .iter()
+        .zip(&line.values)
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(name, value)| format!("{name}={value}"));
+    let values =
+        values.reduce(|all, next| format!("{all}, {next}")).map(|all| format!("{all} ({})", line.origin_of_values()));
+    let first = format!("  {}{}  {}", bounded(&line.name, 400), amount.unwrap_or_default(), line.status);
+    let first = reason.iter().fold(first, |text, reason| format!("{text}: {reason}"));
+    meaning.into_iter().chain(values).fold(first, |text, more| format!("{text}\n      {more}"))
+}
+
 impl Report {
     fn in_words(&self) -> String {
         let mut paragraphs = vec![self.answered.sentence.clone()];
@@ -79,15 +137,12 @@ impl Report {
             format!("{}  {name}: {says} (answer {})", one.fetched_at, one.answer)
         });
         paragraphs.extend(answers.reduce(|lines, line| lines + "\n" + &line));
-        if let Some(Page { items, next, .. }) = self.rows.as_ref().filter(|rows| !rows.items.is_empty()) {
-            let rows = items.iter().map(|row| {
-                let (subject, says) = verdict_in_words(row);
-                let reason = row.reason.as_ref().map(|reason| format!(": {}", bounded(reason, 600)));
-                format!("  {}  {says}{}", bounded(&subject, 400), reason.unwrap_or_default())
-            });
-            paragraphs.push(rows.fold("Not accepted:".to_owned(), |lines, line| lines + "\n" + &line));
-            paragraphs.extend(advice_on_keys(items).map(str::to_owned));
-            paragraphs.extend(next.as_ref().map(|next| format!("There are more rows. Add --cursor {next}")));
+        if let Some(rows) = self.rows.as_ref().filter(|rows| !rows.items.is_empty()) {
+            let table = ProblemTable::of(rows);
+            let lines = table.lines.iter().map(|line| line_in_words(&table.columns, line));
+            paragraphs.push(lines.fold("Not accepted:".to_owned(), |lines, line| lines + "\n" + &line));
+            paragraphs.extend(table.note_on_values(self.values_not_shown.as_deref()));
+            paragraphs.extend(rows.next.as_ref().map(|next| format!("There are more rows. Add --cursor {next}")));
         }
         paragraphs.extend(self.rows_not_shown.as_ref().map(|why| format!("The rows are not shown, because {why}.")));
         let unmatched = self.answered.unmatched.iter().map(|one| {

@@ -8,6 +8,7 @@ use waybill_rules::job::status::Role;
 use waybill_store::Timestamp;
 use waybill_store::rows::decisions::RowsDecision;
 
+use super::selection::Selection;
 use crate::cli::arguments::{By, Tenant, job_name, timestamp, words};
 use crate::cli::backend::{Backend, Session};
 use crate::cli::output::{Ended, Output};
@@ -21,6 +22,8 @@ pub(in crate::cli) struct GiveUp {
     /// What to do with the delivery's rows. Required if the destination sends only new or changed rows.
     #[arg(long, value_enum, ignore_case = true)]
     rows: Option<Rows>,
+    #[command(flatten)]
+    selection: Selection,
     /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words, required_unless_present = "dry_run")]
     reason: Option<String>,
@@ -123,8 +126,17 @@ impl GiveUp {
             Rows::Held => RowsDecision::Held,
         });
         let (reason, confirm) = (self.reason.clone().map(Words), self.confirm.code.clone());
-        let request =
-            api::GiveUp { job: job.to_owned(), rows, reason, anyway: self.anyway, dry_run: self.dry_run, confirm };
+        let request = api::GiveUp {
+            job: job.to_owned(),
+            rows,
+            keys: self.selection.keys.clone(),
+            key_file: self.selection.read_file()?,
+            row_ids: None,
+            reason,
+            anyway: self.anyway,
+            dry_run: self.dry_run,
+            confirm,
+        };
         verbs::print(output, &session.call(request).await?)
     }
 }

@@ -20,6 +20,7 @@ mod replace;
 mod replace_unsent;
 mod resend;
 mod retry;
+mod selection;
 mod settle;
 mod show;
 mod superseded;
@@ -120,7 +121,7 @@ before you try again."
 waybill job give-up PAY-0612 --rows held --reason 'wrong amounts' --dry-run\n\n\
 Exit code 0: given up; 3: no such job; 4: it may have arrived, or --rows is needed; 5: it has not stopped yet, try again."
     )]
-    GiveUp(give_up::GiveUp),
+    GiveUp(Box<give_up::GiveUp>),
     /// Cancel unsent jobs, if that is still possible. The output says whether it was.
     ///
     /// This also stops automatic retries of the delivery, even if it is too late to cancel or the job has already

@@ -6,7 +6,7 @@ use waybill_rules::job::status::Role;
 
 use super::Waiting;
 use super::replace::Statements;
-use crate::cli::arguments::{By, OneJob, own};
+use crate::cli::arguments::{By, OneJob, UsageError, own};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 use crate::cli::verbs;
@@ -36,7 +36,7 @@ pub(in crate::cli) struct Resend {
     waiting: Waiting,
     #[command(flatten)]
     by: By,
-    #[command(flatten, next_help_heading = "With an unknown outcome")]
+    #[command(flatten, next_help_heading = "With an unknown outcome, or without a stored copy")]
     statements: Statements,
 }
 
@@ -60,6 +60,13 @@ impl Resend {
             dry_run,
             confirm,
         };
+        if waiting.is_asked() && build_anew {
+            let plan = session.call(api::Resend { dry_run: true, ..request.clone() }).await?.about.plan;
+            if !plan.steps.iter().any(|step| step.effect.creates_job()) {
+                let text = "the rows are sent with the next file, so there is no job to wait for; leave out --wait";
+                return Err(UsageError(text.to_owned()).into());
+            }
+        }
         let done = session.call(request).await?;
         waiting.after(&session, output, &done, verbs::text(&done), &done.about.created_jobs).await
     }

@@ -11,6 +11,7 @@ use waybill_store::Timestamp;
 use super::Waiting;
 use super::replace::Statements;
 use super::replace_unsent::replace_unsent;
+use super::selection::Selection;
 use crate::cli::arguments::{By, Tenant, UsageError, job_name, timestamp, words};
 use crate::cli::backend::{Backend, Session};
 use crate::cli::output::{Ended, Output};
@@ -24,6 +25,8 @@ pub(in crate::cli) struct Retry {
     /// The reason, for the audit log.
     #[arg(long, value_name = "WORDS", value_parser = words, required_unless_present = "dry_run")]
     reason: Option<String>,
+    #[command(flatten)]
+    selection: Selection,
     /// Only show what would be sent.
     #[arg(long)]
     dry_run: bool,
@@ -93,6 +96,9 @@ impl Retry {
         let request = api::Retry {
             job,
             reason,
+            key_file: self.selection.read_file()?,
+            keys: self.selection.keys,
+            row_ids: None,
             cannot_upload,
             overwrite_agreement,
             file_removed,

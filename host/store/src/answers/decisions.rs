@@ -146,16 +146,18 @@ pub async fn release_refused_rows(
     pool: &Pool,
     tenant: Uuid,
     job: Uuid,
+    selected: Option<&[Uuid]>,
     decision: Option<(&str, &str)>,
 ) -> Result<RefusedRows, StoreError> {
     let (person, reason) = decision.unzip();
     let query = sqlx::query_scalar!(
         r#"-- store::release_refused_rows
-           SELECT to_jsonb(done) AS "done!: Json<RefusedRows>" FROM release_refused_rows($1, $2, $3, $4) AS done"#,
+           SELECT to_jsonb(done) AS "done!: Json<RefusedRows>" FROM release_refused_rows($1, $2, $3, $4, $5) AS done"#,
         tenant,
         job,
         person,
-        reason
+        reason,
+        selected
     );
     Ok(run!(pool, "release_refused_rows", query.fetch_one)?.0)
 }

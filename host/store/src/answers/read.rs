@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::answers::codes::ReasonCode;
 use waybill_rules::policy::Upload;
 
 use super::summaries::Silence;
@@ -271,6 +272,7 @@ pub async fn parts(pool: &Pool, answer: Option<Uuid>, jobs: &[Uuid], most: u16) 
 
 /// What the partner has said of a row, a group of rows or a whole file that it has not accepted.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts for clients")]
 pub struct RowVerdict {
     /// The job whose file it is in.
     pub job: Uuid,
@@ -292,6 +294,26 @@ pub struct RowVerdict {
     pub is_unknown: bool,
     pub answer: Uuid,
     pub answer_name: String,
+    /// The name of the built-in reader of that answer, or of the component's file.
+    pub reader: Option<String>,
+    /// The row's id in the ledger, by which a retry or a give-up can select it.
+    pub id: Option<Uuid>,
+    /// The exact amount that it had in the file.
+    pub amount: Option<String>,
+    pub currency: Option<String>,
+    /// The reason's code and its meaning, if a built-in reader knows it.
+    pub reason_code: Option<ReasonCode>,
+    /// The partner says that it already has the row.
+    #[serde(default)]
+    pub is_duplicate: bool,
+    /// It was released or has left again, and would not have done so with every file anyway.
+    #[serde(default)]
+    pub is_retried: bool,
+    #[serde(default)]
+    pub is_written_off: bool,
+    /// A person can retry it or give it up.
+    #[serde(default)]
+    pub awaits_decision: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -331,6 +353,8 @@ pub struct UnmatchedRecord {
     pub answer: Uuid,
     pub answer_name: String,
     pub is_possible_return: bool,
+    /// When a host saw that answer.
+    pub seen_at: Option<Timestamp>,
     /// The partner's word for the result.
     pub code: Option<String>,
     /// The identifier that the partner has quoted. Only the role downloader gets it and the reason.

@@ -30,6 +30,8 @@ pub struct Standing {
     pub refused_groups: u64,
     /// How many of the refused rows were released, or have left again.
     pub released_rows: u64,
+    /// How many of the refused rows a person has written off.
+    pub written_off_rows: u64,
     /// Refused rows are still withheld, and a person can release them.
     pub has_rows_to_release: bool,
     /// The partner names the refused rows by labels or numbers that may point to other rows, so only a person can resend them, by key.
@@ -112,6 +114,11 @@ pub enum SilenceState {
 }
 
 impl Standing {
+    /// True if refused rows can be retried, and it is certain which rows they are.
+    pub const fn can_decide_by_row(&self) -> bool {
+        self.has_rows_to_release && !self.has_doubtful_labels
+    }
+
     pub fn is_accepted_by_silence(&self) -> bool {
         self.silence.is_some_and(|silence| silence.state == SilenceState::Accepted)
     }

@@ -10,7 +10,7 @@ WITH asked AS MATERIALIZED (
                                  OR (SELECT true FROM answers WHERE destination_id = job.destination_id ORDER BY listed_at DESC LIMIT 1)))
 SELECT jsonb_build_object('asked', asked.id, 'job', job.id, 'standing', jsonb_strip_nulls(jsonb_build_object(
            'result', said.result, 'rows', job.row_count, 'accepted_rows', said.accepted_rows, 'refused_rows', said.refused_rows,
-           'refused_groups', said.refused_groups, 'released_rows', refused.released,
+           'refused_groups', said.refused_groups, 'released_rows', refused.released, 'written_off_rows', refused.written_off,
            'has_rows_to_release', refused.releasable > 0 AND NOT said.is_disputed AND NOT lost.since,
            'may_have_left_again', refused.releasable > 0 AND lost.since, 'was_accepted', said.was_accepted,
            'has_rows_to_list', said.result IN ('partly_accepted', 'refused') OR said.pending_rows > 0,

@@ -198,6 +198,45 @@ pub async fn decide_rows_of(
     run!(pool, "decide_rows_of", query.fetch_one)
 }
 
+/// Writes off some of the selected rows that a delivery owes. True if the call must be repeated.
+pub async fn write_off_owed(
+    pool: &Pool,
+    job: Uuid,
+    selected: &[Uuid],
+    by: &str,
+    reason: &str,
+) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::write_off_owed_rows
+           SELECT decide_rows_of($1, 'written_off', false, $2, $3, $4) > 0 AS "answer!""#,
+        job,
+        by,
+        reason,
+        selected
+    );
+    run!(pool, "write_off_owed_rows", query.fetch_one)
+}
+
+/// Writes off those of the selected rows that the partner has refused in a job's file, and returns how many they are.
+pub async fn write_off_refused(
+    pool: &Pool,
+    (job, is_refused_whole): (Uuid, bool),
+    selected: &[Uuid],
+    by: &str,
+    reason: &str,
+) -> Result<u64, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::write_off_refused_rows
+           SELECT write_off_refused_rows($1, $2, $3, $4, $5) AS "rows!""#,
+        job,
+        is_refused_whole,
+        selected,
+        by,
+        reason
+    );
+    run!(pool, "write_off_refused_rows", query.fetch_one).map(i64::unsigned_abs)
+}
+
 /// Withdraws some rows that a delivery owes and its query no longer returns. True if the call must be repeated.
 pub async fn withdraw_missing_rows(pool: &Pool, job: Uuid) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(

@@ -29,13 +29,3 @@ pub async fn note_labels(pool: &Pool, new: &NewLabels) -> Result<(), StoreError>
     );
     run!(pool, "note_labels", query.execute).map(drop)
 }
-
-/// The digests of the keys of the latest rows with this label.
-pub async fn rows_with_label(pool: &Pool, label: Uuid) -> Result<Vec<Uuid>, StoreError> {
-    let query = sqlx::query_scalar!(
-        r#"-- store::rows_with_label
-           SELECT rows_with_label($1) AS "keys!""#,
-        label
-    );
-    run!(pool, "rows_with_label", query.fetch_one)
-}

@@ -9,6 +9,7 @@ pub mod of_job;
 pub mod owed;
 pub mod preview;
 pub mod records;
+pub mod search;
 mod take;
 
 pub use take::{

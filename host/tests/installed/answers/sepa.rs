@@ -33,7 +33,7 @@ async fn bank() -> anyhow::Result<SftpPartner> {
         "all_rows = true\nrow_key = ['id']\nsend = 'once'\namount = 'amount'\ncurrency = 'EUR'",
     );
     acme.edit(DESTINATIONS, "[[destination]]", "[[destination]]\ndecryption_key_file = '../../our.key'");
-    acme.rule("acme", "serial = { first = 1 }\napproval = true");
+    acme.rule("acme", "serial = { first = 1 }\napproval = true\nkeep_files = '1d'");
     std::fs::copy(repository().join("plugins/bundles/sepa/pain.001.xml.j2"), acme.path("partners/acme/pain.j2"))?;
     acme.edit(MANIFEST, "builtin = \"csv\"", "builtin = 'template'");
     acme.edit(MANIFEST, "[options]", "[files]\ntemplate = 'pain.j2'\n[options]\nformat = 'xml'");

@@ -56,7 +56,7 @@ async fn ans_01_a_partly_accepted_file_is_never_sent_again_and_its_reasons_are_c
     let form = format!("known={}&reason=fixed", json!({ "destination": "acme", "job": "pay", "refused": true }));
     admin.send("POST", "/actions/row.release", &form, &[&new_key()]).is(200, &["Marked 2 rows"]);
     acme.run("waybill row release --job pay --refused --reason twice").says(4, &["NothingToRelease", "already"]);
-    acme.run("waybill job explain pay").says(0, &["2 now marked", "waybill partner run acme"]);
+    acme.run("waybill job explain pay").says(0, &["(2 retried)", "waybill partner run acme"]);
     assert_eq!(crate::rows::state(&acme, "pay"), "rows_to_follow");
     acme.run("waybill job resend pay --name copy.csv --reason asked").says(4, &["PartlyAccepted", "--anyway"]);
     acme.ok("waybill job resend pay --name copy.csv --reason asked --anyway");

@@ -29,7 +29,7 @@ const NEEDS: [(&str, &str); 9] = [
         "action.retry action.resend row.release job.replace job.resend job.adopt destination.replace_unsent destination.give_standing_order",
     ),
     ("reconciler", "action.settle job.reconcile job.correct answer.tie answer.hand_in answer.record"),
-    ("downloader", "job.preview job.download job.refused_rows row.owed answer.notices answer.download"),
+    ("downloader", "job.preview job.download job.refused_rows row.values row.owed answer.notices answer.download"),
     (
         "admin*",
         "token.create token.list token.revoke access.create_link database.restored database.recover database.accept",

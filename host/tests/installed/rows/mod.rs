@@ -12,6 +12,7 @@ mod plans;
 mod promise;
 mod questions;
 mod sets;
+mod single_rows;
 mod sources;
 mod status;
 mod told;

@@ -187,6 +187,11 @@ pub(super) fn adjust_steps(record: &Record, steps: &mut Vec<Step>) {
         return;
     }
     steps.splice(0..0, owed::release_step(record));
+    if record.can_resend_rows() && !steps.iter().any(|step| matches!(step.action, Some(Action::Resend(_)))) {
+        let instruction = "If the partner has lost the file, resend its rows with today's values, because the file \
+             itself is not kept. If they have already processed it, they get the rows twice.";
+        steps.push(Step::new(Action::ResendRows((&record.job).into()), instruction));
+    }
     let have_gone = later_delivery(record).is_some() && record.conditions.set.is_none();
     for step in steps {
         step.instruction =

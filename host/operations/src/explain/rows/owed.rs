@@ -1,5 +1,6 @@
 //! The rows that a delivery owes, and what a person should do about them.
 
+use waybill_rules::file_set::FileSet;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::rows::{KeyedQuery, RowsWait};
 use waybill_store::owed::problems::FileState;
@@ -51,6 +52,26 @@ impl Record {
         self.job.status == Status::Completed
             && self.withholds_rows()
             && self.rows.as_ref().is_some_and(|rows| rows.has_unconfirmed_rows)
+    }
+
+    /// True of a delivered file or whole set whose rows still count as sent by it, and to which the partner has not objected.
+    pub fn can_resend_rows(&self) -> bool {
+        let has_objected = self.partner.answer.as_ref().is_some_and(|answer| answer.kind.is_against());
+        let has_rows = |rows: &RowsOfJob| {
+            rows.fate == FateOfRows::Arrived
+                && (self.conditions.set.is_some() || rows.queries.iter().any(|one| one.withholds_taken))
+        };
+        self.job.status == Status::Completed
+            && self.withholds_rows()
+            && self.rows.as_ref().is_some_and(has_rows)
+            && self.conditions.pieces.is_none()
+            && !self.conditions.set.as_ref().is_some_and(FileSet::is_member)
+            && !(has_objected || self.partner.is_partly_accepted())
+    }
+
+    /// True if the partner's answer accepts the whole file.
+    pub fn is_accepted(&self) -> bool {
+        self.partner.answer.as_ref().is_some_and(|answer| answer.kind == AnswerKind::Accepted)
     }
 
     pub(crate) fn was_accepted(&self) -> bool {

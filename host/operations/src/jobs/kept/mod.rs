@@ -11,7 +11,7 @@ pub(super) mod summary;
 
 pub use comparison::Comparison;
 pub use list::{KeptFiles, list};
-pub(crate) use read::open;
 pub use read::{Download, FilePreview, PreviewRequest, Previews, caption, download, preview};
+pub(crate) use read::{open, rows_of_delivery};
 pub use remove::remove;
 pub use summary::{ClearText, KeptFileSummary};

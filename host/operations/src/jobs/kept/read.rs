@@ -157,6 +157,25 @@ pub async fn preview(
     Ok(Previews { job: (&job).into(), left_out: kept.len() - files.len(), files, tables, amount_columns, comparison })
 }
 
+/// The rows from which a job's file or set was built, as far as they are kept.
+pub(crate) async fn rows_of_delivery(
+    pool: &Pool,
+    uploads: &Uploads,
+    job: uuid::Uuid,
+) -> Result<Vec<RowTable>, OperationError> {
+    let conditions = store::job_conditions(pool, job).await?;
+    let last =
+        conditions.set.as_ref().and_then(|set| set.files.last()).map(|file| &file.kept).or(conditions.kept.as_ref());
+    let Some(stored) = last.and_then(|kept| kept.row_tables.as_ref()).filter(|stored| !stored.removed) else {
+        return Ok(Vec::new());
+    };
+    match row_tables(pool, uploads, stored, usize::MAX).await {
+        // The source can still supply values if the stored ones are missing or damaged.
+        Err(OperationError::Refused(_)) => Ok(Vec::new()),
+        other => other,
+    }
+}
+
 async fn row_tables(
     pool: &Pool,
     uploads: &Uploads,

@@ -209,6 +209,7 @@ impl Draft {
             if let Some((row_key, send)) = query.keyed.clone() {
                 withholds = send != "all";
                 entries.extend([("row_key", row_key.into()), ("send", send.into())]);
+                entries.extend((!query.find_by.is_empty()).then(|| ("find_by", query.find_by.clone().into())));
                 entries.extend(query.created().map(|column| ("created", column.into())));
                 if let Some(currency) = self.currency().filter(|_| withholds) {
                     entries.extend(

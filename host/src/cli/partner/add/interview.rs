@@ -263,6 +263,7 @@ impl Interview<'_> {
                 query.choose_key(send, columns, prompt)?;
             }
         }
+        query.offer_search_columns(prompt)?;
         query.warn_of_periods(prompt, self.output)
     }
 

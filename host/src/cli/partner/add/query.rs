@@ -80,6 +80,7 @@ pub(super) struct Query {
     pub all_rows: bool,
     /// The columns of its `row_key`, and its `send`.
     pub keyed: Option<(Vec<String>, String)>,
+    pub find_by: Vec<String>,
     /// The key of `destinations.toml` that names the database, and its value.
     pub database: (&'static str, Value),
     /// What belongs in [`ADDRESS_FILE`].
@@ -125,6 +126,7 @@ impl QueryOptions {
             has_proposed_watermark: false,
             all_rows: true,
             keyed: None,
+            find_by: Vec::new(),
             database,
             secret_address,
             is_embedded,

@@ -1,5 +1,6 @@
 //! Decides which rows each file has, with the key and the query that this needs.
 
+use waybill_rules::rows::MOST_SEARCH_COLUMNS;
 use waybill_rules::schedule::PERIOD;
 use waybill_source::{Column, Layout};
 
@@ -32,6 +33,19 @@ impl Query {
             proposed => ask_for_key(proposed, columns, missing, prompt)?,
         };
         self.keyed = Some((key, send));
+        Ok(())
+    }
+
+    /// Lets people find a row by its table's other unique columns, unless the person declines.
+    pub fn offer_search_columns(&mut self, prompt: Prompt) -> anyhow::Result<()> {
+        let Some((layout, (key, _))) = self.layout.as_ref().zip(self.keyed.as_ref()) else { return Ok(()) };
+        let is_once = |name: &&str| layout.columns.iter().filter(|column| column.name == *name).count() == 1;
+        let others = layout.unique_columns().filter(|name| *key != [*name]).filter(is_once);
+        let offered: Vec<_> = others.take(MOST_SEARCH_COLUMNS).map(str::to_owned).collect();
+        let question =
+            format!("Should people also be able to find a row by {}? [yes/no, default yes]", offered.join(" or "));
+        let is_wanted = !offered.is_empty() && prompt.ask(&question, yes_or_no)?.unwrap_or(true);
+        self.find_by = if is_wanted { offered } else { Vec::new() };
         Ok(())
     }
 

@@ -5,8 +5,11 @@ SET LOCAL check_function_bodies = off;
 DROP FUNCTION announce_contradiction(uuid,text,boolean);
 DROP FUNCTION balance_rows(bigint,boolean,uuid[],bigint[],numeric[],text[]);
 DROP FUNCTION cancel_part(export_jobs,text,text);
+DROP FUNCTION decide_rows_of(uuid,text,boolean,text,text);
 DROP FUNCTION end_login_turn(uuid,uuid,bytea,jsonb);
 DROP FUNCTION purge_rows(bigint,integer,boolean);
+DROP FUNCTION release_refused_rows(uuid,uuid,text,text);
+DROP FUNCTION rows_at_stake(uuid,boolean,boolean);
 DROP FUNCTION take_rows(bigint,integer,uuid[],bigint[]);
 
 CREATE OR REPLACE FUNCTION answer_for_result(of_job uuid, route text) RETURNS answers LANGUAGE plpgsql AS $$
@@ -722,6 +725,7 @@ BEGIN
            jsonb_build_object(
                'answer', (fitting.part).answer_id,
                'answer_name', fitting.answer_name,
+               'seen_at', fitting.listed_at,
                'is_possible_return', fitting.lists_returns AND said.result = 'refused',
                'code', said.code,
                'quoted', said.words,
@@ -821,13 +825,19 @@ COMMENT ON FUNCTION tally_named_rows IS
 REVOKE ALL ON FUNCTION tally_named_rows FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION count_refused_rows(
-    of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint, OUT has_doubtful_labels boolean
+    of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint, OUT has_doubtful_labels boolean,
+    OUT written_off bigint
 )
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND withholds_rows(record_id)),
-           count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)), count(*) FILTER (WHERE is_disputed)
-    INTO releasable, released, disputed FROM refused_rows_on_record(of_job);
+           count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)), count(*) FILTER (WHERE is_disputed),
+           -- The ledger leaves out the refusals that were written off one by one, or before a later refusal.
+           (SELECT count(*) FROM row_verdicts(of_job) WHERE result = 'refused' AND NOT is_group) - count(*)
+    INTO releasable, released, disputed, written_off FROM refused_rows_on_record(of_job);
+    IF releasable > 0 AND refusals_are_written_off(of_job) THEN
+        written_off := written_off + releasable;
+    END IF;
     has_doubtful_labels := releasable > 0
         AND (SELECT doubt_about_labels(job) FROM export_jobs AS job WHERE id = of_job) IS NOT NULL;
 END $$;
@@ -3085,6 +3095,7 @@ BEGIN
     END IF;
     DELETE FROM row_entries WHERE ctid = ANY (entries);
     DELETE FROM reread_rows WHERE key = ANY (keys);
+    DELETE FROM row_search_terms WHERE key = ANY (keys);
     DELETE FROM row_labels WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     DELETE FROM row_amounts WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     -- Builds that recorded nothing may have read these rows for longer, so a balance must not take them for unsent.
@@ -3445,6 +3456,46 @@ COMMENT ON FUNCTION note_changed_rows IS
     'Records which of the rows that a balance has compared need a person. A change that is already known keeps its '
     'time, so that a snooze still covers it.';
 REVOKE ALL ON FUNCTION note_changed_rows FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION decide_rows_of(
+    named uuid, decision text, only_stuck boolean, person text, words_of_person text, selected uuid[] DEFAULT NULL
+)
+RETURNS integer
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    batch row_batches;
+    keys uuid[];
+BEGIN
+    FOR batch IN SELECT * FROM batches_of_delivery(own.tenant_id, owed_key(own)) ORDER BY record_id, id LOOP
+        PERFORM FROM row_records WHERE id = batch.record_id FOR NO KEY UPDATE;
+        PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = batch.record_id AND is_open;
+        IF settle_record(batch.record_id) THEN
+            RETURN 1;
+        END IF;
+        keys := ARRAY(SELECT key FROM debts_in(batch.record_id)
+                      WHERE owed_by @> batch.id AND (needs_person OR NOT (is_surplus AND batch_id = batch.id))
+                        AND (selected IS NULL OR key IN (SELECT unnest(selected)))
+                        AND CASE decision WHEN 'owed' THEN why = 'held' WHEN 'held' THEN why <> 'held'
+                                                                  ELSE needs_person OR NOT only_stuck END LIMIT 16384);
+        IF keys = '{}' THEN
+            UPDATE row_batches SET rows_dropped = 0 WHERE id = batch.id AND decision = 'written_off'
+                                                     AND selected IS NULL;
+            CONTINUE;
+        ELSIF decision = 'written_off' THEN
+            PERFORM write_off(batch.record_id, keys, person, words_of_person);
+        ELSE
+            UPDATE row_debts SET why = CASE decision WHEN 'held' THEN 'held' ELSE 'due' END WHERE key = ANY (keys);
+        END IF;
+        RETURN cardinality(keys);
+    END LOOP;
+    RETURN 0;
+END $$;
+COMMENT ON FUNCTION decide_rows_of IS
+    'Makes the rows that a delivery owes owed, held or written_off. With only_stuck, it writes off only those that '
+    'need a person. A selection limits it to those rows.';
+REVOKE ALL ON FUNCTION decide_rows_of FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
 
 CREATE OR REPLACE FUNCTION make_due(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
@@ -4021,8 +4072,8 @@ REVOKE ALL ON FUNCTION release_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_rows TO waybill_api;
 
 CREATE OR REPLACE FUNCTION release_refused_rows(
-    tenant uuid, of_job uuid, person text, why text, OUT outcome text, OUT released bigint, OUT released_before bigint,
-    OUT disputed bigint, OUT not_on_record bigint
+    tenant uuid, of_job uuid, person text, why text, selected uuid[] DEFAULT NULL, OUT outcome text,
+    OUT released bigint, OUT released_before bigint, OUT disputed bigint, OUT not_on_record bigint
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -4036,7 +4087,8 @@ BEGIN
     SELECT * INTO standing FROM job_answers WHERE job_id = job.id;
     SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
            count(*) FILTER (WHERE is_current AND is_disputed), count(*) FILTER (WHERE is_current IS NULL)
-    INTO released, released_before, disputed, not_on_record FROM refused_rows_on_record(job.id);
+    INTO released, released_before, disputed, not_on_record FROM refused_rows_on_record(job.id)
+    WHERE selected IS NULL OR row_digest IN (SELECT unnest(selected));
     label_doubt := doubt_about_labels(job);
     outcome := CASE
         WHEN answer_with_differences(job.id) IS NOT NULL THEN 'ReadDifferently'
@@ -4057,13 +4109,13 @@ BEGIN
         FROM (
             SELECT record_id, array_agg(row_digest) AS digests
             FROM refused_rows_on_record(job.id)
-            WHERE is_current AND NOT is_disputed
+            WHERE is_current AND NOT is_disputed AND (selected IS NULL OR row_digest IN (SELECT unnest(selected)))
             GROUP BY record_id
         ) AS one;
     END IF;
 END $$;
 COMMENT ON FUNCTION release_refused_rows IS
-    'Marks the refused rows of this job for resending. If person is null, it only counts them.';
+    'Marks the refused rows of this job, or the selected ones, for resending. If person is null, it only counts them.';
 REVOKE ALL ON FUNCTION release_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_refused_rows TO waybill_api;
 
@@ -4217,8 +4269,187 @@ END $$;
 COMMENT ON FUNCTION apply_row_batch IS 'Brings is_current in line with held, for at most 16,384 rows of a batch.';
 REVOKE ALL ON FUNCTION apply_row_batch FROM PUBLIC;
 
-CREATE OR REPLACE FUNCTION rows_at_stake(of_job uuid, is_refused_whole boolean, with_unsent boolean)
-RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
+CREATE OR REPLACE FUNCTION note_search_terms(of_batch bigint, columns text[], terms uuid[], keys uuid[]) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
+BEGIN
+    UPDATE row_records
+    SET searchable_since = (
+        SELECT jsonb_object_agg(name, coalesce(searchable_since -> name, to_jsonb(own.began_at)))
+        FROM unnest(columns) AS name
+    )
+    WHERE id = own.record_id AND (searchable_since ?& columns AND searchable_since - columns = '{}') IS NOT TRUE;
+    -- A build and a balance may insert the same terms at once. In the same order, they cannot deadlock.
+    INSERT INTO row_search_terms (term, key)
+    SELECT * FROM unnest(terms, keys) ORDER BY 1, 2
+    ON CONFLICT DO NOTHING;
+END $$;
+COMMENT ON FUNCTION note_search_terms IS
+    'Records the values by which rows can be found, and since when each of these columns is recorded.';
+REVOKE ALL ON FUNCTION note_search_terms FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION note_search_terms TO waybill_api, waybill_worker;
+
+CREATE OR REPLACE FUNCTION rows_with_terms(terms uuid[]) RETURNS TABLE (term uuid, key uuid)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+    SELECT wanted, found.key
+    FROM unnest(terms) AS wanted, LATERAL (SELECT key FROM row_search_terms WHERE term = wanted LIMIT 100) AS found
+$$;
+COMMENT ON FUNCTION rows_with_terms IS 'Up to a hundred rows for each of these search terms.';
+REVOKE ALL ON FUNCTION rows_with_terms FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION rows_with_terms TO waybill_api;
+
+CREATE OR REPLACE FUNCTION batches_with_row(digest uuid) RETURNS SETOF row_batches
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+ROWS 2 AS $$
+BEGIN
+    RETURN QUERY
+    SELECT batch.*
+    FROM (
+        SELECT batch_id FROM entries_of_row(digest)
+        UNION
+        SELECT batch_id FROM row_debts WHERE key = batches_with_row.digest
+        UNION
+        SELECT batch_id FROM withdrawn_rows WHERE key = digest
+    ) AS found, LATERAL (SELECT * FROM row_batches WHERE id = found.batch_id OFFSET 0) AS batch;
+END $$;
+COMMENT ON FUNCTION batches_with_row IS 'The batches that have taken a row, or that found it and left it unsent.';
+REVOKE ALL ON FUNCTION batches_with_row FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION batches_with_row TO waybill_api, waybill_worker;
+
+CREATE OR REPLACE FUNCTION row_in_file(of_job uuid, wanted uuid, OUT query text, OUT amount text, OUT currency text)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+BEGIN
+    SELECT (
+               SELECT known.query
+               FROM row_records AS known
+               WHERE id = (SELECT record_id FROM row_batches WHERE id = entry.batch_id)
+           ),
+           sent.amount, sent.currency
+    INTO query, amount, currency
+    FROM (SELECT * FROM entries_of_row(wanted) OFFSET 0) AS entry
+    JOIN rows_carried_by((SELECT job FROM export_jobs AS job WHERE id = of_job)) AS carried
+        ON carried.batch_id = entry.batch_id AND entry.position <@ carried.positions
+    LEFT JOIN LATERAL (
+        SELECT * FROM row_amounts WHERE batch_id = entry.batch_id AND position = entry.position LIMIT 1
+    ) AS sent ON true
+    LIMIT 1;
+END $$;
+COMMENT ON FUNCTION row_in_file IS
+    'The query of a row, and the amount that it had in a job''s file. All are null if the file did not have the row.';
+REVOKE ALL ON FUNCTION row_in_file FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION row_in_file TO waybill_api;
+
+CREATE OR REPLACE FUNCTION invalid_rows_of(of_job uuid) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+BEGIN
+    RETURN (
+        SELECT coalesce(
+            jsonb_agg(
+                jsonb_build_object('id', owed.key, 'query', query, 'key', words, 'cause', cause)
+                ORDER BY length(words::text), words
+            ),
+            '[]'
+        )
+        FROM (
+            SELECT DISTINCT one.key, (SELECT query FROM row_records WHERE id = batch.record_id)
+            FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, rows_owed_by(batch) AS one
+            WHERE one.why = 'bad' AND one.needs_person
+        ) AS owed, LATERAL (SELECT words, cause FROM row_debts WHERE key = owed.key LIMIT 1) AS debt
+    );
+END $$;
+COMMENT ON FUNCTION invalid_rows_of IS 'The rows that a job''s delivery owes because its builder fails on them.';
+REVOKE ALL ON FUNCTION invalid_rows_of FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION invalid_rows_of TO waybill_api;
+
+CREATE OR REPLACE FUNCTION describe_row(wanted uuid) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+BEGIN
+    RETURN jsonb_build_object(
+        'record', (SELECT record_id FROM batches_with_row(wanted) LIMIT 1),
+        'is_withdrawn', (SELECT true FROM withdrawn_rows WHERE key = wanted) IS NOT NULL,
+        'owed', (
+            SELECT jsonb_build_object(
+                'why', CASE WHEN is_missing THEN 'missing' ELSE why END,
+                'cause', CASE why WHEN 'bad' THEN cause END,
+                'job', job_id,
+                'found_at', began_at
+            )
+            FROM row_debts AS debt, LATERAL (SELECT * FROM row_batches WHERE id = debt.batch_id OFFSET 0) AS origin
+            WHERE key = wanted AND carried_by IS NULL
+        ),
+        'findings', ARRAY(
+            SELECT jsonb_build_object(
+                'at', answer.listed_at,
+                'job', part.job_id,
+                'answer', answer.id,
+                'answer_name', answer.name,
+                'reader', answer.reader,
+                'result', said.result,
+                'code', said.code,
+                'reason', said.reason,
+                'is_return', part.returned_at IS NOT NULL
+            )
+            FROM findings_about(wanted) AS said,
+                 LATERAL (SELECT * FROM answer_parts WHERE id = said.part_id OFFSET 0) AS part,
+                 LATERAL (SELECT * FROM answers WHERE id = part.answer_id OFFSET 0) AS answer
+            WHERE NOT said.is_group AND part.job_id IS NOT NULL AND answer.outcome = 'read'
+            ORDER BY answer.listed_at, said.number LIMIT 200
+        )
+    );
+END $$;
+COMMENT ON FUNCTION describe_row IS
+    'The ledger that knows a row, why the row is owed if it is, and what each answer of the partner says about it.';
+REVOKE ALL ON FUNCTION describe_row FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION describe_row TO waybill_api;
+
+CREATE OR REPLACE FUNCTION write_off_refused_rows(of_job uuid, is_whole boolean, selected uuid[], person text, why text)
+RETURNS bigint
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    refused record;
+    skip bigint;
+    written_off bigint := 0;
+BEGIN
+    -- No person retries a row, and no answer changes one, between the choice of the rows and their write-off.
+    PERFORM FROM row_records
+    WHERE destination_id = (SELECT destination_id FROM export_jobs WHERE id = of_job)
+    ORDER BY id FOR NO KEY UPDATE;
+    PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
+    FOR refused IN
+        SELECT batch_id, array_agg(key) AS keys, array_agg(digest) AS digests, count(*)::integer
+        FROM refused_entries(of_job, is_whole)
+        WHERE (key IN (SELECT unnest(selected))) IS TRUE
+        GROUP BY batch_id
+    LOOP
+        INSERT INTO row_batches (
+            record_id, kind, decided_by, reason, send, built_at, is_open, rows_read, rows_taken, since, scope_digest
+        )
+        SELECT record_id, 'skip', person, why, send, clock_timestamp(), false, refused.count, refused.count, since,
+               scope_digest
+        FROM row_batches
+        WHERE id = refused.batch_id
+        RETURNING id
+        INTO skip;
+        UPDATE row_entries SET is_current = false WHERE key = ANY (refused.keys) AND is_current;
+        UPDATE row_batches SET was_passed = true WHERE id = refused.batch_id;
+        INSERT INTO row_entries (key, digest, batch_id, position)
+        SELECT key, digest, skip, place - 1
+        FROM unnest(refused.keys, refused.digests) WITH ORDINALITY AS one (key, digest, place);
+        PERFORM note_write_off(skip, int4multirange(int4range(0, refused.count)), person, why);
+        written_off := written_off + refused.count;
+    END LOOP;
+    RETURN written_off;
+END $$;
+COMMENT ON FUNCTION write_off_refused_rows IS
+    'Writes off those of the selected rows whose refusal in a job''s file still needs a decision, and counts them.';
+REVOKE ALL ON FUNCTION write_off_refused_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION write_off_refused_rows TO waybill_api;
+
+CREATE OR REPLACE FUNCTION rows_at_stake(of_job uuid, is_refused_whole boolean, with_unsent boolean, selected uuid[])
+RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint, ids uuid[])
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off SET work_mem = '32MB' AS $$
 DECLARE
@@ -4313,14 +4544,16 @@ BEGIN
         )
     )
     SELECT found.kind, (SELECT known.query FROM row_records AS known WHERE id = record_id), found.currency, count(*),
-           sum(amount)::text, bit_xor(uuid_hash_extended(key, 0))
+           sum(amount)::text, bit_xor(uuid_hash_extended(key, 0)), array_agg(key) FILTER (WHERE selected IS NOT NULL)
     FROM found
+    WHERE selected IS NULL OR key IN (SELECT unnest(selected))
     GROUP BY found.kind, record_id, found.currency
     ORDER BY 1, 2, 3;
 END $$;
 COMMENT ON FUNCTION rows_at_stake IS
     'Counts and sums the rows of a file that are refused and not written off, and those of its delivery that are due, '
-    'held, stuck, carried by a later file, or unconfirmed in an incomplete set.';
+    'held, stuck, carried by a later file, or unconfirmed in an incomplete set. With a selection, it considers only '
+    'those rows, and lists them.';
 REVOKE ALL ON FUNCTION rows_at_stake FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION rows_at_stake TO waybill_api, waybill_corrector, waybill_reader;
 
@@ -5407,6 +5640,7 @@ END $$;
 COMMENT ON FUNCTION refusals_are_written_off IS
     'True if a person has written off everything that the partner''s answers have refused of a job''s file.';
 REVOKE ALL ON FUNCTION refusals_are_written_off FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION refusals_are_written_off TO waybill_api;
 
 CREATE OR REPLACE FUNCTION has_open_refusals(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

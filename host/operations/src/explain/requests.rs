@@ -1,0 +1,56 @@
+//! What people have last decided about a delivery, and what a check that they asked for has found.
+
+use waybill_rules::job::status::Status;
+use waybill_store::decisions::{self, Decision, DecisionKind};
+use waybill_store::{ComingLook, Pool, StoreError};
+
+use super::partner_side::SeenKind;
+use super::{Record, Story, next};
+use crate::action::Action;
+use crate::words::{at, bounded};
+
+impl Story {
+    pub(crate) async fn add_requests(&mut self, pool: &Pool, record: &Record) -> Result<(), StoreError> {
+        let jobs: Vec<_> = record.family.jobs().iter().map(|job| job.id).collect();
+        let all = decisions::about(pool, &jobs).await?;
+        self.last_decision = all.iter().rfind(|one| one.kind != DecisionKind::Checked).cloned();
+        // A check from before the last decision no longer says what to do.
+        let check = all.last().filter(|one| one.kind == DecisionKind::Checked && one.job == record.job.id);
+        self.check_result = check.and_then(|check| result_of(record, check));
+        let is_gone = record.partner.seen_file.is_some_and(|seen| seen.kind == SeenKind::Nothing);
+        let can_resend =
+            self.next.iter().any(|step| matches!(step.action, Some(Action::Resend(_) | Action::ResendRows(_))));
+        let needs_nobody = record.job.status == Status::Completed && self.recommended.is_none();
+        if self.check_result.is_some() && is_gone && needs_nobody && !can_resend && record.rows_are_all_sent_anew() {
+            self.next.push(next::build_lost_file(&record.job).into());
+        }
+        Ok(())
+    }
+}
+
+impl Record {
+    /// True if a new job with the same parameters would repeat this one's rows, and no others of a set or a run.
+    fn rows_are_all_sent_anew(&self) -> bool {
+        let conditions = &self.conditions;
+        let is_alone = conditions.set.is_none() && conditions.piece_of.is_none() && conditions.resends.is_none();
+        is_alone && conditions.upload.is_none() && !self.withholds_rows() && !self.partner.is_partly_accepted()
+    }
+}
+
+/// `None` while the check is due or under way, which a note says.
+fn result_of(record: &Record, check: &Decision) -> Option<String> {
+    let looks = record.later_looks().filter(|_| !record.is_purged())?;
+    if matches!(looks.next, ComingLook::Due | ComingLook::UnderWay) {
+        return None;
+    }
+    let asked = format!("{} asked for a check at {}", bounded(&check.by, 200), at(check.at.0));
+    let Some(seen) = record.partner.seen_file else {
+        return Some(format!("{asked}. It could not tell whether the partner has the file."));
+    };
+    // A finding is recorded only if it differs from the one before.
+    let news = if seen.seen_at < check.at.0 { ", which has found nothing new" } else { "" };
+    let is_gone = seen.kind == SeenKind::Nothing && record.job.status == Status::Completed;
+    let meaning =
+        if is_gone { " The partner may have collected it, so ask them before you send it again." } else { "" };
+    Some(format!("{asked}{news}. {}{meaning}", seen.sentence()))
+}

@@ -1,0 +1,266 @@
+//! The story of one row: its files, the partner's answers and people's decisions in their order, and then the next step.
+
+use std::collections::HashMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_rules::answers::AnswerResult;
+use waybill_rules::answers::codes::{self, ReasonCode};
+use waybill_rules::answers::mentions::MENTIONED;
+use waybill_store::Timestamp;
+use waybill_store::answers::read::VerdictOfRow;
+use waybill_store::answers::summaries::SilenceState;
+use waybill_store::decisions::{Decision, DecisionKind};
+use waybill_store::rows::owed::{RowStanding, WhyOwed};
+use waybill_store::rows::search::{RowFacts, RowFinding};
+
+use super::history::{RowEvent, RowState, doubt_in_words, result_in_words};
+use crate::decisions::{self, with_reason};
+use crate::row_words::why_owed;
+use crate::standing::Standings;
+use crate::words::bounded;
+
+/// One thing that happened to a row.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct StoryEntry {
+    pub kind: StoryKind,
+    pub at: Timestamp,
+    /// The entry in words, without its time.
+    pub sentence: String,
+    pub job: Option<Uuid>,
+    /// The partner's answer that says this.
+    pub answer: Option<Uuid>,
+    /// The words of the partner, or of the builder that fails on the row. Only the role downloader gets them and the code.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quoted: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<ReasonCode>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum StoryKind {
+    File,
+    Answer,
+    Refusal,
+    Return,
+    /// A record that may be about the row, such as a possible return.
+    Unmatched,
+    Decision,
+    /// It was found, and left out of the file.
+    LeftOut,
+}
+
+/// The one thing to do about a row.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RowNextStep")]
+pub struct NextStep {
+    pub advice: String,
+    /// The job at which it is done.
+    pub job: Option<Uuid>,
+    /// The answer that must be matched or dismissed.
+    pub answer: Option<Uuid>,
+    /// The job's retry and give-up take this row's id in `row_ids`.
+    pub can_retry: bool,
+    pub can_give_up: bool,
+}
+
+impl StoryEntry {
+    fn new(kind: StoryKind, at: Timestamp, job: Option<Uuid>, sentence: String) -> Self {
+        Self { kind, at, sentence, job, answer: None, quoted: None, reason_code: None }
+    }
+
+    /// The meaning of the partner's code, and the words that came with it.
+    pub fn details(&self) -> Option<String> {
+        let meaning = self.reason_code.as_ref().map(|known| format!("{}: {}", known.code, known.meaning));
+        let quoted = self.quoted.iter().map(|words| codes::without_code(words, self.reason_code.as_ref()));
+        let quoted = quoted.filter(|words| !words.is_empty());
+        let by = if self.kind == StoryKind::LeftOut { "The error" } else { "Their words" };
+        let quoted = quoted.map(|words| format!("{by}: “{}”", bounded(words, 800)));
+        meaning.into_iter().chain(quoted).reduce(|meaning, quoted| format!("{meaning} {quoted}"))
+    }
+}
+
+/// Everything that is known about one row.
+pub(super) struct Sources<'a> {
+    pub standing: RowStanding,
+    /// The job that has the row's latest version.
+    pub job: Option<Uuid>,
+    pub facts: &'a RowFacts,
+    /// Its files, skips and releases, without the partner's answers.
+    pub history: &'a [RowEvent],
+    pub verdicts: &'a HashMap<Uuid, VerdictOfRow>,
+    pub standings: &'a Standings,
+    pub decisions: &'a [Decision],
+}
+
+impl Sources<'_> {
+    pub fn story(&self) -> Vec<StoryEntry> {
+        let mut story: Vec<_> = self.history.iter().map(entry_of).collect();
+        story.extend(self.facts.findings.iter().filter(|one| self.verdicts.contains_key(&one.job)).map(finding));
+        for job in self.history.iter().filter_map(|event| event.job) {
+            story.extend(self.answer_to_file(job));
+            story.extend(self.unmatched(job));
+        }
+        if let Some(owed) = self.facts.owed.as_ref().filter(|owed| owed.why == WhyOwed::Bad || story.is_empty()) {
+            // A row that was released and is invalid now keeps the batch of its first file, whose time would be too early.
+            let at = story.iter().map(|entry| entry.at).fold(owed.found_at, Timestamp::max);
+            let sentence = format!("It was found, but not sent, because it is {}.", why_owed(owed.why));
+            story.push(StoryEntry {
+                quoted: owed.cause.clone(),
+                ..StoryEntry::new(StoryKind::LeftOut, at, owed.job, sentence)
+            });
+        }
+        story.sort_by_key(|entry| entry.at);
+        for decision in self.decisions {
+            if let Some(sentence) = self.decision_in_words(decision, &story) {
+                let place = story.partition_point(|entry| entry.at <= decision.at);
+                story.insert(place, StoryEntry::new(StoryKind::Decision, decision.at, Some(decision.job), sentence));
+            }
+        }
+        story
+    }
+
+    /// What the answers say of the row without naming it, or in a notice.
+    fn answer_to_file(&self, job: Uuid) -> Option<StoryEntry> {
+        let verdict = self.verdicts.get(&job)?;
+        let is_named = |one: &RowFinding| one.job == job && Some(one.result) == verdict.result;
+        if self.facts.findings.iter().any(is_named) && !verdict.has_notice {
+            return None;
+        }
+        let silence = verdict.silence.filter(|one| one.state == SilenceState::Accepted).map(|one| one.until);
+        let at = self.standings.of_file(job)?.answered_at.or(silence)?;
+        let kind = if verdict.result == Some(AnswerResult::Refused) { StoryKind::Refusal } else { StoryKind::Answer };
+        Some(StoryEntry {
+            quoted: verdict.reason.clone(),
+            ..StoryEntry::new(kind, at, Some(job), result_in_words(verdict)?)
+        })
+    }
+
+    fn unmatched(&self, job: Uuid) -> Option<StoryEntry> {
+        let verdict = self.verdicts.get(&job)?;
+        let record = verdict.unmatched.as_ref()?;
+        let entry = StoryEntry::new(StoryKind::Unmatched, record.seen_at?, Some(job), doubt_in_words(verdict)?);
+        let quoted =
+            record.quoted.iter().flatten().chain(&record.reason).cloned().reduce(|all, next| format!("{all} {next}"));
+        Some(StoryEntry { answer: Some(record.answer), quoted, ..entry })
+    }
+
+    /// `None` if the decision was about other rows of the job. `story` has everything that happened before it.
+    fn decision_in_words(&self, decision: &Decision, story: &[StoryEntry]) -> Option<String> {
+        let is_delivered = |event: &RowEvent| event.job == Some(decision.job) && event.state == RowState::Delivered;
+        match decision.kind {
+            // The ledger has these decisions for exactly the rows that they covered.
+            DecisionKind::RetriedRows
+            | DecisionKind::ResentRows
+            | DecisionKind::WroteOffRows
+            | DecisionKind::Checked => None,
+            DecisionKind::GaveUp if self.history.iter().any(is_delivered) => {
+                let earlier = story.iter().rev().filter(|entry| entry.at < decision.at);
+                let mut relevant = earlier
+                    .filter(|entry| matches!(entry.kind, StoryKind::Refusal | StoryKind::Return | StoryKind::Decision));
+                let was_open = relevant
+                    .next()
+                    .is_some_and(|last| last.kind != StoryKind::Decision && last.job == Some(decision.job));
+                was_open.then(|| with_reason(&decision.by, "wrote it off", decision.reason.as_deref()))
+            }
+            DecisionKind::Approved
+            | DecisionKind::Refused
+            | DecisionKind::Canceled
+            | DecisionKind::GaveUp
+            | DecisionKind::Settled
+            | DecisionKind::Retried
+            | DecisionKind::Resent => Some(decisions::in_words(decision)),
+        }
+    }
+
+    /// `None` if the row needs nobody, and nothing more is going to happen.
+    pub fn next_step(&self) -> Option<NextStep> {
+        let step = |advice: &str, job| Some(NextStep { advice: advice.to_owned(), job, ..NextStep::default() });
+        if let Some(record) = self.verdicts.values().find_map(|verdict| verdict.unmatched.as_ref()) {
+            let advice = "Review the partner's answer, and match it if it is about this row. Otherwise dismiss it.";
+            return Some(NextStep { answer: Some(record.answer), ..step(advice, None)? });
+        }
+        let last_job = self.history.iter().rev().find_map(|event| event.job);
+        match (self.standing, &self.facts.owed) {
+            (RowStanding::Refused, _) => self.after_refusal(self.job?),
+            (RowStanding::Owed, Some(owed)) if owed.why == WhyOwed::Bad => {
+                let advice = "Correct the row in your database, and it goes into the next file. If it must not be sent, give it up.";
+                Some(NextStep { can_give_up: owed.job.is_some(), ..step(advice, owed.job)? })
+            }
+            (RowStanding::Owed | RowStanding::InDoubt, Some(owed)) if owed.why.needs_person() => {
+                let place = if owed.job.is_some() { "its job" } else { "the partner's balance" };
+                step(
+                    &format!("It is {}, so it is not sent until you decide. See {place}.", why_owed(owed.why)),
+                    owed.job,
+                )
+            }
+            (RowStanding::Owed, _) => step(
+                "Wait for the next file, which has the row if the query returns it. Do not send it another way: the \
+                 partner would get it twice.",
+                last_job,
+            ),
+            (RowStanding::OnItsWay, _) => {
+                step("Its file has not arrived yet. Its job shows what it is waiting for.", self.job)
+            }
+            (RowStanding::InDoubt, _) => step(
+                "Ask the partner whether they have it, and record the answer at its job. Until you know, do not send it \
+                 another way: they could get it twice.",
+                self.job,
+            ),
+            (RowStanding::NotOnRecord, _) if self.facts.is_withdrawn => {
+                step("It is sent if the query returns it again. Skip it before you settle it another way.", None)
+            }
+            (RowStanding::Delivered | RowStanding::WrittenOff | RowStanding::NotOnRecord, _) => None,
+        }
+    }
+
+    fn after_refusal(&self, job: Uuid) -> Option<NextStep> {
+        let can_decide = self.standings.of_file(job)?.can_decide_by_row();
+        let is_duplicate = |one: &RowFinding| {
+            one.job == job && codes::is_duplicate(one.reader.as_deref(), &one.code, one.reason.as_deref())
+        };
+        let advice = if !can_decide {
+            "Decide at its job, which says what to check first."
+        } else if self.facts.findings.iter().any(is_duplicate) {
+            "The partner calls it a duplicate, so ask whether they have processed it before. If they have, give it up. \
+             Retry it only if they have not."
+        } else {
+            "Correct the row in your database, then retry it. If it is no longer needed, give it up."
+        };
+        Some(NextStep {
+            advice: advice.to_owned(),
+            job: Some(job),
+            answer: None,
+            can_retry: can_decide,
+            can_give_up: can_decide,
+        })
+    }
+}
+
+fn entry_of(event: &RowEvent) -> StoryEntry {
+    let kind = if event.job.is_some() { StoryKind::File } else { StoryKind::Decision };
+    StoryEntry::new(kind, event.at, event.job, event.sentence.clone())
+}
+
+fn finding(said: &RowFinding) -> StoryEntry {
+    let (kind, what) = match said.result {
+        AnswerResult::Refused if said.is_return => (StoryKind::Return, "returned it"),
+        AnswerResult::Refused => (StoryKind::Refusal, "refused it"),
+        AnswerResult::Accepted => (StoryKind::Answer, "accepted it"),
+        _ if said.code == MENTIONED => (StoryKind::Answer, "mentioned it without a result"),
+        AnswerResult::Received | AnswerResult::PartlyAccepted => {
+            (StoryKind::Answer, "received it, and had not decided yet")
+        }
+    };
+    let is_plain = said.code.is_empty() || said.code == MENTIONED || what.starts_with(&said.code.to_lowercase());
+    let code = if is_plain { String::new() } else { format!(" ({})", bounded(&said.code, 100)) };
+    let sentence = format!("In the answer {}, the partner {what}{code}.", bounded(&said.answer_name, 200));
+    StoryEntry {
+        answer: Some(said.answer),
+        quoted: said.reason.clone(),
+        reason_code: codes::explain(said.reader.as_deref(), &said.code, said.reason.as_deref()),
+        ..StoryEntry::new(kind, said.at, Some(said.job), sentence)
+    }
+}

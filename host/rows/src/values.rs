@@ -1,0 +1,98 @@
+//! The values that single rows have, for people who decide about them. The ledger stores only digests of those.
+
+use std::collections::{BTreeMap, HashSet};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+use waybill_plugin::Destination;
+use waybill_rules::keeping::{RowTable, shown_value};
+use waybill_rules::rows::{DELIVERED_UNTIL, KeyedQuery};
+use waybill_rules::zone::Zone;
+use waybill_source::{RowSecret, SourceError};
+use waybill_store::rows::records::Record;
+use waybill_store::rows::search::RowsOfLedger;
+
+/// Some rows of one query.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RowValues {
+    pub query: String,
+    pub columns: Vec<String>,
+    /// By the id of each row. A null is an empty text. A long value is cut, and ends with `…`.
+    pub rows: BTreeMap<Uuid, Vec<String>>,
+    /// True if the source has these values now. Otherwise the file was built from them.
+    pub are_current: bool,
+    pub row_key: Vec<String>,
+    /// The column with the amount.
+    pub amount: Option<String>,
+    /// The column with the currency, or one currency for all rows.
+    pub currency: Option<String>,
+}
+
+impl RowValues {
+    fn new(record: &Record, rule: Option<&KeyedQuery>, columns: Vec<String>, are_current: bool) -> Self {
+        Self {
+            query: record.query.clone(),
+            columns,
+            rows: BTreeMap::new(),
+            are_current,
+            row_key: record.row_key.clone(),
+            amount: rule.and_then(|rule| rule.amount.clone()),
+            currency: rule.and_then(|rule| rule.currency.clone()),
+        }
+    }
+
+    /// The positions of the key's columns. It is empty if one is missing, so that no row is recognized.
+    fn key_positions(&self) -> Vec<usize> {
+        let position = |name: &String| self.columns.iter().position(|column| column == name);
+        self.row_key.iter().map(position).collect::<Option<_>>().unwrap_or_default()
+    }
+
+    /// The wanted rows among those that were kept with a file.
+    pub fn kept(record: &Record, rule: Option<&KeyedQuery>, table: &RowTable, wanted: &HashSet<Uuid>) -> Self {
+        let mut values = Self::new(record, rule, table.columns.clone(), false);
+        let (key, secret) = (values.key_positions(), RowSecret::new(&record.secret.0));
+        for row in &table.rows {
+            let id = secret.key(key.iter().filter_map(|at| row.get(*at)).map(String::as_str));
+            if wanted.contains(&id) {
+                values.rows.insert(id, row.clone());
+            }
+        }
+        values
+    }
+
+    /// Runs the query with a job's parameters, and reads until it has found all the wanted rows.
+    pub async fn current(
+        destination: &Destination,
+        record: &Record,
+        scope: &Value,
+        wanted: &RowsOfLedger,
+    ) -> Result<Self, SourceError> {
+        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let own = scope.as_object().into_iter().flatten().map(|(name, value)| (name.clone(), text(value)));
+        let parameters: Vec<_> =
+            own.chain([(DELIVERED_UNTIL.to_owned(), Zone::default().rfc_3339(wanted.since))]).collect();
+        let mut rows = destination.open_query(&record.query, &parameters).await?;
+        let columns: Vec<_> = rows.columns().iter().map(|column| column.name.clone()).collect();
+        let (width, rule) = (columns.len().max(1), destination.version().rows.queries.get(&record.query));
+        let mut values = Self::new(record, rule, columns, true);
+        let (key, secret) = (values.key_positions(), RowSecret::new(&record.secret.0));
+        let mut missing: HashSet<_> = wanted.keys.iter().collect();
+        while !missing.is_empty() && !key.is_empty() {
+            let batch = rows.next_batch().await?;
+            if batch.cells.is_empty() {
+                break;
+            }
+            for start in (0..batch.cells.len()).step_by(width) {
+                let id = secret.key(key.iter().map(|at| batch.text_at(start + at)));
+                if missing.remove(&id) {
+                    // The result may be relayed through PostgreSQL, whose texts cannot have a NUL.
+                    let row = (start..start + width).map(|at| shown_value(batch.text_at(at)).replace('\0', " "));
+                    values.rows.insert(id, row.collect());
+                }
+            }
+        }
+        Ok(values)
+    }
+}

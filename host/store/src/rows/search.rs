@@ -1,0 +1,164 @@
+//! Finding rows by other columns than their key, and what is known about a single row besides its entries.
+
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use time::OffsetDateTime;
+use uuid::Uuid;
+use waybill_rules::answers::AnswerResult;
+
+use super::owed::WhyOwed;
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+
+/// Records search terms, each with the digest of its row's key. `columns` are those of the query's `find_by`.
+pub async fn note_terms(pool: &Pool, batch: i64, columns: &[String], terms: &[(Uuid, Uuid)]) -> Result<(), StoreError> {
+    let (terms, keys): (Vec<_>, Vec<_>) = terms.iter().copied().unzip();
+    let query = sqlx::query!(
+        "-- store::note_search_terms
+         SELECT FROM note_search_terms($1, $2, $3, $4)",
+        batch,
+        columns,
+        &terms,
+        &keys
+    );
+    run!(pool, "note_search_terms", query.execute).map(drop)
+}
+
+/// The rows that have one of these search terms or labels. Each result is the term or label, and the digest of the row's key.
+pub async fn rows_with(pool: &Pool, terms: &[Uuid], labels: &[Uuid]) -> Result<Vec<(Uuid, Uuid)>, StoreError> {
+    let query = sqlx::query!(
+        r#"-- store::rows_with_terms
+           SELECT term AS "term!", key AS "key!" FROM rows_with_terms($1)
+           UNION ALL
+           SELECT label, unnest(rows_with_label(label)) FROM unnest($2::uuid[]) AS label"#,
+        terms,
+        labels
+    );
+    Ok(run!(pool, "rows_with_terms", query.fetch_all)?.into_iter().map(|row| (row.term, row.key)).collect())
+}
+
+/// A column by which the rows of a ledger can be found.
+pub struct SearchColumn {
+    pub record: i32,
+    /// `None` stands for the row key.
+    pub column: Option<String>,
+    /// `None` if no value is recorded yet.
+    pub since: Option<Timestamp>,
+}
+
+pub async fn columns(pool: &Pool, records: &[i32]) -> Result<Vec<SearchColumn>, StoreError> {
+    let query = sqlx::query_as!(
+        SearchColumn,
+        r#"-- store::search_columns
+           SELECT known.id AS record, one.name AS column, CASE WHEN one.since IS NOT NULL THEN greatest(one.since, purged_until) END AS "since: _"
+           FROM row_records AS known, LATERAL (
+               SELECT NULL AS name, (SELECT began_at FROM row_batches WHERE record_id = known.id ORDER BY id LIMIT 1) AS since
+               UNION ALL
+               SELECT name, (searchable_since ->> name)::timestamptz
+               FROM jsonb_array_elements_text((SELECT rules -> 'rows' -> 'queries' -> query -> 'find_by' FROM destinations WHERE id = destination_id)) AS name
+           ) AS one
+           WHERE known.id = ANY ($1)"#,
+        records
+    );
+    run!(pool, "search_columns", query.fetch_all)
+}
+
+/// What is known about one row, apart from the files that have carried it.
+#[derive(Debug, Deserialize)]
+pub struct RowFacts {
+    /// `None` if no ledger knows the row.
+    pub record: Option<i32>,
+    pub is_withdrawn: bool,
+    /// Present if it is owed, and in no file.
+    pub owed: Option<OwedFacts>,
+    /// The oldest first.
+    pub findings: Vec<RowFinding>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct OwedFacts {
+    pub why: WhyOwed,
+    /// For an invalid row: the builder's message, which may quote values.
+    pub cause: Option<String>,
+    /// The job that found it first. `None` if a balance did.
+    pub job: Option<Uuid>,
+    pub found_at: Timestamp,
+}
+
+/// What one answer says about the row in one job's file.
+#[derive(Debug, Deserialize)]
+pub struct RowFinding {
+    pub at: Timestamp,
+    pub job: Uuid,
+    pub answer: Uuid,
+    pub answer_name: String,
+    pub reader: Option<String>,
+    pub result: AnswerResult,
+    pub code: String,
+    pub reason: Option<String>,
+    pub is_return: bool,
+}
+
+pub async fn facts(pool: &Pool, key: Uuid) -> Result<RowFacts, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::describe_row
+           SELECT describe_row($1) AS "facts!: Json<RowFacts>""#,
+        key
+    );
+    Ok(run!(pool, "describe_row", query.fetch_one)?.0)
+}
+
+/// The amount and the currency that a row had in a job's file.
+pub async fn amount_in_file(pool: &Pool, job: Uuid, key: Uuid) -> Result<Option<(String, String)>, StoreError> {
+    let query = sqlx::query!(
+        "-- store::row_in_file
+         SELECT amount, currency FROM row_in_file($1, $2)",
+        job,
+        key
+    );
+    let row = run!(pool, "row_in_file", query.fetch_one)?;
+    Ok(row.amount.zip(row.currency))
+}
+
+/// A row that was left out of a file, because the builder fails on it.
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct InvalidRow {
+    /// The row's id in the ledger.
+    pub id: Uuid,
+    pub query: String,
+    /// The values of its key.
+    pub key: Option<Vec<String>>,
+    /// What the builder says of a file with only this row.
+    pub cause: Option<String>,
+}
+
+pub async fn invalid_rows(pool: &Pool, job: Uuid) -> Result<Vec<InvalidRow>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::invalid_rows_of
+           SELECT invalid_rows_of($1) AS "rows!: Json<Vec<InvalidRow>>""#,
+        job
+    );
+    Ok(run!(pool, "invalid_rows_of", query.fetch_one)?.0)
+}
+
+/// The rows of one ledger among some that were asked for.
+pub struct RowsOfLedger {
+    pub record: i32,
+    pub keys: Vec<Uuid>,
+    /// A value of `:delivered_until` with which the query has returned each of them.
+    pub since: OffsetDateTime,
+}
+
+pub async fn by_ledger(pool: &Pool, keys: &[Uuid]) -> Result<Vec<RowsOfLedger>, StoreError> {
+    let query = sqlx::query_as!(
+        RowsOfLedger,
+        r#"-- store::rows_by_ledger
+           SELECT record_id AS "record!", array_agg(key) AS "keys!", min(coalesce(least(since, horizon), 'epoch')) AS "since!"
+           FROM unnest($1::uuid[]) AS key, LATERAL (SELECT * FROM batches_with_row(key) ORDER BY kind = 'file' DESC, id DESC LIMIT 1) AS batch
+           GROUP BY record_id ORDER BY record_id"#,
+        keys
+    );
+    run!(pool, "rows_by_ledger", query.fetch_all)
+}

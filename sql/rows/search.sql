@@ -1,0 +1,49 @@
+-- People find a row by its key, or by a column that its query lists under find_by. Only digests of those are stored.
+
+CREATE FUNCTION note_search_terms(of_batch bigint, columns text[], terms uuid[], keys uuid[]) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
+BEGIN
+    UPDATE row_records
+    SET searchable_since = (
+        SELECT jsonb_object_agg(name, coalesce(searchable_since -> name, to_jsonb(own.began_at)))
+        FROM unnest(columns) AS name
+    )
+    WHERE id = own.record_id AND (searchable_since ?& columns AND searchable_since - columns = '{}') IS NOT TRUE;
+    -- A build and a balance may insert the same terms at once. In the same order, they cannot deadlock.
+    INSERT INTO row_search_terms (term, key)
+    SELECT * FROM unnest(terms, keys) ORDER BY 1, 2
+    ON CONFLICT DO NOTHING;
+END $$;
+COMMENT ON FUNCTION note_search_terms IS
+    'Records the values by which rows can be found, and since when each of these columns is recorded.';
+REVOKE ALL ON FUNCTION note_search_terms FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION note_search_terms TO waybill_api, waybill_worker;
+
+CREATE FUNCTION rows_with_terms(terms uuid[]) RETURNS TABLE (term uuid, key uuid)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+    SELECT wanted, found.key
+    FROM unnest(terms) AS wanted, LATERAL (SELECT key FROM row_search_terms WHERE term = wanted LIMIT 100) AS found
+$$;
+COMMENT ON FUNCTION rows_with_terms IS 'Up to a hundred rows for each of these search terms.';
+REVOKE ALL ON FUNCTION rows_with_terms FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION rows_with_terms TO waybill_api;
+
+CREATE FUNCTION batches_with_row(digest uuid) RETURNS SETOF row_batches
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+ROWS 2 AS $$
+BEGIN
+    RETURN QUERY
+    SELECT batch.*
+    FROM (
+        SELECT batch_id FROM entries_of_row(digest)
+        UNION
+        SELECT batch_id FROM row_debts WHERE key = batches_with_row.digest
+        UNION
+        SELECT batch_id FROM withdrawn_rows WHERE key = digest
+    ) AS found, LATERAL (SELECT * FROM row_batches WHERE id = found.batch_id OFFSET 0) AS batch;
+END $$;
+COMMENT ON FUNCTION batches_with_row IS 'The batches that have taken a row, or that found it and left it unsent.';
+REVOKE ALL ON FUNCTION batches_with_row FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION batches_with_row TO waybill_api, waybill_worker;

@@ -1,0 +1,89 @@
+-- What people see of single rows: the page of one row, and the table of a file's refused and invalid rows.
+
+CREATE FUNCTION row_in_file(of_job uuid, wanted uuid, OUT query text, OUT amount text, OUT currency text)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+BEGIN
+    SELECT (
+               SELECT known.query
+               FROM row_records AS known
+               WHERE id = (SELECT record_id FROM row_batches WHERE id = entry.batch_id)
+           ),
+           sent.amount, sent.currency
+    INTO query, amount, currency
+    FROM (SELECT * FROM entries_of_row(wanted) OFFSET 0) AS entry
+    JOIN rows_carried_by((SELECT job FROM export_jobs AS job WHERE id = of_job)) AS carried
+        ON carried.batch_id = entry.batch_id AND entry.position <@ carried.positions
+    LEFT JOIN LATERAL (
+        SELECT * FROM row_amounts WHERE batch_id = entry.batch_id AND position = entry.position LIMIT 1
+    ) AS sent ON true
+    LIMIT 1;
+END $$;
+COMMENT ON FUNCTION row_in_file IS
+    'The query of a row, and the amount that it had in a job''s file. All are null if the file did not have the row.';
+REVOKE ALL ON FUNCTION row_in_file FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION row_in_file TO waybill_api;
+
+CREATE FUNCTION invalid_rows_of(of_job uuid) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+BEGIN
+    RETURN (
+        SELECT coalesce(
+            jsonb_agg(
+                jsonb_build_object('id', owed.key, 'query', query, 'key', words, 'cause', cause)
+                ORDER BY length(words::text), words
+            ),
+            '[]'
+        )
+        FROM (
+            SELECT DISTINCT one.key, (SELECT query FROM row_records WHERE id = batch.record_id)
+            FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, rows_owed_by(batch) AS one
+            WHERE one.why = 'bad' AND one.needs_person
+        ) AS owed, LATERAL (SELECT words, cause FROM row_debts WHERE key = owed.key LIMIT 1) AS debt
+    );
+END $$;
+COMMENT ON FUNCTION invalid_rows_of IS 'The rows that a job''s delivery owes because its builder fails on them.';
+REVOKE ALL ON FUNCTION invalid_rows_of FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION invalid_rows_of TO waybill_api;
+
+CREATE FUNCTION describe_row(wanted uuid) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+BEGIN
+    RETURN jsonb_build_object(
+        'record', (SELECT record_id FROM batches_with_row(wanted) LIMIT 1),
+        'is_withdrawn', (SELECT true FROM withdrawn_rows WHERE key = wanted) IS NOT NULL,
+        'owed', (
+            SELECT jsonb_build_object(
+                'why', CASE WHEN is_missing THEN 'missing' ELSE why END,
+                'cause', CASE why WHEN 'bad' THEN cause END,
+                'job', job_id,
+                'found_at', began_at
+            )
+            FROM row_debts AS debt, LATERAL (SELECT * FROM row_batches WHERE id = debt.batch_id OFFSET 0) AS origin
+            WHERE key = wanted AND carried_by IS NULL
+        ),
+        'findings', ARRAY(
+            SELECT jsonb_build_object(
+                'at', answer.listed_at,
+                'job', part.job_id,
+                'answer', answer.id,
+                'answer_name', answer.name,
+                'reader', answer.reader,
+                'result', said.result,
+                'code', said.code,
+                'reason', said.reason,
+                'is_return', part.returned_at IS NOT NULL
+            )
+            FROM findings_about(wanted) AS said,
+                 LATERAL (SELECT * FROM answer_parts WHERE id = said.part_id OFFSET 0) AS part,
+                 LATERAL (SELECT * FROM answers WHERE id = part.answer_id OFFSET 0) AS answer
+            WHERE NOT said.is_group AND part.job_id IS NOT NULL AND answer.outcome = 'read'
+            ORDER BY answer.listed_at, said.number LIMIT 200
+        )
+    );
+END $$;
+COMMENT ON FUNCTION describe_row IS
+    'The ledger that knows a row, why the row is owed if it is, and what each answer of the partner says about it.';
+REVOKE ALL ON FUNCTION describe_row FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION describe_row TO waybill_api;
