@@ -207,11 +207,11 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
 
 /// A plan comes with its code, so that the form is refused if the facts change before it is sent.
 fn verb(visit: &Visit<'_>, done: &Done<Performed>) -> Markup {
-    let Performed { plan_code, created_jobs, more, .. } = &done.about;
+    let Performed { plan, plan_code, created_jobs, more } = &done.about;
     let (is_plan, is_blocked) = (done.outcome == "DryRun", more.get("is_blocked") == Some(&true.into()));
     html! {
         div.note.idle[is_plan].warn[is_blocked].good[!is_plan && !is_blocked] {
-            @if !is_plan { b { @if is_blocked { "Jobs are still blocked. " } @else { "Done. " } } }
+            @if !is_plan { b { @if is_blocked { "Jobs are still blocked. " } @else if plan.needs_run { "Done, but nothing is sent until someone runs the next file. " } @else { "Done. " } } }
             @for line in done.sentence.lines().filter(|line| !line.is_empty()) { p { (prose(visit, line)) } }
         }
         @if is_plan { input type="hidden" name="confirm" value=(plan_code); }

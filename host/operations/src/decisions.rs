@@ -14,8 +14,8 @@ pub fn in_words(decision: &Decision) -> String {
         DecisionKind::Settled => "settled whether the file arrived",
         DecisionKind::Retried => "retried the delivery",
         DecisionKind::Resent => "resent the file",
-        DecisionKind::RetriedRows => "retried refused rows",
-        DecisionKind::ResentRows => "resent the file's rows",
+        DecisionKind::RetriedRows => "marked refused rows to be sent again",
+        DecisionKind::ResentRows => "marked the file's rows to be sent again",
         DecisionKind::WroteOffRows => "wrote rows off",
         DecisionKind::Checked => "asked for a check of the partner's server",
     };

@@ -12,6 +12,7 @@ use waybill_api::verbs::{GiveUp, Retry};
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::row_words::money;
 use waybill_operations::rows::{ProblemLine, ProblemRows, ProblemTable};
+use waybill_operations::words::{bounded, sentence};
 use waybill_operations::{OperationError, Refusal, command_line};
 use waybill_store::rows::owed::WhyOwed;
 
@@ -112,7 +113,7 @@ fn markup(visit: &Visit<'_>, rows: &ProblemRows, why_unread: Option<&str>) -> Ma
         let own =
             [name(visit, rows.destination, line), amount(line), reason(line), Cell::text(line.origin_of_values())];
         let own = own.into_iter().zip(headers).filter(|(_, (_, is_shown))| *is_shown).map(|(cell, _)| cell);
-        own.chain(line.values.iter().map(|value| Cell::name(value))).collect()
+        own.chain(line.values.iter().map(|value| Cell::text(value))).collect()
     };
     let mut shown =
         Table::with_columns(shown.chain(table.columns.iter().cloned()).collect(), lines.iter().map(cells).collect());
@@ -120,7 +121,7 @@ fn markup(visit: &Visit<'_>, rows: &ProblemRows, why_unread: Option<&str>) -> Ma
     if may_decide {
         let choice = |line: &ProblemLine| {
             let is_preselected = line.can_retry && !line.is_duplicate;
-            Some(Choice { id: line.id.filter(|_| line.can_give_up)?, name: line.name.clone(), is_preselected })
+            Some(Choice { id: line.id.filter(|_| line.can_give_up)?, name: recognizable_name(line), is_preselected })
         };
         shown = shown.with_choices(lines.iter().map(choice));
     }
@@ -129,6 +130,13 @@ fn markup(visit: &Visit<'_>, rows: &ProblemRows, why_unread: Option<&str>) -> Ma
         div.wide-table tabindex="0" role="group" aria-label=(TITLE) { (shown.markup("The partner's answers name no single row.")) }
         @if let Some(note) = table.note_on_values(why_unread) { p.faint { (note) } }
     }
+}
+
+/// The key alone may be an internal id, so a confirmation also has the row's first values.
+fn recognizable_name(line: &ProblemLine) -> String {
+    let first: Vec<_> =
+        line.values.iter().filter(|value| !value.is_empty()).take(2).map(|value| bounded(value, 40)).collect();
+    if first.is_empty() { line.name.clone() } else { format!("{} ({})", line.name, first.join(", ")) }
 }
 
 fn name(visit: &Visit<'_>, destination: Uuid, line: &ProblemLine) -> Cell {
@@ -147,7 +155,7 @@ fn reason(line: &ProblemLine) -> Cell {
     let markup = html! {
         @if !line.meaning.is_empty() { b { (line.meaning) } " " span.faint { "(" (line.code) ")" } }
         @if !line.reason.is_empty() { p { (line.reason) } }
-        small { (waybill_operations::words::sentence(&line.status)) }
+        small { (sentence(&line.status)) }
         @if line.is_duplicate && line.can_retry { p.note.warn {
             "Not preselected, because the partner may already have processed it. Ask them before you retry it."
         } }

@@ -64,6 +64,7 @@ pub(super) async fn page(visit: &Visit<'_>, id: &str) -> Result<Page> {
             }
             section.card.verdict.(state(&row).0) aria-label="What happened" {
                 p.headline { (prose(visit, &row.sentence)) }
+                @if let Some(reason) = latest_reason(&row) { p { (reason) } }
                 @if let Some(step) = &row.next_step { (next_step(visit, &row, step)) }
             }
             div.columns.wide-first {
@@ -98,6 +99,11 @@ fn state(row: &FoundRow) -> (&'static str, &'static str) {
     }
 }
 
+/// Why the partner or the builder has objected, unless the row is on its way again.
+fn latest_reason(row: &FoundRow) -> Option<String> {
+    row.story.iter().rev().take_while(|entry| entry.kind != StoryKind::File).find_map(StoryEntry::details)
+}
+
 fn badge(row: &FoundRow) -> Markup {
     let (tone, word) = state(row);
     html! { span.badge.(tone) { (words::sentence(word).trim_end_matches('.')) } }
@@ -108,8 +114,8 @@ fn next_step(visit: &Visit<'_>, row: &FoundRow, step: &NextStep) -> Markup {
     html! { div.advice {
         p { (step.advice) }
         div.buttons {
-            @if step.can_retry { (problem_rows::retry("Retry this row", known()).button(visit)) }
-            @if step.can_give_up { (problem_rows::give_up("Give up this row", known()).button(visit)) }
+            @if step.can_retry { (problem_rows::retry("Retry this row", known()).about(&name(row)).button(visit)) }
+            @if step.can_give_up { (problem_rows::give_up("Give up this row", known()).about(&name(row)).button(visit)) }
             @if let Some(answer) = step.answer { a.button href=(visit.link(&format!("/answers/{answer}"), &[])) { "Open the answer" } }
             @else if let Some(job) = step.job { a.button href=(visit.job_link(job)) { "Open the job" } }
             @else { a.button href=(visit.tab_link(row.destination, "rows")) { "Open the ledger" } }
@@ -156,7 +162,11 @@ pub(super) async fn search(visit: &Visit<'_>, text: &str) -> Result<Search> {
     let whole = vec![text.trim_matches('"').to_owned()];
     let parts: Vec<_> = text.split([' ', ',']).filter(|part| !part.is_empty()).map(str::to_owned).collect();
     let (mut found, mut why_none) = (Vec::<(FoundRow, Vec<String>)>::new(), None);
-    for key in [(!text.is_empty()).then_some(whole), (parts.len() > 1).then_some(parts)].into_iter().flatten() {
+    // People also type what the row is before its number, as in "order 4711".
+    let last = parts.last().filter(|_| parts.len() == 2 && !text.contains(':')).map(|word| vec![word.clone()]);
+    let keys = [(!text.is_empty()).then_some(whole), (parts.len() > 1).then_some(parts), last];
+    for (place, key) in keys.into_iter().enumerate() {
+        let Some(key) = key.filter(|_| place < 2 || found.is_empty()) else { continue };
         match find(visit, FindRow { key: key.clone(), ..FindRow::default() }).await {
             Ok(mut rows) => {
                 rows.retain(|row| found.iter().all(|(known, _)| known.id != row.id));
@@ -171,10 +181,9 @@ pub(super) async fn search(visit: &Visit<'_>, text: &str) -> Result<Search> {
     }
     let summary = |(row, key): &(FoundRow, Vec<String>)| {
         let page = link(visit, row.destination, row.id, key);
-        let latest = row.story.iter().rev().find_map(StoryEntry::details).filter(|_| state(row).0 != "good");
         html! { section.card.verdict.(state(row).0) {
             h2 { a href=(page) { (row.destination_name) ", " (name(row)) } " " (badge(row)) @if let Some(amount) = &row.amount { " " span.amount { (amount) } } }
-            p { (prose(visit, &row.sentence)) @if let Some(latest) = latest { " " (latest) } }
+            p { (prose(visit, &row.sentence)) @if let Some(reason) = latest_reason(row) { " " (reason) } }
             p { a.button href=(page) { "Open the row" } }
         } }
     };

@@ -198,6 +198,9 @@ async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, O
     };
     let mut sentence =
         history::summary(&subject, &history, &verdicts, arrived_twice).unwrap_or_else(|| unsent(&subject, &facts));
+    if let Some(owed) = facts.owed.as_ref().filter(|owed| owed.why.needs_person() && !history.is_empty()) {
+        sentence = format!("{sentence} It is now {}.", why_owed(owed.why));
+    }
     if record.is_retired {
         sentence += " This ledger is no longer in use, because the row_key, the source or the receiver has changed.";
     }

@@ -107,7 +107,17 @@ pub(super) fn summary(
     if arrived_twice {
         sentences.push("It was unintentionally delivered twice. Tell the partner.".to_owned());
     } else if deliveries > 1 {
-        sentences.push(format!("It was delivered {} in all.", counted(deliveries as u64, "time")));
+        let is_refused = |job: Uuid| verdicts.get(&job).is_some_and(|one| one.result == Some(AnswerResult::Refused));
+        let refused =
+            history.iter().filter(|event| event.state == RowState::Delivered && event.job.is_some_and(is_refused));
+        let refused = Some(refused.count())
+            .filter(|files| *files > 0)
+            .map(|files| format!(", and refused in {files} of those files"));
+        sentences.push(format!(
+            "It was delivered {} in all{}.",
+            counted(deliveries as u64, "time"),
+            refused.unwrap_or_default()
+        ));
     }
     sentences.extend((main + 1 < history.len()).then(|| format!("Since then: {}", latest.sentence)));
     Some(sentences.join(" "))
