@@ -181,14 +181,14 @@ FROM answer_folders
 JOIN destinations ON destinations.id = destination_id
 WHERE problem IS NOT NULL AND rules ? 'answers'
 UNION ALL
-SELECT 'answer_overdue', destination_id, job_id, (SELECT delivery_key FROM export_jobs WHERE id = job_id), NULL
-FROM (
-    SELECT DISTINCT id AS destination_id, job AS job_id
-    FROM destinations, answer_waits(id, NULL, statement_timestamp() - interval '7 days', statement_timestamp())
-    WHERE rules ? 'answers' AND lacks_answer AND sent_at >= began_at
+SELECT 'answer_overdue', awaiting.id, job_id, (SELECT delivery_key FROM export_jobs WHERE id = job_id), NULL
+FROM destinations AS awaiting, LATERAL (
+    SELECT DISTINCT job AS job_id
+    FROM answer_waits(awaiting.id, NULL, statement_timestamp() - interval '7 days', statement_timestamp())
+    WHERE lacks_answer AND sent_at >= began_at
     OFFSET 0
 ) AS overdue
-WHERE (SELECT status FROM export_jobs WHERE id = job_id) = 'Completed';
+WHERE rules ? 'answers' AND (SELECT status FROM export_jobs WHERE id = job_id) = 'Completed';
 COMMENT ON VIEW answer_troubles IS
     'Answers that need a person, folders whose answers cannot be fetched, and for a week the delivered files on which '
     'the partner has not decided within a reader''s period.';

@@ -1,5 +1,7 @@
 -- Whatever waits for a person is listed for the doctor and the metrics.
 
+-- Each branch must let a condition on destination_id reach its first table, so that one tenant's concerns can be read
+-- without judging all other destinations. An OFFSET, or a function that covers all destinations, would prevent that.
 CREATE VIEW open_concerns AS
 SELECT kind, destination_id, job_id, subject, NULL::text AS why, NULL::uuid AS answer_id
 FROM (TABLE waiting_for_people UNION ALL TABLE awaited_statements UNION ALL TABLE unclear_answers) AS concern
@@ -29,8 +31,8 @@ SELECT 'needs_attention', id, NULL, name, why, NULL
 FROM destinations, LATERAL (SELECT disabled_by_recovery(id) WHERE NOT enabled) AS recovery (why)
 WHERE NOT enabled AND why IS NOT NULL
 UNION ALL
-SELECT 'retired_owes', destination, NULL, subject, why, NULL
-FROM retirement_concerns()
+SELECT 'retired_owes', destination_id, NULL, concern.subject, concern.why, NULL
+FROM retirements, retirement_concerns(destination_id) AS concern
 UNION ALL
 SELECT 'schedule_stuck', destination_id, NULL, name, repeated_clash, NULL
 FROM schedules
@@ -54,12 +56,63 @@ SELECT kind, destination_id, job_id, subject,
 FROM answer_troubles
 WHERE kind <> 'answers_not_fetched' OR NOT is_retired(destination_id) OR (awaited_answers(destination_id)).files > 0
 UNION ALL
-SELECT kind, destination, NULL, subject, why, NULL
-FROM row_findings()
-WHERE is_concern;
+SELECT 'rows_question', destination_id, NULL, 'ledger', NULL, NULL
+FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all') AS keyed,
+     why_rows_wait(destination_id) AS why
+WHERE why NOT IN ('restored', 'earlier_files') AND (SELECT enabled FROM destinations WHERE id = destination_id)
+UNION ALL
+SELECT 'rows_missed', destination_id, NULL, query, NULL, NULL
+FROM row_records AS known
+WHERE retired_at IS NULL
+  AND (
+      SELECT true
+      FROM row_batches AS origin
+      WHERE record_id = known.id
+        AND has_debts
+        AND job_id IS NULL
+        AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1)
+      LIMIT 1
+  )
+UNION ALL
+SELECT 'query_fails', destination_id, NULL, 'next_file', fault, NULL
+FROM query_faults()
+WHERE is_certain AND (SELECT enabled FROM destinations WHERE id = destination_id)
+UNION ALL
+SELECT kind, destination_id, NULL, 'last_build', note, NULL
+FROM source_notes
+WHERE kind <> 'source_in_doubt' AND NOT is_retired(destination_id);
 COMMENT ON VIEW open_concerns IS 'Everything that needs a person, apart from the problems of single files.';
 GRANT SELECT ON open_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
+
+-- Planning the view takes longer than running it, so the statement keeps one plan.
+CREATE FUNCTION concerns_at(chosen uuid[])
+RETURNS TABLE (kind text, destination_id uuid, job_id uuid, subject text, why text, answer_id uuid)
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN QUERY SELECT * FROM public.open_concerns AS concern WHERE concern.destination_id = ANY (chosen);
+END $$;
+COMMENT ON FUNCTION concerns_at IS 'The open concerns of a few destinations, found by index.';
+
+CREATE FUNCTION concerns_among(tenants uuid[], wanted uuid[])
+RETURNS TABLE (kind text, destination_id uuid, job_id uuid, subject text, why text, answer_id uuid)
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan ROWS 10 AS $$
+DECLARE
+    chosen uuid[];
+BEGIN
+    IF tenants IS NOT NULL OR wanted IS NOT NULL THEN
+        chosen := ARRAY(SELECT id FROM public.destinations_among(tenants, wanted));
+        -- For half of the destinations or more, it is cheaper to read all of them.
+        IF (SELECT true FROM public.destinations OFFSET 2 * cardinality(chosen) LIMIT 1) THEN
+            RETURN QUERY SELECT * FROM public.concerns_at(chosen);
+            RETURN;
+        END IF;
+    END IF;
+    RETURN QUERY
+    WITH concern AS MATERIALIZED (TABLE public.open_concerns)
+    SELECT * FROM concern WHERE coalesce(concern.destination_id = ANY (chosen), true);
+END $$;
+COMMENT ON FUNCTION concerns_among IS 'The open concerns of these destinations. A null array stands for all.';
 
 CREATE FUNCTION installation_health() RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -60,6 +60,27 @@ COMMENT ON FUNCTION rows_awaiting_file IS
     'For each query and scope with owed rows that the next file should take: since when they wait.';
 REVOKE ALL ON FUNCTION rows_awaiting_file FROM PUBLIC;
 
+-- Each fact from which condition_facts and the schedules can show a violation needs an alternative here.
+CREATE FUNCTION destinations_with_conditions(tenants uuid[], wanted uuid[]) RETURNS uuid[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT id
+        FROM destinations_among(tenants, wanted)
+        WHERE NOT enabled
+           OR rules ?| '{rows,answers}'
+           OR contract ->> 'small' = 'skip'
+           OR id IN (SELECT destination_id FROM removed_schedules)
+           OR id IN (SELECT destination_id FROM looks WHERE last_found ? 'not_understood')
+           OR id::text IN (SELECT detail ->> 'owed_to' FROM audit WHERE outcome = 'LostInRestore')
+    );
+END $$;
+COMMENT ON FUNCTION destinations_with_conditions IS
+    'Those of these destinations at which a condition can be violated. The facts about the others need not be read.';
+REVOKE ALL ON FUNCTION destinations_with_conditions FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION destinations_with_conditions
+    TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+
 CREATE FUNCTION condition_facts(tenants uuid[], wanted uuid[]) RETURNS SETOF jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 DECLARE
@@ -159,8 +180,7 @@ BEGIN
         ),
         'unanswered', CASE WHEN rules ? 'answers' THEN long_unanswered_files(id) ELSE '{}' END
     )
-    FROM destinations AS one
-    WHERE coalesce(tenant_id = ANY (tenants), true) AND coalesce(id = ANY (wanted), true)
+    FROM destinations_among(tenants, wanted) AS one
     ORDER BY name, id;
 END $$;
 COMMENT ON FUNCTION condition_facts IS 'The facts about each of these destinations. A null array stands for all.';

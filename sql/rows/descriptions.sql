@@ -38,9 +38,10 @@ COMMENT ON FUNCTION successor_of_batch IS
     'that were due.';
 REVOKE ALL ON FUNCTION successor_of_batch FROM PUBLIC;
 
+-- For a small file, planning the statement takes longer than running it, so it keeps one plan.
 CREATE FUNCTION describe_rows_of(named uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
-SET enable_seqscan = off AS $$
+SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
     of_set uuid := set_of(own);

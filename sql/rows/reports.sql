@@ -57,63 +57,155 @@ END $$;
 COMMENT ON FUNCTION owed_rows_of IS 'How many rows a job''s delivery owes, by the reason.';
 REVOKE ALL ON FUNCTION owed_rows_of FROM PUBLIC;
 
+CREATE FUNCTION amounts_between(batch bigint, first integer, until integer)
+RETURNS TABLE (currency text, decimals integer, rows integer, amount numeric) LANGUAGE sql STABLE AS $$
+    SELECT currency, decimals, rows, amount
+    FROM row_sums
+    WHERE batch_id = batch AND chunk >= (first + 1023) >> 10 AND chunk < until >> 10
+    UNION ALL
+    SELECT currency, scale(amount), 1, amount
+    FROM row_amounts
+    WHERE batch_id = batch AND position >= first AND position < least(until, (first + 1023) & ~1023)
+    UNION ALL
+    SELECT currency, scale(amount), 1, amount
+    FROM row_amounts
+    WHERE batch_id = batch AND position >= greatest(until & ~1023, (first + 1023) & ~1023) AND position < until
+    OFFSET 0
+$$;
+COMMENT ON FUNCTION amounts_between IS
+    'Terms that add up to the amounts at a range of positions: the stored sums of the whole chunks in it, and the '
+    'single amounts before and after them.';
+REVOKE ALL ON FUNCTION amounts_between FROM PUBLIC;
+
 -- PostgreSQL inlines this into its caller, which must set enable_seqscan to off. Otherwise a plan that was made while
 -- the tables were small would read one of them again for each row.
 CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUAGE sql STABLE AS $$
+    -- The rows of each file in each batch, with the verdict on those that no answer names.
+    WITH file AS MATERIALIZED (
+        SELECT batch.id AS batch_id, batch.query, bounds.*, tied.parts, said.*,
+               answers.pending_rows > 0 AS has_pending_rows,
+               -- Reading all rows in their order is then cheaper than looking up each one that is named.
+               coalesce(said.unnamed IS NULL AND answers.accepted_rows * 4 > answers.total_rows, false) AS names_many
+        FROM unnest(senders) AS sender
+        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = sender.id OFFSET 0) AS answers ON true
+        CROSS JOIN LATERAL (SELECT array_agg((part).id) AS parts FROM parts_of_job(sender.id)) AS tied
+        CROSS JOIN LATERAL (
+            SELECT is_clear AND answers.result <> 'refused' AS is_judged_by_row,
+                   CASE
+                       WHEN NOT is_clear THEN NULL
+                       WHEN answers.result = 'refused' THEN 'refused'
+                       WHEN NOT answers.accepts_the_rest THEN NULL
+                       WHEN answers.refused_rows = 0 THEN 'accepted'
+                       WHEN NOT EXISTS (SELECT FROM refused_rows_on_record(sender.id) WHERE record_id IS NULL)
+                           THEN 'accepted'
+                   END AS unnamed
+            FROM coalesce(NOT answers.is_disputed AND answers.disputed_rows = 0, false) AS is_clear
+            OFFSET 0
+        ) AS said
+        CROSS JOIN rows_carried_by(sender) AS carried
+        CROSS JOIN LATERAL (
+            SELECT id, built_at, rows_read, (SELECT query FROM row_records WHERE id = record_id)
+            FROM row_batches
+            WHERE id = carried.batch_id
+            OFFSET 0
+        ) AS batch
+        CROSS JOIN LATERAL (
+            SELECT lower(carried.positions) AS first, coalesce(upper(carried.positions), batch.rows_read) AS until
+        ) AS bounds
+        WHERE batch.built_at IS NOT NULL AND bounds.first < bounds.until
+    ),
+    -- The rows whose verdict may differ from that of their file's unnamed rows.
+    named AS (
+        SELECT file.batch_id, file.query, own.position, own.currency, own.amount,
+               -- This is verdict_of_row, without reading the job's answers again for each row.
+               max(coalesce(
+                   (
+                       SELECT nullif(result, CASE WHEN NOT has_pending_rows THEN 'received' END)
+                       FROM findings_about(own.key)
+                       WHERE part_id + 0 = ANY (parts) AND NOT is_group
+                       ORDER BY severity(result) DESC LIMIT 1
+                   ),
+                   unnamed
+               )) AS verdict,
+               count(*) FILTER (WHERE unnamed = 'accepted') AS accepting_files
+        FROM file
+        CROSS JOIN LATERAL (
+            SELECT *
+            FROM row_amounts
+            WHERE names_many AND batch_id = file.batch_id AND position >= first AND position < until
+            UNION ALL
+            SELECT found.*
+            FROM (
+                SELECT DISTINCT row_digest
+                FROM unnest(parts) AS tied (id), LATERAL (
+                    SELECT row_digest FROM answer_rows WHERE part_id = tied.id AND result <> 'accepted'
+                    UNION ALL
+                    SELECT row_digest FROM answer_rows WHERE unnamed IS NULL AND part_id = tied.id
+                    OFFSET 0
+                ) AS said
+                WHERE NOT names_many
+            ) AS finding
+            CROSS JOIN LATERAL (
+                SELECT position FROM row_entries
+                WHERE key = row_digest AND is_current AND batch_id + 0 = file.batch_id
+                UNION ALL
+                SELECT position FROM row_entries
+                WHERE key = row_digest AND NOT is_current AND batch_id + 0 = file.batch_id
+                OFFSET 0
+            ) AS entry
+            CROSS JOIN LATERAL (
+                SELECT * FROM row_amounts WHERE batch_id = file.batch_id AND position = entry.position OFFSET 0
+            ) AS found
+            WHERE entry.position >= first AND entry.position < until
+            OFFSET 0
+        ) AS own
+        WHERE is_judged_by_row
+        GROUP BY file.batch_id, file.query, own.position, own.currency, own.amount
+    ),
+    -- Several files of a set can have the same row. It counts once, with the worst of their verdicts. So this walks
+    -- through each batch, and counts the files that include each position at which a file begins or ends, or a row is
+    -- named.
+    point AS MATERIALIZED (
+        SELECT batch_id, query, position, currency, amount, verdict, step = 0 AS is_named,
+               lead(position) OVER (PARTITION BY batch_id, step = 0 ORDER BY position) AS until,
+               sum(step) OVER walk > 0 AS is_sent,
+               CASE
+                   WHEN sum(step) FILTER (WHERE unnamed = 'refused') OVER walk > 0 THEN 'refused'
+                   WHEN sum(step) FILTER (WHERE unnamed = 'accepted') OVER walk > 0 THEN 'accepted'
+               END AS unnamed,
+               sum(step) FILTER (WHERE unnamed = 'accepted') OVER walk > accepting_files AS is_accepted_unnamed
+        FROM (
+            SELECT batch_id, query, position, currency, amount, verdict, accepting_files, 0 AS step, NULL AS unnamed
+            FROM named
+            UNION ALL
+            SELECT batch_id, query, edge.position, NULL, NULL, NULL, NULL, edge.step, unnamed
+            FROM file, LATERAL (VALUES (first, 1), (until, -1)) AS edge (position, step)
+        ) AS marked
+        WINDOW walk AS (PARTITION BY batch_id ORDER BY position)
+    ),
+    -- All rows are first counted as unnamed. Each named one is then moved to its own verdict.
+    term AS (
+        SELECT query, unnamed AS verdict, stored.*
+        FROM point, amounts_between(batch_id, position, until) AS stored
+        WHERE NOT is_named AND is_sent AND position < until
+        UNION ALL
+        SELECT query, moved.verdict, currency, scale(amount), moved.rows, moved.rows * amount
+        FROM point, LATERAL (
+            VALUES (unnamed, -1),
+                   (greatest(verdict, CASE WHEN unnamed = 'refused' OR is_accepted_unnamed THEN unnamed END), 1)
+        ) AS moved (verdict, rows)
+        WHERE is_named
+    )
     SELECT coalesce(jsonb_agg(total ORDER BY query, currency), '[]')
     FROM (
-        SELECT query, currency, count(*) AS rows, sum(amount)::text AS sent,
+        SELECT query, currency, sum(rows) AS rows, sum(amount)::text AS sent,
                (sum(amount) FILTER (WHERE verdict = 'accepted'))::text AS accepted,
                (sum(amount) FILTER (WHERE verdict = 'refused'))::text AS refused
         FROM (
-            SELECT DISTINCT ON (own.batch_id, own.position) batch.query, own.currency, own.amount,
-                   CASE
-                       WHEN answers.job_id IS NULL OR answers.is_disputed OR answers.disputed_rows > 0 THEN NULL
-                       WHEN answers.result = 'refused' THEN 'refused'
-                       -- This is verdict_of_row, without reading the job's answers again for each row.
-                       ELSE coalesce(
-                           (
-                               SELECT max(result) FILTER (WHERE result <> 'received' OR answers.pending_rows > 0)
-                               FROM (
-                                   SELECT result
-                                   FROM findings_about(own.key)
-                                   WHERE part_id + 0 = ANY (tied.parts) AND NOT is_group
-                                   ORDER BY severity(result) DESC LIMIT 1
-                               ) AS named
-                           ),
-                           CASE WHEN answers.accepts_the_rest AND tied.knows_refused_rows THEN 'accepted' END
-                       )
-                   END AS verdict
-            FROM unnest(senders) AS sender
-            CROSS JOIN rows_carried_by(sender) AS carried
-            CROSS JOIN LATERAL (
-                SELECT array_agg((part).id) AS parts,
-                       CASE
-                           WHEN (SELECT refused_rows > 0 FROM job_answers WHERE job_id = sender.id)
-                               THEN NOT EXISTS (
-                                   SELECT FROM refused_rows_on_record(sender.id) WHERE record_id IS NULL
-                               )
-                           ELSE true
-                       END AS knows_refused_rows
-                FROM parts_of_job(sender.id)
-            ) AS tied
-            CROSS JOIN LATERAL (
-                SELECT id, built_at, rows_read, (SELECT query FROM row_records WHERE id = record_id)
-                FROM row_batches
-                WHERE id = carried.batch_id
-                OFFSET 0
-            ) AS batch
-            CROSS JOIN LATERAL (
-                SELECT *
-                FROM row_amounts
-                WHERE batch_id = batch.id
-                  AND position >= lower(carried.positions)
-                  AND position < coalesce(upper(carried.positions), batch.rows_read)
-                OFFSET 0
-            ) AS own
-            LEFT JOIN job_answers AS answers ON answers.job_id = sender.id
-            WHERE batch.built_at IS NOT NULL
-            ORDER BY own.batch_id, own.position, verdict DESC NULLS LAST
+            SELECT query, currency, verdict, sum(rows) AS rows, sum(amount) AS amount
+            FROM term
+            GROUP BY query, currency, verdict, decimals
+            HAVING sum(rows) > 0
         ) AS judged
         GROUP BY query, currency
     ) AS total
@@ -240,7 +332,7 @@ COMMENT ON FUNCTION look_up_rows IS 'The status of each of these rows, in their 
 REVOKE ALL ON FUNCTION look_up_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION look_up_rows TO waybill_api;
 
-CREATE FUNCTION row_findings() RETURNS TABLE (kind text, destination uuid, subject text, why text, is_concern boolean)
+CREATE FUNCTION row_findings() RETURNS TABLE (kind text, destination uuid, subject text, why text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp ROWS 10 AS $$
 BEGIN
     RETURN QUERY
@@ -249,47 +341,32 @@ BEGIN
         FROM destinations
         WHERE id IN (SELECT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all')
     )
-    SELECT 'rows_question', id, 'ledger', NULL::text, true
-    FROM keyed
-    WHERE enabled AND why_rows_wait(id) NOT IN ('restored', 'earlier_files')
-    UNION ALL
-    SELECT 'rows_missed', destination_id, query, NULL, true
-    FROM row_records AS known
-    WHERE retired_at IS NULL
-      AND EXISTS (
-          SELECT FROM row_batches AS origin
-          WHERE record_id = known.id
-            AND has_debts
-            AND job_id IS NULL
-            AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1)
-      )
-    UNION ALL
-    SELECT DISTINCT 'rows_to_follow', keyed.id, query, NULL::text, false
+    SELECT DISTINCT 'rows_to_follow', keyed.id, query, NULL::text
     FROM keyed
     JOIN row_records AS known ON destination_id = keyed.id AND retired_at IS NULL
     JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
     WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1)
     UNION ALL
-    SELECT 'deletions_unsent', keyed.id, query, NULL, false
+    SELECT 'deletions_unsent', keyed.id, query, NULL
     FROM keyed JOIN row_records ON destination_id = keyed.id AND retired_at IS NULL
     WHERE enabled AND send = 'changes'
     UNION ALL
-    SELECT 'no_balance', id, 'ledger', NULL, false
+    SELECT 'no_balance', id, 'ledger', NULL
     FROM keyed
     WHERE enabled AND NOT rules -> 'rows' ? 'balance_seconds'
     UNION ALL
-    SELECT CASE WHEN is_certain THEN 'query_fails' ELSE 'query_unchecked' END, id, 'next_file', fault, is_certain
+    SELECT 'query_unchecked', id, 'next_file', fault
     FROM query_faults()
     JOIN destinations ON id = destination_id
-    WHERE enabled
+    WHERE enabled AND NOT is_certain
     UNION ALL
-    SELECT notes.kind, id, 'last_build', note, notes.kind <> 'source_in_doubt'
+    SELECT notes.kind, id, 'last_build', note
     FROM source_notes AS notes
     JOIN destinations ON id = destination_id
-    WHERE NOT is_retired(id);
+    WHERE notes.kind = 'source_in_doubt' AND NOT is_retired(id);
 END $$;
 COMMENT ON FUNCTION row_findings IS
-    'What the doctor says about rows and sources, apart from the problems of single files.';
+    'What the doctor says about rows and sources, apart from what needs a person, which is in open_concerns.';
 REVOKE ALL ON FUNCTION row_findings FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION row_findings TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -124,13 +124,12 @@ COMMENT ON FUNCTION end_retirement IS
 CREATE TRIGGER end_retirement AFTER UPDATE OF enabled ON destinations FOR EACH ROW
     WHEN (NEW.enabled AND NOT OLD.enabled) EXECUTE FUNCTION end_retirement();
 
-CREATE FUNCTION retirement_concerns() RETURNS TABLE (destination uuid, subject text, why text)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp STABLE ROWS 10 AS $$
+CREATE FUNCTION retirement_concerns(destination uuid) RETURNS TABLE (subject text, why text)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp STABLE ROWS 1 AS $$
 BEGIN
     RETURN QUERY
-    SELECT id, concern.subject, concern.why
-    FROM retirements
-    JOIN destinations AS retired ON id = destination_id,
+    SELECT concern.subject, concern.why
+    FROM destinations AS retired,
         LATERAL (
             VALUES (
                 'queued_jobs', NULL,
@@ -153,10 +152,10 @@ BEGIN
                        AND (awaited_answers(retired.id)).files > 0
                    )
         ) AS concern (subject, why, applies)
-    WHERE applies;
+    WHERE retired.id = destination AND applies;
 END $$;
 COMMENT ON FUNCTION retirement_concerns IS
-    'What retired destinations still owe, and what would otherwise wait in silence.';
+    'What a retired destination still owes, and what would otherwise wait in silence.';
 REVOKE ALL ON FUNCTION retirement_concerns FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION retirement_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -24,9 +24,11 @@ FROM small_exports AS small
 JOIN export_jobs AS job ON job.id = small.job_id AND job.version = small.version
 WHERE job.status = 'Queued' AND NOT small.skip AND small.approved_by IS NULL
 UNION ALL
-SELECT 'order_blocked', job.destination_id, job.id, job.delivery_key
-FROM export_jobs AS job
-WHERE job.id = ANY (ARRAY(SELECT turn_holder(id) FROM destinations WHERE rules ? 'in_order'))
+SELECT 'order_blocked', ordered.id, job.id, job.delivery_key
+FROM destinations AS ordered,
+     turn_holder(ordered.id) AS holder,
+     LATERAL (SELECT id, delivery_key, status FROM export_jobs WHERE id = holder OFFSET 0) AS job
+WHERE ordered.rules ? 'in_order'
   AND job.status NOT IN ('Queued', 'Running', 'Delivering')
 UNION ALL
 SELECT 'serial_held', destination_id, NULL, 'serial numbers'

@@ -40,6 +40,7 @@ SOURCES = (
     "rows/*.sql",
     "sets/pieces.sql",
     "states/rows.sql",
+    "triggers/amounts.sql",
     "triggers/contradictions.sql",
     "verdicts/*.sql",
 )

@@ -77,12 +77,7 @@ pub async fn states_of_tenants(
     tenants: &[Uuid],
     within: Option<&[Uuid]>,
 ) -> Result<Vec<DestinationState>, StoreError> {
-    let mut all = match tenants {
-        [only] => store::destinations_of(pool, *only).await?,
-        _ => store::all_destinations(pool).await?,
-    };
-    all.retain(|one| tenants.contains(&one.tenant) && within.is_none_or(|within| within.contains(&one.id)));
-    Ok(all)
+    store::destinations_among(pool, Some(tenants), within).await
 }
 
 pub(crate) async fn is_retired(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
@@ -286,8 +281,8 @@ pub(crate) fn resumed_by(state: &DestinationState) -> Option<String> {
 /// Resolves a destination's name or id, and refuses one that the tenant does not have.
 pub async fn existing(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Uuid, OperationError> {
     let id = resolve(pool, tenant, typed).await?;
-    let all = store::destinations_of(pool, tenant).await?;
-    all.iter().find(|one| id == Some(one.id)).map(|one| one.id).ok_or_else(|| not_found(tenant, typed))
+    let found = store::destinations_among(pool, Some(&[tenant]), Some(id.as_slice())).await?;
+    found.first().map(|one| one.id).ok_or_else(|| not_found(tenant, typed))
 }
 
 /// Records the `new` standing order, if there is one. Returns the order in force and its number.

@@ -1,6 +1,7 @@
 //! Which tenant a person means: by its id, by its name, or because there is only one.
 
 use uuid::Uuid;
+use waybill_store::{Pool, StoreError};
 pub use waybill_store::{Tenant, list_tenants as list};
 
 /// Why it is not clear which tenant is meant.
@@ -33,6 +34,18 @@ pub fn choose(tenants: &[Tenant], name: Option<&str>) -> Result<Uuid, TenantErro
         ([], _) => Err(TenantError::NoneYet),
         (several, _) => Err(TenantError::Ambiguous { candidates: listed(several) }),
     }
+}
+
+/// The tenant's name if that is unambiguous, or else its id. `None` if there is no other tenant.
+pub(crate) async fn name_in_commands(pool: &Pool, tenant: Uuid) -> Result<Option<String>, StoreError> {
+    let mut rivals = waybill_store::tenant_with_namesakes(pool, tenant).await?;
+    let Some(names) = rivals.iter().find(|one| one.id == tenant).map(|own| own.names.clone()) else { return Ok(None) };
+    // The database may not know the case of other letters, and a name of hexadecimal digits can also begin an id.
+    if names.iter().any(|name| !name.is_ascii() || crate::ids::range(name).is_ok()) {
+        rivals = list(pool).await?;
+    }
+    let name = names.into_iter().find(|name| choose(&rivals, Some(name)) == Ok(tenant));
+    Ok(Some(name.unwrap_or_else(|| tenant.to_string())))
 }
 
 fn listed(tenants: &[&Tenant]) -> String {

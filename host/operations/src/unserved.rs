@@ -1,8 +1,10 @@
 //! Loads bundles outside a host's registry, and finds the faults that show only when their plugins run.
 
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use uuid::Uuid;
 use waybill_bundle::{BundleFault, DatabaseFacts, Manifest};
 use waybill_plugin::{Bundle, Destination, ExaminedBundle, PluginError, PluginSettings, Plugins};
 use waybill_store::DestinationState;
@@ -68,8 +70,9 @@ pub(crate) async fn add_faults(
     partners: &Path,
     compiled: &Path,
 ) -> Result<(), PluginError> {
+    let known: HashMap<_, _> = known.iter().map(|state| (state.id, state)).collect();
     let unserved: Vec<_> =
-        all.iter_mut().filter(|bundle| bundle.problems.is_empty() && !is_on_record(bundle, known)).collect();
+        all.iter_mut().filter(|bundle| bundle.problems.is_empty() && !is_on_record(bundle, &known)).collect();
     if unserved.is_empty() {
         return Ok(());
     }
@@ -88,12 +91,12 @@ pub(crate) async fn add_faults(
     Ok(())
 }
 
-fn is_on_record(bundle: &ExaminedBundle, known: &[DestinationState]) -> bool {
+fn is_on_record(bundle: &ExaminedBundle, known: &HashMap<Uuid, &DestinationState>) -> bool {
     bundle.destinations.iter().all(|destination| {
         let own = bundle
             .manifest
             .as_ref()
             .and_then(|manifest| serde_json::to_value(destination.revision_digests(manifest)).ok());
-        known.iter().any(|state| state.id == destination.id && Some(&state.digests) == own.as_ref())
+        known.get(&destination.id).is_some_and(|state| Some(&state.digests) == own.as_ref())
     })
 }

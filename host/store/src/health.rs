@@ -126,25 +126,6 @@ pub async fn concerns(
     destinations: Option<&[Uuid]>,
     most_of_a_kind: Option<u16>,
 ) -> Result<Vec<Concern>, StoreError> {
-    let query = sqlx::query_as!(
-        Concern,
-        r#"-- store::concerns
-           SELECT kind AS "kind!", tenant_id AS "tenant!", id AS "destination!", name AS "destination_name!", job_id AS job, subject AS "subject!",
-                  why, answer_id AS answer,
-                  -- The doctor counts unknown outcomes by destination, so they are snoozed together.
-                  id || '/' || CASE WHEN kind IN ('unknown_outcomes', 'needs_attention') THEN ''
-                                    ELSE coalesce(answer_id::text, job_id::text, nullif(subject, name), '') END AS "identity!",
-                  (SELECT created_at FROM export_jobs
-                   WHERE id = (SELECT coalesce(replaces_job_id, id) FROM export_jobs WHERE id = ranked.job_id)) AS "created_at?: _"
-           FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY
-                            (SELECT created_at FROM export_jobs WHERE export_jobs.id = job_id) DESC,
-                            (SELECT listed_at FROM answers WHERE answers.id = answer_id) DESC, name, subject) AS place
-                 FROM open_concerns JOIN destinations ON id = destination_id
-                 WHERE coalesce(tenant_id = ANY ($1), true) AND coalesce(id = ANY ($2), true)) AS ranked
-           WHERE coalesce(place <= $3, true) ORDER BY place"#,
-        tenants,
-        destinations,
-        most_of_a_kind.map(i64::from)
-    );
+    let query = sqlx::query_file_as!(Concern, "src/concerns.sql", tenants, destinations, most_of_a_kind.map(i64::from));
     run!(pool, "concerns", query.fetch_all)
 }

@@ -79,14 +79,15 @@ pub use destinations::agreement_in_force::{
 };
 pub use destinations::clear_pause::clear_pause;
 pub use destinations::destination_state::{
-    Attention, DestinationPause, DestinationState, all_destinations, destination_state, destinations_of,
+    Attention, DestinationPause, DestinationState, all_destinations, destination_state, destinations_among,
+    destinations_of,
 };
 pub use destinations::disabled::{Disabled, disabled};
 pub use destinations::find_check::find_check;
 pub use destinations::halted_destinations::halted_destinations;
 pub use destinations::keep_check::{CheckedServer, FinishedCheck, ServerFindings, keep_check};
 pub use destinations::latest_check::{RecordedCheck, latest_check};
-pub use destinations::list_tenants::{Tenant, list_tenants};
+pub use destinations::list_tenants::{Tenant, list_tenants, tenant_with_namesakes, tenants_among};
 pub use destinations::login_turns::{LoginAdmission, LoginTurn};
 pub use destinations::mark_attention::mark_attention;
 pub use destinations::pause_destination::{PAUSE_CAP, PAUSE_FIRST, PauseOutcome, pause_as_asked, pause_destination};

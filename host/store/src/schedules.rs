@@ -64,11 +64,20 @@ pub struct RunWithoutJob {
 
 /// The schedules in force and the removed ones, of all tenants or of one, with those of a destination side by side.
 pub async fn list(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<ScheduleState>, StoreError> {
+    list_among(pool, tenant.as_ref().map(std::slice::from_ref), None).await
+}
+
+/// Like [`list`], for some destinations of some tenants. `None` stands for all.
+pub async fn list_among(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destinations: Option<&[Uuid]>,
+) -> Result<Vec<ScheduleState>, StoreError> {
     let query = sqlx::query_as!(
         ScheduleState,
         r#"-- store::list_schedules
-           SELECT destination.id AS destination, destination.name AS destination_name, destination.enabled AS destination_enabled,
-                  tenant_id AS tenant, CASE WHEN since > last_occurrence THEN left_out END AS left_out, repeated_clash,
+           SELECT destination.id AS "destination!", destination.name AS "destination_name!", destination.enabled AS "destination_enabled!",
+                  tenant_id AS "tenant!", CASE WHEN since > last_occurrence THEN left_out END AS left_out, repeated_clash,
                   schedule.chain AS "chain!", definition AS "schedule!: _", since AS "since!", last_occurrence AS last,
                   began_at AS "began_at!", earliest_start, removed AS "removed!", closed AS "closed!",
                   coalesce(in_force.parameters, '{}') AS "parameters!",
@@ -84,10 +93,11 @@ pub async fn list(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<ScheduleState
                  UNION ALL
                  SELECT destination_id, chain, name, definition, since, last_occurrence, began_at, earliest_start,
                         known_system, known_timeline, true, closed, NULL, NULL FROM removed_schedules) AS schedule
-           JOIN destinations AS destination ON destination.id = schedule.destination_id
+           JOIN destinations_among($1, $2) AS destination ON destination.id = schedule.destination_id
            LEFT JOIN destination_versions AS in_force ON in_force.destination_id = destination.id AND in_force.in_force_since IS NOT NULL
-           WHERE coalesce(tenant_id = $1, true) ORDER BY destination.name, destination.id, removed, schedule.name"#,
-        tenant
+           ORDER BY destination.name, destination.id, removed, schedule.name"#,
+        tenants,
+        destinations
     );
     run!(pool, "list_schedules", query.fetch_all)
 }

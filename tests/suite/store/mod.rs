@@ -17,5 +17,6 @@ mod lineage;
 mod lists;
 mod lost_answers;
 mod migration;
+mod page_costs;
 mod promoted;
 mod scheduled;

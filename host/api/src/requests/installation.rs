@@ -32,9 +32,9 @@ impl Operation for ListTenants {
     const ROUTE: Route = Route { scope: Scope::Granted, ..Route::get("installation.tenants", "/tenants") };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let all = store::list_tenants(&context.pool).await?.into_iter();
-        let visible = all.filter(|one| context.caller.grants.allow(AccessRole::Reader, Some(one.id)));
-        Ok(visible.map(|one| Tenant { tenant: one.id, names: one.names }).collect())
+        let granted = context.caller.grants.tenants(AccessRole::Reader);
+        let visible = store::tenants_among(&context.pool, granted.as_deref()).await?;
+        Ok(visible.into_iter().map(|one| Tenant { tenant: one.id, names: one.names }).collect())
     }
 }
 

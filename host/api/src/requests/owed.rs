@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 use waybill_operations::owed::attention::{self, Attention};
 use waybill_operations::owed::day::{self, Day, DayQuery, TenantDay};
 use waybill_operations::owed::dismiss::{OneDismissal, dismiss};
@@ -83,8 +84,15 @@ impl Operation for ShowDayByTenant {
 pub struct ShowLastDays {
     /// A name or an id. By default, the first 50 destinations by name are returned.
     pub destination: Option<String>,
+    /// In place of `destination`: the ids of up to 50 destinations. Unknown ids are left out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub destinations: Vec<Uuid>,
     /// The time zone, such as `Europe/Berlin`; UTC by default.
     pub time_zone: Option<String>,
+}
+
+impl ShowLastDays {
+    pub const MOST_DESTINATIONS: usize = 50;
 }
 
 impl Operation for ShowLastDays {
@@ -92,13 +100,18 @@ impl Operation for ShowLastDays {
     const ROUTE: Route = Route::get("day.last_days", "/last-days");
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        const MOST_DESTINATIONS: usize = 50;
-        let (pool, tenant) = (&context.pool, context.tenant);
-        let wanted = if let Some(typed) = &self.destination {
-            vec![destinations::existing(pool, tenant, typed).await?]
-        } else {
-            let all = destinations::list(pool, &[tenant], context.destinations(), false).await?;
-            all.iter().take(MOST_DESTINATIONS).map(|one| one.destination).collect()
+        let (pool, tenant, within) = (&context.pool, context.tenant, context.destinations());
+        let wanted = match (&self.destination, self.destinations.len()) {
+            (Some(typed), 0) => vec![destinations::existing(pool, tenant, typed).await?],
+            (None, 0) => {
+                let all = destinations::list(pool, &[tenant], within, false).await?;
+                all.iter().take(Self::MOST_DESTINATIONS).map(|one| one.destination).collect()
+            }
+            (None, ..=Self::MOST_DESTINATIONS) => {
+                let named = destinations::states(pool, tenant, Some(&self.destinations)).await?;
+                named.iter().map(|one| one.id).filter(|id| within.is_none_or(|own| own.contains(id))).collect()
+            }
+            _ => return Err(OperationError::invalid("give either `destination`, or up to 50 ids in `destinations`")),
         };
         last_days::read(pool, tenant, &wanted, &times::zone(self.time_zone)?).await
     }

@@ -82,7 +82,7 @@ async fn overview(visit: &Visit<'_>, profile: &DestinationProfile, schedules: &[
     let time_zone = Some(visit.preferences.zone.name().to_owned());
     let (jobs, last_days, needs) = futures::try_join!(
         visit.ask(ListJobs { destination: destination.clone(), limit: Limit(8), ..ListJobs::default() }),
-        visit.ask(ShowLastDays { destination, time_zone }),
+        visit.ask(ShowLastDays { destination, destinations: Vec::new(), time_zone }),
         visit.ask(ShowAttention {})
     )?;
     let mut needs = attention::of_destination(needs, summary.destination);

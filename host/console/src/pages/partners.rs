@@ -1,12 +1,20 @@
 //! The list of partners.
 
+use std::collections::{HashMap, HashSet};
+
 use maud::{Markup, html};
+use uuid::Uuid;
 use waybill_api::requests::destinations::ListDestinations;
+use waybill_api::requests::installation::ListHosts;
 use waybill_api::requests::owed::{ShowAttention, ShowLastDays};
 use waybill_api::requests::partners::ListPartners;
+use waybill_operations::OperationError;
 use waybill_operations::destinations::{DestinationSummary, RETIRED};
 use waybill_operations::owed::inbox::{About, Item};
 use waybill_operations::owed::last_days::LastDays;
+use waybill_operations::partners::PartnerSummary;
+use waybill_operations::words::counted;
+use waybill_store::hosts::HostRole;
 
 use super::attention;
 use crate::layout::Page;
@@ -16,16 +24,34 @@ use crate::widgets::table::{Cell, Table, pager};
 use crate::widgets::text::{prose, refusal};
 use crate::widgets::{badge, copyable};
 
+/// The most partners on one page.
+const PAGE: usize = ShowLastDays::MOST_DESTINATIONS;
+
 pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
     let all = if visit.tenant.is_some() { visit.ask(ListDestinations { retired: true }).await? } else { Vec::new() };
-    let (retired, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| one.status == RETIRED);
-    let request = ShowLastDays { destination: None, time_zone: Some(visit.preferences.zone.name().to_owned()) };
-    let last_days = if all.is_empty() { Vec::new() } else { visit.ask(request).await? };
+    let (mut retired, mut all): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| one.status == RETIRED);
+    let (has_none, has_pages, search) = (all.is_empty(), all.len() > PAGE, visit.parameter("name"));
+    if let Some(part) = search.as_deref().map(str::to_lowercase) {
+        for list in [&mut all, &mut retired] {
+            list.retain(|one| [&one.name, &one.partner].iter().any(|name| name.to_lowercase().contains(&part)));
+        }
+    }
+    if visit.parameter("format").is_some() {
+        let last_days = last_days(visit, &all).await?;
+        let rows = all.iter().map(|one| (one, last_days.get(&one.destination)));
+        return Ok(Page::new("Partners", html! {}).with(download(visit, rows)));
+    }
     let needs = if all.is_empty() { None } else { Some(visit.ask(ShowAttention {}).await?) };
     let items = needs.as_ref().map(|needs| attention::items(visit, needs)).unwrap_or_default();
-    let last_of = |one: &DestinationSummary| last_days.iter().find(|last| last.destination == one.destination);
+    if has_pages {
+        // A problem must not be hidden on a later page.
+        let troubled: HashSet<_> = items.iter().filter_map(|item| Some(item.about.place()?.1)).collect();
+        all.sort_by_key(|one| (!troubled.contains(&one.destination), one.why.is_none()));
+    }
+    let (shown, next) = page_of(&all, visit.parameter("cursor").as_deref())?;
+    let last_days = last_days(visit, shown).await?;
     let row = |one: &DestinationSummary| {
-        let (last, id) = (last_of(one), one.destination);
+        let (last, id) = (last_days.get(&one.destination), one.destination);
         let name = html! { a.plain href=(visit.destination_link(id)) { (one.name) } @if one.partner != one.name { small { (one.partner) } } };
         [
             Cell::new("", name),
@@ -36,15 +62,24 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
             Cell::link("Statement", &visit.link(&format!("/partners/{id}/statement"), &[])),
         ]
     };
-    let table =
-        Table::new(["Partner", "State", "Last 30 days", "Last delivery", "Next due", "By month"], all.iter().map(row));
-    let bundles = if visit.may::<ListPartners>() {
-        visit.ask(ListPartners::default()).await.map(|all| all.items)
-    } else {
-        Ok(Vec::new())
-    };
+    let table = Table::new(
+        ["Partner", "State", "Last 30 days", "Last delivery", "Next due", "By month"],
+        shown.iter().map(row),
+    );
+    let bundles = bundles_if_refused(visit).await;
+    let if_empty =
+        if has_none { "No partner yet. Add the first one, and load this page again." } else { "No partner matches." };
     let body = html! {
-        h1 { "Partners" }
+        div.heading {
+            h1 { "Partners" }
+            @if has_pages || search.is_some() {
+                form.buttons role="search" action="/partners" {
+                    input name="name" value=[&search] aria-label="Search partners" placeholder="A part of the name";
+                    input type="hidden" name="tenant" value=[visit.named_tenant()];
+                    button { "Search" }
+                }
+            }
+        }
         @match bundles {
             Err(error) => (refusal(visit, error)),
             Ok(bundles) => { @for bundle in &bundles {
@@ -57,15 +92,16 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
                 }
             } }
         }
-        div.card { (table.markup("No partner yet. Add the first one, and load this page again.")) }
-        @if !all.is_empty() { (pager(visit, None)) }
+        @if all.len() > PAGE { p.faint { (counted(all.len() as u64, "partner")) ". Those that need attention come first." } }
+        div.card { (table.markup(if_empty)) }
+        @if !all.is_empty() { (pager(visit, next.as_deref())) }
         @if !retired.is_empty() { details.card.folded {
             summary { h2 { "Retired partners" } }
             ul.steps { @for one in &retired {
                 li { a href=(visit.destination_link(one.destination)) { (one.name) } " " (prose(visit, one.why.as_deref().unwrap_or_default())) }
             } }
         } }
-        details.card.folded open[all.is_empty()] {
+        details.card.folded open[has_none] {
             summary { h2 { "Add a partner" } }
             ol.steps {
                 li { "Ask them for the server's address and fingerprint, an account, and the files' format and names." }
@@ -74,7 +110,42 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
             }
         }
     };
-    Ok(Page::new("Partners", body).with(download(visit, all.iter().map(|one| (one, last_of(one))))))
+    Ok(Page::new("Partners", body))
+}
+
+/// The rows of the page at this cursor, and the cursor of the next page.
+fn page_of<'a, T>(all: &'a [T], cursor: Option<&str>) -> Result<(&'a [T], Option<String>)> {
+    let wrong = |_| OperationError::invalid("the cursor must be the `next` of an earlier page");
+    let skipped: usize = cursor.map_or(Ok(0), str::parse).map_err(wrong)?;
+    let rest = all.get(skipped..).unwrap_or_default();
+    Ok((rest.get(..PAGE).unwrap_or(rest), (rest.len() > PAGE).then(|| (skipped + PAGE).to_string())))
+}
+
+async fn last_days(visit: &Visit<'_>, wanted: &[DestinationSummary]) -> Result<HashMap<Uuid, LastDays>> {
+    let mut all = HashMap::new();
+    for some in wanted.chunks(ShowLastDays::MOST_DESTINATIONS) {
+        let request = ShowLastDays {
+            destination: None,
+            destinations: some.iter().map(|one| one.destination).collect(),
+            time_zone: Some(visit.preferences.zone.name().to_owned()),
+        };
+        all.extend(visit.ask(request).await?.into_iter().map(|last| (last.destination, last)));
+    }
+    Ok(all)
+}
+
+/// The bundles with their errors. Listing them reads every bundle again, so the list is empty if the running workers
+/// have accepted all of them.
+async fn bundles_if_refused(visit: &Visit<'_>) -> Result<Vec<PartnerSummary>> {
+    if !visit.may::<ListPartners>() {
+        return Ok(Vec::new());
+    }
+    let mut workers = visit.ask(ListHosts {}).await?;
+    workers.retain(|host| host.runs(HostRole::Worker));
+    if !workers.is_empty() && workers.iter().all(|host| host.report.refused_bundles.is_empty()) {
+        return Ok(Vec::new());
+    }
+    Ok(visit.ask(ListPartners::default()).await?.items)
 }
 
 /// The worst thing that needs a person there, and the destination's own state. Ready is left out beside such a thing.

@@ -225,7 +225,7 @@ impl Record {
             edits: store::edits_of(pool, job.tenant, job.id).await?,
             destination,
             zone: zone(pool, job.tenant, job.destination).await?,
-            tenant_option: tenant_option(pool, &job).await?,
+            tenant_option: tenants::name_in_commands(pool, job.tenant).await?,
             disabled_by,
             waits,
             changed_query,
@@ -388,14 +388,6 @@ pub(crate) async fn zone(pool: &Pool, tenant: uuid::Uuid, destination: uuid::Uui
     let terms = store::registered_terms(pool, tenant, destination).await?;
     let zone = terms.and_then(|terms| Zone::deserialize(terms.rules.get("time_zone")?).ok());
     Ok(zone.unwrap_or_default())
-}
-
-/// The tenant's name if that is unambiguous, or else its id. `None` if there is no other tenant.
-async fn tenant_option(pool: &Pool, job: &Job) -> Result<Option<String>, StoreError> {
-    let all = tenants::list(pool).await?;
-    let means_it = |name: Option<&str>| tenants::choose(&all, name) == Ok(job.tenant);
-    let mut names = all.iter().filter(|tenant| tenant.id == job.tenant).flat_map(|tenant| &tenant.names);
-    Ok((!means_it(None)).then(|| names.find(|name| means_it(Some(name))).cloned().unwrap_or(job.tenant.to_string())))
 }
 
 /// What is recorded of the partner's side of a job.

@@ -22,13 +22,16 @@ pub(crate) async fn concerns(
     tenants: Option<&[Uuid]>,
     destinations: Option<&[Uuid]>,
 ) -> Result<Vec<Concern>, StoreError> {
+    let checked = conditions::destinations_to_check(pool, tenants, destinations).await?;
+    if checked.is_empty() {
+        return Ok(Vec::new());
+    }
     // The schedules come first, so that no run is seen without its job.
-    let only_tenant = if let Some([only]) = tenants { Some(*only) } else { None };
-    let all_schedules = waybill_store::schedules::list(pool, only_tenant).await?;
+    let all_schedules = waybill_store::schedules::list_among(pool, None, Some(&checked)).await?;
     let schedules_of: HashMap<_, _> =
         schedules::by_destination(&all_schedules).filter_map(|own| Some((own.first()?.destination, own))).collect();
     let mut all = Vec::new();
-    for stored in conditions::read(pool, tenants, destinations).await? {
+    for stored in conditions::read(pool, None, Some(&checked)).await? {
         let own_schedules = schedules_of.get(&stored.id).copied().unwrap_or_default();
         all.extend(facts(&stored, own_schedules).violations().into_iter().map(|one| in_words(&stored, one)));
     }

@@ -102,7 +102,11 @@ impl Status {
             .collect();
         if self.destination.is_some() || named.is_empty() {
             // The request says what is wrong if the tenant is missing or unclear.
-            let request = ShowLastDays { destination: self.destination.clone(), time_zone: self.time_zone.field() };
+            let request = ShowLastDays {
+                destination: self.destination.clone(),
+                destinations: Vec::new(),
+                time_zone: self.time_zone.field(),
+            };
             last_days = session.call(request).await?.pop();
         }
         let names =

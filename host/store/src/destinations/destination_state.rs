@@ -51,26 +51,27 @@ pub struct DestinationPause {
 
 /// Reads a destination; `None` if there is no such one.
 pub async fn destination_state(pool: &Pool, destination: Uuid) -> Result<Option<DestinationState>, StoreError> {
-    Ok(read(pool, Some(destination), None).await?.pop())
+    Ok(destinations_among(pool, None, Some(&[destination])).await?.pop())
 }
 
 /// Reads the destinations of a tenant, by partner and name.
 pub async fn destinations_of(pool: &Pool, tenant: Uuid) -> Result<Vec<DestinationState>, StoreError> {
-    read(pool, None, Some(tenant)).await
+    destinations_among(pool, Some(&[tenant]), None).await
 }
 
 /// Reads all destinations, by partner and name.
 pub async fn all_destinations(pool: &Pool) -> Result<Vec<DestinationState>, StoreError> {
-    read(pool, None, None).await
+    destinations_among(pool, None, None).await
 }
 
-async fn read(
+/// Reads the `wanted` destinations of these tenants, by partner and name. `None` stands for all.
+pub async fn destinations_among(
     pool: &Pool,
-    destination: Option<Uuid>,
-    tenant: Option<Uuid>,
+    tenants: Option<&[Uuid]>,
+    wanted: Option<&[Uuid]>,
 ) -> Result<Vec<DestinationState>, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
-    let rows = sqlx::query_file_as!(StateRow, "src/destinations/destination_state.sql", destination, tenant)
+    let rows = sqlx::query_file_as!(StateRow, "src/destinations/destination_state.sql", tenants, wanted)
         .fetch_all(&mut *connection)
         .await
         .map_err(|error| StoreError::sort(ACT, error))?;

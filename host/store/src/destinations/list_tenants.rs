@@ -4,6 +4,7 @@ use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::statement::run;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tenant {
@@ -14,15 +15,18 @@ pub struct Tenant {
 
 /// All tenants, in the order of their ids.
 pub async fn list_tenants(pool: &Pool) -> Result<Vec<Tenant>, StoreError> {
-    const ACT: &str = "list_tenants";
-    let mut connection = pool.acquire(ACT).await?;
-    sqlx::query_as!(
-        Tenant,
-        r#"-- store::list_tenants
-           SELECT tenant_id AS id, array_remove(array_agg(DISTINCT tenant_name), NULL) AS "names!"
-           FROM destinations GROUP BY tenant_id ORDER BY tenant_id"#
-    )
-    .fetch_all(&mut *connection)
-    .await
-    .map_err(|error| StoreError::sort(ACT, error))
+    tenants_among(pool, None).await
+}
+
+/// Those of these tenants that exist, in the order of their ids. `None` stands for all.
+pub async fn tenants_among(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Tenant>, StoreError> {
+    let query = sqlx::query_file_as!(Tenant, "src/destinations/list_tenants.sql", tenants);
+    run!(pool, "list_tenants", query.fetch_all)
+}
+
+/// A tenant, and those that share a name with it. Only the case of ASCII letters is sure to be ignored. The list is empty
+/// if the installation has no other tenant.
+pub async fn tenant_with_namesakes(pool: &Pool, tenant: Uuid) -> Result<Vec<Tenant>, StoreError> {
+    let query = sqlx::query_file_as!(Tenant, "src/destinations/tenant_with_namesakes.sql", tenant);
+    run!(pool, "tenant_with_namesakes", query.fetch_all)
 }

@@ -53,6 +53,21 @@ pub struct LastBalance {
     pub awaited_since: Timestamp,
 }
 
+/// Lists those destinations at which a condition can be violated, among some tenants and destinations or among all.
+pub async fn destinations_to_check(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destinations: Option<&[Uuid]>,
+) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::destinations_with_conditions
+           SELECT destinations_with_conditions($1, $2) AS "ids!""#,
+        tenants,
+        destinations
+    );
+    run!(pool, "destinations_with_conditions", query.fetch_one)
+}
+
 /// Reads the facts of some tenants and destinations, or of all.
 pub async fn read(
     pool: &Pool,

@@ -192,17 +192,18 @@ pub async fn plans(pool: &Pool, tenants: &[Uuid], destinations: Option<&[Uuid]>)
     let query = sqlx::query_as!(
         Plan,
         r#"-- store::plans
-           SELECT tenant_id AS tenant, id AS destination, name AS destination_name, schedule, done_through AS "done_through!",
+           SELECT tenant_id AS "tenant!", id AS "destination!", name AS "destination_name!", schedule,
+                  CASE WHEN schedule IS NOT NULL THEN greatest(since, last_at)
+                       WHEN expected_delivery(id, counts_from, last_at, last_at) IS NULL THEN since ELSE last_at END AS "done_through!",
                   jsonb_build_object('cron', definition -> 'cron', 'time_zone', definition -> 'time_zone',
                                      'days_off', definition -> 'days_off', 'on_day_off', definition -> 'on_day_off',
                                      'calendar', definition -> 'calendar') AS "times!: _"
-           FROM (SELECT destination_id, name AS schedule, definition, greatest(since, last_occurrence) AS done_through FROM schedules
+           FROM (SELECT destination_id, name AS schedule, definition, since, last_occurrence AS last_at, NULL::timestamptz AS counts_from
+                 FROM schedules
                  UNION ALL
-                 SELECT destination_id, NULL, definition,
-                        CASE WHEN expected_delivery(destination_id, counts_from, due_at, due_at) IS NULL THEN since ELSE due_at END
-                 FROM expected_files) AS plan
-           JOIN destinations ON id = destination_id
-           WHERE tenant_id = ANY ($1) AND enabled AND coalesce(id = ANY ($2), true)"#,
+                 SELECT destination_id, NULL, definition, since, due_at, counts_from FROM expected_files) AS plan
+           JOIN destinations_among($1, $2) ON id = destination_id
+           WHERE enabled"#,
         tenants,
         destinations
     );

@@ -1,7 +1,8 @@
 -- store::list_problems
 WITH open AS MATERIALIZED (
     SELECT * FROM open_problems
-    WHERE needs_person AND coalesce(tenant_id = ANY ($1), true) AND coalesce(destination_id = ANY ($2), true))
+    WHERE needs_person AND tenant_id = ANY (coalesce($1, ARRAY(SELECT DISTINCT tenant_id FROM problems WHERE closed_at IS NULL)))
+      AND coalesce(destination_id = ANY ($2), true))
 SELECT jsonb_build_object(
     'counts', ARRAY(SELECT jsonb_build_object('destination', destination_id, 'state', state, 'count', count(*))
                     FROM open GROUP BY destination_id, state),

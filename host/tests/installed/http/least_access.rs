@@ -73,6 +73,7 @@ async fn a_limited_token_sees_and_changes_nothing_of_another_destination() -> an
         shop.get(&format!("/v1/jobs?search={name}")).is(200, &["\"items\":[]"]);
     }
     shop.get("/v1/jobs?search=destination:zenith").is(400, &[]);
+    tells_nothing(shop.get(&format!("/v1/last-days?destinations={other}&destinations={own}"))).is(200, &[&own]);
     shop.get("/v1/answers").is(400, &["must name one"]);
     shop.get(&format!("/v1/answers?job={job}")).is(400, &["unknown field"]);
 

@@ -1,8 +1,8 @@
 //! Destinations that share one bundle: for several customers, and for test and production.
 
-use waybill_tests::SftpPartner;
 use waybill_tests::installation::CSV;
 use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, SftpPartner};
 
 const ADD: &str = "waybill partner add --bundle acme";
 
@@ -68,4 +68,25 @@ async fn a_database_takes_only_its_environments_destinations_also_as_a_copy() ->
     acme.delivered("trial").await?;
     assert_eq!((acme.publishes("trial"), acme.count("export_jobs WHERE status = 'Queued'")), (1, 1));
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_partners_page_has_pages_and_begins_with_what_needs_attention() -> anyhow::Result<()> {
+    let acme = ApiHost::of(SftpPartner::new(&[KEEPS]).await?, "").await?;
+    acme.ok("psql $DB -v ON_ERROR_STOP=1 -c \"
+        INSERT INTO destinations (id, tenant_id, name, partner, revision, manifest, contract, endpoint)
+        SELECT gen_random_uuid(), tenant_id, 'shop-' || n, 'shops', 1, manifest, contract, endpoint
+        FROM destinations, generate_series(10, 69) AS n\"");
+    acme.ok("waybill partner disable shop-69 --reason moving");
+    let first = acme.admin.get("/partners").is(200, &["61 partners", "moving", ">shop-57<", "cursor=50"]);
+    let second = acme.admin.get("/partners?cursor=50").is(200, &[">shop-58<", ">shop-68<", "First page"]);
+    assert_eq!([&first, &second].map(|page| page.text.matches("class=\"strip\"").count()), [50, 11]);
+    let found = acme.admin.get("/partners?name=SHOP-6").is(200, &[">shop-60<"]);
+    assert!(!found.text.contains("shop-59") && !found.text.contains("Next page"));
+    acme.admin.get("/partners?cursor=x").is(400, &[]);
+    assert_eq!(acme.admin.get("/partners?format=csv").text.matches("No file needs attention.").count(), 61);
+
+    acme.ok("mkdir partners/broken; echo = >partners/broken/partner.toml");
+    let is_shown = async || Ok(acme.admin.get("/partners").text.contains("could not be loaded").then_some(()));
+    waybill_tests::wait::until("the page to show the bundle's error", is_shown).await
 }

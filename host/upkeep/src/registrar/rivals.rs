@@ -17,9 +17,10 @@ pub enum Distance {
 }
 
 pub fn distance(bundle: &ExaminedBundle, known: &[DestinationState]) -> Distance {
+    let known: BTreeMap<_, _> = known.iter().map(|state| (state.id, state)).collect();
     let distances = bundle.destinations.iter().filter_map(|destination| {
         let manifest = bundle.manifest.as_ref().filter(|_| bundle.problems.is_empty())?;
-        let state = known.iter().find(|state| state.id == destination.id)?;
+        let state = known.get(&destination.id)?;
         let digests = serde_json::to_value(destination.revision_digests(manifest)).ok()?;
         // Without numbers, the directory with the partner's name is taken for the original, and any other for a copy.
         let is_newer =
