@@ -1,6 +1,7 @@
 //! Filters that pass a value on if it is well formed, and fail the build if not. Each is also a test of the same name.
 //!
-//! No message quotes the value, because it is somebody's data.
+//! No message quotes the value, because it is somebody's data. None says where to correct it either, because the value
+//! can come from a row, a setting or the template itself.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +30,7 @@ pub fn add(environment: &mut Environment<'_>) {
     for (name, check) in CHECK_DIGITS {
         environment.add_filter(name, move |value: &Value| {
             let given = text(value)?;
-            let checked = check(&given).map_err(|why| wrong(format!("{why}: correct it in your data")))?;
+            let checked = check(&given).map_err(|why| wrong(why.to_owned()))?;
             Ok::<_, Error>(if checked == given { value.clone() } else { checked.into() })
         });
         environment.add_test(name, move |value: &Value| text(value).map(|text| check(&text).is_ok()));
@@ -46,7 +47,7 @@ pub fn add(environment: &mut Environment<'_>) {
 
 fn matches(state: &mut State<'_, '_>, text: &str, pattern: &str) -> Result<Option<String>, Error> {
     let is_match = with_pattern(state, format!(r"\A(?:{pattern})\z"), |whole| whole.is_match(text))?;
-    Ok((!is_match).then(|| format!("the value does not match the pattern `{pattern}`: correct it in your data")))
+    Ok((!is_match).then(|| format!("the value does not match the pattern `{pattern}`")))
 }
 
 fn only(state: &mut State<'_, '_>, text: &str, characters: &str) -> Result<Option<String>, Error> {

@@ -264,6 +264,9 @@ async fn each_example_names_what_it_needs_and_delivers_with_the_senders_own_deta
     assert!(manifest.contains("company_id = \"9876543210\""), "{manifest}");
     // Each id is the sample of the other.
     let ids = "--option sender_id=HARBOR --option receiver_id=ALDER";
+    let stock = "--example x12 --to edi --from $DB --all-rows --sql \"SELECT 1 AS sku, 3 AS quantity\" --row-key sku";
+    typed(&installation, &format!("waybill partner add typo {stock}"), &["none", "harbor", "HARBOR"])
+        .says(1, &["2 to 15 capital letters", "the partner's interchange id"]);
     add("edi", "x12", &format!("{ids} --sql \"SELECT 'A-1' AS sku, 3 AS quantity\"")).says(0, &["out/*.997"]);
 
     let _host = installation.serve(&["us", "edi"]).await?;

@@ -5,6 +5,7 @@ use toml::Value;
 use waybill_operations::{Message, OperationError};
 use waybill_source::Column;
 
+use super::detail::{Detail, Form};
 use super::prompt::{Prompt, any_text};
 use crate::cli::arguments::UsageError;
 
@@ -43,13 +44,6 @@ pub(super) struct Example {
     pub test_rows: &'static str,
 }
 
-/// Something about the sender or the receiver that the template has a sample of. No file may leave with the sample.
-struct Detail {
-    option: &'static str,
-    what: &'static str,
-    sample: &'static str,
-}
-
 /// Details that can be left out together. The first one is asked for first, and the others only if it was given.
 struct Optional {
     details: &'static [Detail],
@@ -63,11 +57,21 @@ struct Optional {
 
 const ADDRESS: Optional = Optional {
     details: &[
-        Detail { option: "town", what: "your company's town, for payments outside the EEA", sample: "Hamburg" },
-        Detail { option: "country", what: "its country, in two letters", sample: "DE" },
-        Detail { option: "postcode", what: "its postcode", sample: "20457" },
-        Detail { option: "street", what: "its street", sample: "Hafenstrasse" },
-        Detail { option: "building", what: "its building number", sample: "12" },
+        Detail {
+            option: "town",
+            what: "your company's town, for payments outside the EEA",
+            sample: "Hamburg",
+            form: Form::Any,
+        },
+        Detail {
+            option: "country",
+            what: "its country, in two letters",
+            sample: "DE",
+            form: Form::Pattern("[A-Za-z]{2}", "write the country in two letters, such as DE"),
+        },
+        Detail { option: "postcode", what: "its postcode", sample: "20457", form: Form::Any },
+        Detail { option: "street", what: "its street", sample: "Hafenstrasse", form: Form::Any },
+        Detail { option: "building", what: "its building number", sample: "12", form: Form::Any },
     ],
     needed: 2,
     assumed: "",
@@ -81,12 +85,16 @@ const DESCRIPTION: Optional = Optional {
         option: "description",
         what: "the entry description, in at most 10 characters (wages need PAYROLL)",
         sample: "PAYROLL",
+        form: Form::AtMost(10),
     }],
     needed: 1,
     assumed: "PAYMENT",
     warning: "The entry description is PAYMENT, because no --option description=… was given. For wages, Nacha's rules \
               require PAYROLL: set `description` in ach.txt.j2.",
 };
+
+const INTERCHANGE_ID: Form =
+    Form::Pattern("[A-Z0-9]{2,15}", "an interchange id has 2 to 15 capital letters and digits");
 
 const NO_ZONE: &str = "Dates are in UTC, because no --time-zone was given, so payments can be dated a banking day early \
                        or late. Set `time_zone` in destinations.toml to your bank's zone.";
@@ -107,9 +115,27 @@ pub(super) static EXAMPLES: [Example; 3] = [
         calendar: Some(("days-off.txt", bundled!("sepa/days-off.txt"))),
         options: &[("format", "xml"), ("encoding", "us-ascii")],
         details: &[
-            Detail { option: "sender", what: "your company's name", sample: "Alder Trading GmbH" },
-            Detail { option: "iban", what: "the IBAN of the account that pays", sample: "DE89370400440532013000" },
-            Detail { option: "bic", what: "the BIC of its bank", sample: "COBADEFFXXX" },
+            Detail {
+                option: "sender",
+                what: "your company's name",
+                sample: "Alder Trading GmbH",
+                form: Form::AtMost(70),
+            },
+            Detail {
+                option: "iban",
+                what: "the IBAN of the account that pays",
+                sample: "DE89370400440532013000",
+                form: Form::Iban,
+            },
+            Detail {
+                option: "bic",
+                what: "the BIC of its bank",
+                sample: "COBADEFFXXX",
+                form: Form::Pattern(
+                    "[A-Z0-9]{4}[A-Z]{2}[A-Z0-9]{2}([A-Z0-9]{3})?",
+                    "a BIC has 8 or 11 capital letters and digits, such as COBADEFFXXX",
+                ),
+            },
         ],
         optional: Some(ADDRESS),
         answers: Some((
@@ -135,10 +161,30 @@ pub(super) static EXAMPLES: [Example; 3] = [
         calendar: Some(("days-off.csv", bundled!("nacha/days-off.csv"))),
         options: &[("format", "text"), ("encoding", "us-ascii"), ("record_length", "94")],
         details: &[
-            Detail { option: "sender", what: "your company's name, in at most 16 characters", sample: "ALDER TRADING" },
-            Detail { option: "sender_id", what: "your company's id of 10 characters", sample: "1234567890" },
-            Detail { option: "bank", what: "your bank's name, in at most 23 characters", sample: "EXAMPLE BANK" },
-            Detail { option: "routing", what: "your bank's routing number", sample: "091000019" },
+            Detail {
+                option: "sender",
+                what: "your company's name, in at most 16 characters",
+                sample: "ALDER TRADING",
+                form: Form::AtMost(16),
+            },
+            Detail {
+                option: "sender_id",
+                what: "your company's id of 10 characters",
+                sample: "1234567890",
+                form: Form::Pattern(".{10}", "the id must have exactly 10 characters"),
+            },
+            Detail {
+                option: "bank",
+                what: "your bank's name, in at most 23 characters",
+                sample: "EXAMPLE BANK",
+                form: Form::AtMost(23),
+            },
+            Detail {
+                option: "routing",
+                what: "your bank's routing number",
+                sample: "091000019",
+                form: Form::RoutingNumber,
+            },
         ],
         optional: Some(DESCRIPTION),
         answers: None,
@@ -154,8 +200,13 @@ pub(super) static EXAMPLES: [Example; 3] = [
         calendar: None,
         options: &[("format", "x12"), ("encoding", "us-ascii")],
         details: &[
-            Detail { option: "sender_id", what: "your interchange id", sample: "ALDER" },
-            Detail { option: "receiver_id", what: "the partner's interchange id", sample: "HARBOR" },
+            Detail { option: "sender_id", what: "your interchange id", sample: "ALDER", form: INTERCHANGE_ID },
+            Detail {
+                option: "receiver_id",
+                what: "the partner's interchange id",
+                sample: "HARBOR",
+                form: INTERCHANGE_ID,
+            },
         ],
         optional: None,
         answers: Some(("out/*.997", "builtin = \"x12\"\nperiod_seconds = 86400\ntie_by = [\"serial\"]")),
@@ -221,8 +272,27 @@ impl Example {
             || self.all_details().any(|detail| detail.option == option)
     }
 
-    /// Asks for the details that no option has given.
+    /// The names of the settings that it asks for.
+    pub fn detail_names(&self) -> Vec<&'static str> {
+        self.all_details().map(|detail| detail.option).collect()
+    }
+
+    /// Accepts a value that the template takes for this detail.
+    fn parse(&self, detail: &Detail, value: &str) -> Result<String, String> {
+        detail.form.check(&self.in_plain_letters(value)).map(|()| value.to_owned())
+    }
+
+    /// Asks for the details that no option has given, or that one has given wrongly.
     pub fn ask(&self, options: &mut Vec<(String, String)>, prompt: Prompt) -> anyhow::Result<()> {
+        for detail in self.all_details() {
+            let Some(Err(why)) = given(options, detail.option).map(|value| self.parse(detail, value)) else { continue };
+            prompt.reply(&format!("{}: {why}", detail.option));
+            let wrong = format!("--option {}: {why}", detail.option);
+            let value =
+                prompt.require(&format!("What is {}?", detail.what), &wrong, |text| self.parse(detail, text))?;
+            options.retain(|(name, _)| name != detail.option);
+            options.push((detail.option.to_owned(), value));
+        }
         let lacks = |options: &[(String, String)], name| given(options, name).is_none();
         let open: Vec<_> = self.details.iter().filter(|detail| lacks(options, detail.option)).collect();
         if !prompt.is_interactive() && !open.is_empty() {
@@ -230,11 +300,11 @@ impl Example {
             bail!(UsageError(format!("the example {} also needs:\n{}", self.name, lines.join("\n"))));
         }
         for detail in open {
-            let value = prompt.require(&format!("What is {}?", detail.what), "", any_text)?;
+            let value = prompt.require(&format!("What is {}?", detail.what), "", |text| self.parse(detail, text))?;
             options.push((detail.option.to_owned(), value));
         }
         if let Some(optional) = &self.optional {
-            optional.ask(options, prompt)?;
+            optional.ask(self, options, prompt)?;
         }
         if let Some((name, _)) = self.answers.filter(|_| lacks(options, ANSWERS)) {
             let question = format!(
@@ -316,18 +386,19 @@ impl Optional {
         self.details.iter().any(|detail| detail.sample == sample).then_some(self.assumed)
     }
 
-    fn ask(&self, options: &mut Vec<(String, String)>, prompt: Prompt) -> anyhow::Result<()> {
+    fn ask(&self, example: &Example, options: &mut Vec<(String, String)>, prompt: Prompt) -> anyhow::Result<()> {
         let was_given = self.is_given(options);
         let default = if self.assumed.is_empty() { "none" } else { self.assumed };
-        for (place, Detail { option, what, .. }) in self.details.iter().enumerate() {
+        for (place, detail) in self.details.iter().enumerate() {
+            let (Detail { option, what, .. }, parse) = (detail, |text: &str| example.parse(detail, text));
             let is_begun = self.is_given(options);
             let value = if given(options, option).is_some() {
                 None
             } else if is_begun && place < self.needed {
                 let missing = format!("the example also needs:\n  --option {option}=…  {what}");
-                Some(prompt.require(&format!("What is {what}?"), &missing, any_text)?)
+                Some(prompt.require(&format!("What is {what}?"), &missing, parse)?)
             } else if !was_given && (is_begun || place == 0) {
-                prompt.ask(&format!("What is {what}? [{default}]"), any_text)?.filter(|value| value != "none")
+                prompt.ask(&format!("What is {what}? [{default}]"), parse)?.filter(|value| value != "none")
             } else {
                 None
             };
@@ -339,4 +410,36 @@ impl Optional {
 
 fn given<'a>(options: &'a [(String, String)], name: &str) -> Option<&'a str> {
     options.iter().rfind(|(its, _)| its == name).map(|(_, value)| value.trim()).filter(|value| !value.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_sample_has_the_form_of_its_detail() {
+        for example in &EXAMPLES {
+            for detail in example.all_details() {
+                assert_eq!(example.parse(detail, detail.sample).as_deref(), Ok(detail.sample));
+            }
+        }
+    }
+
+    #[test]
+    fn a_wrong_detail_is_refused_by_the_name_of_its_option() {
+        for (example, option, value, why) in [
+            ("sepa", "iban", "DE89370400440532013001", "typing error"),
+            ("sepa", "bic", "COBADEFFX", "8 or 11"),
+            ("sepa", "country", "Germany", "two letters"),
+            ("nacha", "routing", "091000018", "typing error"),
+            ("nacha", "sender", "ALDER TRADING COMPANY", "limit is 16"),
+            ("nacha", "description", "SALARIES JUNE", "limit is 10"),
+            ("x12", "receiver_id", "harbor", "capital letters"),
+        ] {
+            let mut options = vec![(option.to_owned(), value.to_owned())];
+            let said = Example::named(example).unwrap().ask(&mut options, Prompt::new(true)).unwrap_err().to_string();
+            assert!(said.starts_with(&format!("--option {option}: ")) && said.contains(why), "{said}");
+        }
+        assert_eq!(Form::Iban.check("de89 3704 0044 0532 0130 00"), Ok(()));
+    }
 }

@@ -52,7 +52,7 @@ pub(super) struct FileOptions {
     ///
     /// {key} is the delivery key. {date:%d%m%y} has its own format, and {serial:6} has six digits. {date-1} is
     /// the day before, {date+1wd} the next working day, `{period_start}` the start of a scheduled period, and {scope.NAME} a
-    /// parameter. Each name is used only once, unless you give --names-reused. The default is NAME-{date}-{key}.csv.
+    /// parameter. Each name is used only once, unless you give --names-reused. The default is NAME-{key}.csv.
     #[arg(long, value_name = "NAME", value_parser = file_name)]
     file_name: Option<String>,
     /// Its name during the upload, with {attempt} in it. It must be one that the partner ignores.
@@ -109,7 +109,7 @@ impl FileOptions {
         let pgp = if self.encrypts() { ".pgp" } else { "" };
         self.file_name.clone().unwrap_or_else(|| match self.example() {
             Some(example) => format!("{}{packed}{pgp}", example.file_name),
-            None => format!("{partner}-{{date}}-{{key}}.{}{packed}{pgp}", self.ending()),
+            None => format!("{partner}-{{key}}.{}{packed}{pgp}", self.ending()),
         })
     }
 
@@ -181,8 +181,13 @@ impl FileOptions {
             let given: Vec<_> = self.options.iter().map(|(name, value)| format!("{name}={value}")).collect();
             prompt.reply(&format!("So far: {}", given.join(", ")));
         }
-        let question = "Which setting? (such as delimiter=; or header=no, or formulas=escape for spreadsheets; NAME= removes one; Enter when done)";
-        while let Some((name, value)) = prompt.ask(question, pair)? {
+        let such_as = match (self.example(), self.format()) {
+            (Some(example), _) => format!("NAME=VALUE for one of {}", example.detail_names().join(", ")),
+            (None, "csv") => "such as delimiter=; or header=no, or formulas=escape for spreadsheets".to_owned(),
+            (None, _) => "NAME=VALUE".to_owned(),
+        };
+        let question = format!("Which setting? ({such_as}; NAME= removes one; Enter when done)");
+        while let Some((name, value)) = prompt.ask(&question, pair)? {
             self.options.retain(|(its, _)| its != name.trim());
             self.options.extend((!value.is_empty()).then(|| (name.trim().to_owned(), value.trim().to_owned())));
         }

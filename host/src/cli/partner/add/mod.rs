@@ -8,6 +8,7 @@ mod address;
 mod azure;
 mod bundle;
 mod contract;
+mod detail;
 mod endpoint;
 mod example;
 mod file;

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use serde_json::json;
 use toml::{Table, Value};
-use waybill_plugin::FailureKind;
 use waybill_rehearsal::{Options, rehearse};
 use waybill_rules::name_values::{self, filled_name};
 use waybill_rules::stored_text::PLUGIN_FAILED;
@@ -67,7 +66,7 @@ pub(super) async fn write(
 
 /// Takes the plugin's message out of the report of a failed test, where it stands in quotes.
 fn plugins_own_words(report: &str) -> Option<String> {
-    serde_json::from_str(report.split_once(&format!("{PLUGIN_FAILED} ({}): ", FailureKind::Invalid))?.1).ok()
+    serde_json::from_str(report.split_once(PLUGIN_FAILED)?.1.split_once("): ")?.1).ok()
 }
 
 fn case(draft: &Draft, extent: Extent) -> anyhow::Result<String> {
