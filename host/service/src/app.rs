@@ -133,6 +133,17 @@ impl Host {
         Ok(())
     }
 
+    /// Ends when the bundles that are still compiling are served or refused. It is `None` if there are none.
+    pub async fn compilation(&self) -> Option<impl Future<Output = ()> + use<>> {
+        let registrar = Arc::clone(self.registrar.as_ref()?);
+        let is_compiling = !registrar.uncompiled().await.is_empty();
+        is_compiling.then_some(async move {
+            while !registrar.uncompiled().await.is_empty() {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        })
+    }
+
     /// A link that signs in at this host as an admin, if it serves the API.
     pub async fn sign_in_link(&self) -> anyhow::Result<Option<String>> {
         let Some(url) = &self.api_url else { return Ok(None) };

@@ -63,11 +63,16 @@ pub(super) async fn run(config: Config, options: Options, output: Output) -> any
         return Ok(Ended::Done);
     };
     let link = if embedded { host.sign_in_link().await? } else { None };
-    let sign_in = link.as_ref().map(|link| format!("sign in, once and within an hour: {link}\n")).unwrap_or_default();
-    output.say(&(host.summary() + &sign_in))?;
-    if output.is_json() && link.is_some() {
-        output.notice(sign_in.trim_end());
-    }
+    // People take the link as the sign that they can send, so it waits for the bundles that are still compiling.
+    let compilation = if link.is_some() { host.compilation().await } else { None };
+    output.say(host.summary().trim_end())?;
+    let announcement = tokio::spawn(async move {
+        if let Some(compilation) = compilation {
+            output.say("the sign-in link follows when compiling has finished")?;
+            compilation.await;
+        }
+        link.map_or(Ok(()), |link| output.remark(&format!("sign in, once and within an hour: {link}")))
+    });
     let ended = match private {
         None => host.run().await,
         Some(mut private) => {
@@ -85,6 +90,7 @@ pub(super) async fn run(config: Config, options: Options, output: Output) -> any
         }
     };
     signals.abort();
+    announcement.abort();
     if ended {
         output.say("stopped; no work in progress")?;
     } else {

@@ -18,11 +18,11 @@ async fn the_quick_start_delivers_the_file_that_it_shows() -> anyhow::Result<()>
     assert!(first.lines().chain(second.lines()).filter(|line| !line.ends_with('\\')).count() <= 5);
 
     let host = installation.start(&first.replace("waybill serve", "exec waybill serve"))?;
-    host.logs("the bundle is served bundle=\"acme\"").await?;
+    // As the README says, the link is the sign that the partner is served.
+    host.logs("/login/link").await?;
     let said = installation.ok(&format!("cd {place}\n{second}")).stdout.replace('\r', "");
     assert!(said.trim_end().ends_with(delivered), "{said}");
 
-    host.logs("/login/link").await?;
     let link = host.log().split_whitespace().find(|word| word.contains("/login/link")).context("no link")?.to_owned();
     let url = link.split("/login").next().context("no address")?;
     let by_curl = by_curl.replace("http://127.0.0.1:8470", url).replace("curl -N", "exec curl -N");
