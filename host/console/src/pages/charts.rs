@@ -3,12 +3,14 @@
 use maud::{Markup, html};
 use waybill_api::requests::overview::{Period, ShowStatistics};
 use waybill_operations::words::counted;
+use waybill_rules::zone::Zone;
+use waybill_store::Timestamp;
 use waybill_store::statistics::{DestinationStatistics, Interval, MOST_DESTINATIONS, Statistics};
 
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::card;
-use crate::widgets::chart::{Series, bars, length, small_bars};
+use crate::widgets::chart::{Measure, Series, Slot, bars, length, small_bars};
 use crate::widgets::table::{Cell, Table};
 use crate::widgets::text::{duration, number};
 
@@ -17,16 +19,16 @@ const NOTABLE_DELAY: f64 = 900.0;
 
 pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
     let periods = [
-        ("1h", "Hour", Period::Hour, "%R"),
-        ("24h", "Day", Period::Day, "%a %R"),
-        ("30d", "Month", Period::Month, "%-d %b"),
+        ("1h", "Hour", Period::Hour, "2 minutes"),
+        ("24h", "Day", Period::Day, "hour"),
+        ("30d", "Month", Period::Month, "day"),
     ];
-    let (since, _, period, format) =
+    let (since, _, period, step) =
         periods.into_iter().find(|one| visit.parameter("period").as_deref() == Some(one.0)).unwrap_or(periods[1]);
     let zone = &visit.preferences.zone;
     let statistics = visit.ask(ShowStatistics { period, time_zone: Some(zone.name().to_owned()) }).await?;
-    let labels: Vec<_> =
-        statistics.intervals.iter().map(|one| zone.at(one.start.0).strftime(format).to_string()).collect();
+    let slots: Vec<_> = statistics.intervals.iter().map(|one| slot(period, one.start, zone)).collect();
+    let labels: Vec<_> = slots.iter().map(|slot| slot.label.clone()).collect();
     let body = html! {
         div.heading {
             h1 { "Charts" }
@@ -34,11 +36,25 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
         }
         div #charts.stack data-live {
             (counts(visit, &statistics, since))
-            div.columns { (charts(&statistics.intervals, &labels)) }
+            div.columns { (charts(&statistics.intervals, &slots, step)) }
             (card("Delivered to each partner", &partners(visit, &statistics.destinations, &labels)))
+            small { "Times are in " (zone.name()) "." }
         }
     };
     Ok(Page::new("Charts", body).live(10))
+}
+
+/// The axis has at most six labels, which fit on a phone.
+fn slot(period: Period, start: Timestamp, zone: &Zone) -> Slot {
+    let start = zone.at(start.0);
+    let written = |format: &str| start.strftime(format).to_string();
+    let (label, tick) = match period {
+        Period::Hour => ("%R", (start.minute() % 10 == 0).then_some("%R")),
+        Period::Day if start.hour() == 0 => ("%a %R", Some("%-d %b")),
+        Period::Day => ("%a %R", (start.hour() % 6 == 0).then_some("%R")),
+        Period::Month => ("%-d %b", (start.weekday().to_monday_zero_offset() == 0).then_some("%-d %b")),
+    };
+    Slot { label: written(label), tick: tick.map(written) }
 }
 
 fn counts(visit: &Visit<'_>, statistics: &Statistics, since: &str) -> Markup {
@@ -74,7 +90,8 @@ fn counts(visit: &Visit<'_>, statistics: &Statistics, since: &str) -> Markup {
     }
 }
 
-fn charts(intervals: &[Interval], labels: &[String]) -> Markup {
+/// `step` is the time that one bar covers.
+fn charts(intervals: &[Interval], slots: &[Slot], step: &str) -> Markup {
     let series = |name, tone, value: &dyn Fn(&Interval) -> Option<f64>| Series {
         name,
         tone,
@@ -94,8 +111,8 @@ fn charts(intervals: &[Interval], labels: &[String]) -> Markup {
         series("Median", "busy", &|one| one.median_seconds),
     ];
     html! {
-        (card("Jobs, by when they were created", &bars(labels, &throughput, true, |count| format!("{count:.0}"))))
-        (card("Time from due to delivered", &bars(labels, &durations, false, duration)))
+        (card("Jobs, by when they were created", &bars(&format!("Jobs per {step}"), slots, &throughput, Measure::Count)))
+        (card("Time from due to delivered", &bars(&format!("Delay, with one bar per {step}"), slots, &durations, Measure::Seconds)))
     }
 }
 
@@ -134,10 +151,32 @@ fn partners(visit: &Visit<'_>, all: &[DestinationStatistics], labels: &[String])
         (Table::new(["Partner", "Files", "Rows", "Longest delay"], all.iter().map(row)).markup("No file was delivered in this period."))
         @if !all.is_empty() {
             small {
-                "The bars run from " (label(0)) " until now. A delay counts from when the file was due."
+                "The bars run from " (label(0)) " until now, and each partner has its own scale. A delay counts from when the file was due."
                 @if all.len() >= usize::from(MOST_DESTINATIONS) { " These are the " (MOST_DESTINATIONS) " partners with the longest delays." }
             }
             details #partner-figures { summary { "As a table" } (Table::new(["Partner", "From", "Rows", "Longest delay"], figures).markup("")) }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_axis_names_round_times_of_the_visitors_clock() {
+        let berlin = Zone::try_from("Europe/Berlin".to_owned()).unwrap();
+        for (period, start, tick) in [
+            (Period::Hour, "2027-01-05T05:10:00Z", Some("06:10")),
+            (Period::Hour, "2027-01-05T05:12:00Z", None),
+            (Period::Day, "2027-01-04T23:00:00Z", Some("5 Jan")),
+            (Period::Day, "2027-01-05T05:00:00Z", Some("06:00")),
+            (Period::Day, "2027-01-05T06:00:00Z", None),
+            (Period::Month, "2027-01-03T23:00:00Z", Some("4 Jan")),
+            (Period::Month, "2027-01-04T23:00:00Z", None),
+        ] {
+            let found = slot(period, Timestamp::try_from(start.to_owned()).unwrap(), &berlin);
+            assert_eq!(found.tick.as_deref(), tick, "{start}");
         }
     }
 }
