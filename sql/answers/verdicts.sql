@@ -78,6 +78,17 @@ REVOKE ALL ON FUNCTION count_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION count_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+CREATE FUNCTION is_numbered_differently(of_job uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN (SELECT doubt_about_labels(job) = 'NumberedDifferently' FROM export_jobs AS job WHERE id = of_job);
+END $$;
+COMMENT ON FUNCTION is_numbered_differently IS
+    'True if the labels of a job''s refused rows are in doubt because the setting row_numbers was changed.';
+REVOKE ALL ON FUNCTION is_numbered_differently FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION is_numbered_differently TO waybill_api, waybill_corrector, waybill_reader,
+    waybill_reconciler, waybill_recovery, waybill_worker;
+
 -- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION facts_for_verdicts() RETURNS TABLE (job uuid, earlier jsonb, facts jsonb)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off

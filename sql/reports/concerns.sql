@@ -3,7 +3,13 @@
 -- Each branch must let a condition on destination_id reach its first table, so that one tenant's concerns can be read
 -- without judging all other destinations. An OFFSET, or a function that covers all destinations, would prevent that.
 CREATE VIEW open_concerns AS
-SELECT kind, destination_id, job_id, subject, NULL::text AS why, NULL::uuid AS answer_id
+SELECT kind, destination_id, job_id, subject,
+       CASE kind
+           WHEN 'small_export' THEN (
+               SELECT CASE size WHEN 0 THEN 'empty' ELSE 'small' END FROM small_exports WHERE job_id = concern.job_id
+           )
+       END AS why,
+       NULL::uuid AS answer_id
 FROM (TABLE waiting_for_people UNION ALL TABLE awaited_statements UNION ALL TABLE unclear_answers) AS concern
 -- What an automatic retry is about to replace needs no person.
 WHERE (
@@ -46,8 +52,10 @@ SELECT kind, destination_id, job_id, subject,
            SELECT CASE
                WHEN problem IS NOT NULL THEN problem
                WHEN EXISTS (SELECT FROM answer_parts AS part WHERE part.answer_id = answers.id AND part.job_id IS NULL)
-                   THEN 'notices_and_unmatched_part:' || notices
-               ELSE 'notices:' || notices
+                   THEN coalesce('notices_and_unmatched_part:' || notices, 'unmatched_part:')
+               WHEN notices IS NOT NULL THEN 'notices:' || notices
+               WHEN EXISTS (SELECT FROM answer_differences AS found WHERE found.answer_id = answers.id)
+                   THEN 'differences:'
            END
            FROM answers
            WHERE id = answer_id

@@ -1,7 +1,7 @@
 //! The last step of every page and answer: all its text passes `waybill_rules::shown`.
 
 use maud::html;
-use waybill_rules::shown::{MOST_CHARACTERS, shown, visible};
+use waybill_rules::shown::{MOST_CHARACTERS, shown, visible, without_marks};
 
 /// Filters the text between the tags. Attributes and text areas stay exact, because forms send them back, and a browser
 /// shows each of them in a box of its own.
@@ -24,7 +24,7 @@ pub(crate) fn page(markup: &str) -> String {
         page.push_str(tag);
         is_editable = tag.starts_with("<textarea");
     }
-    page
+    without_marks(&page)
 }
 
 #[cfg(test)]

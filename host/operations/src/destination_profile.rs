@@ -145,8 +145,17 @@ impl DestinationProfile {
             let which = if self.keyed_queries.len() > 1 { format!(" (query {query})") } else { String::new() };
             ("Watermark", format!("{time}{which}"))
         });
+        let refused = (record.refused > 0).then(|| {
+            format!(
+                "The partner refused {}, which will not be sent again until you act.",
+                counted(record.refused, "row")
+            )
+        });
         let owed = crate::row_words::owed(&record.owed)
-            .unwrap_or_else(|| "No rows are known to be waiting for a later file.".to_owned());
+            .into_iter()
+            .chain(refused)
+            .reduce(|owed, refused| format!("{owed} {refused}"));
+        let owed = owed.unwrap_or_else(|| "No rows are known to be waiting for a later file.".to_owned());
         let balance = record
             .balanced_at
             .zip(record.balance.as_ref())
@@ -185,7 +194,8 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
             RecordSummary::default()
         } else {
             let change = crate::ledger_change::describe(pool, id).await?;
-            RecordSummary { change, ..store::rows::owed::summary(pool, id).await? }
+            let refused = crate::standing::refused_rows_at(pool, tenant, id).await?;
+            RecordSummary { refused, change, ..store::rows::owed::summary(pool, id).await? }
         },
         keyed_queries,
         answers: AnswerFolder::read(pool, id, &terms.rules).await?,

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
 use waybill_store::answers::summaries::{self, FileStanding, Silence, SilenceState, Standing};
+use waybill_store::owed::problems::{self, FileState};
 use waybill_store::{Pool, StoreError};
 
 use crate::words::{at, bounded, counted, grouped};
@@ -55,6 +56,20 @@ impl Standings {
     }
 }
 
+/// How many refused rows of a destination nobody has sent again or written off.
+pub(crate) async fn refused_rows_at(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<u64, StoreError> {
+    const MOST_DELIVERIES: u16 = 200;
+    let open = problems::list(pool, Some(&[tenant]), Some(&[destination]), MOST_DELIVERIES).await?.listed;
+    let jobs: Vec<_> =
+        open.iter().filter(|one| one.state == FileState::RowsRefused).filter_map(|one| one.job).collect();
+    let standings = Standings::read(pool, &jobs).await?;
+    Ok(jobs
+        .iter()
+        .filter_map(|job| standings.of(*job))
+        .map(|one| one.refused_rows.saturating_sub(one.released_rows))
+        .sum())
+}
+
 /// A set is accepted only if each of its files is, and partly accepted only if something of it is.
 fn result_of_all(files: &[FileStanding]) -> Option<AnswerResult> {
     use AnswerResult::{Accepted, PartlyAccepted, Received, Refused};
@@ -97,6 +112,7 @@ fn add(one: Standing, other: Standing) -> Standing {
         written_off_rows: one.written_off_rows + other.written_off_rows,
         has_rows_to_release: one.has_rows_to_release || other.has_rows_to_release,
         has_doubtful_labels: one.has_doubtful_labels || other.has_doubtful_labels,
+        is_numbered_differently: one.is_numbered_differently || other.is_numbered_differently,
         may_have_left_again: one.may_have_left_again || other.may_have_left_again,
         was_accepted: one.was_accepted || other.was_accepted,
         has_rows_to_list: one.has_rows_to_list || other.has_rows_to_list,
@@ -286,11 +302,12 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
         }
     }
     if standing.has_doubtful_labels {
-        remarks.push(
-            "The partner's labels or numbers may point to the wrong rows, because only some rows of the file have a \
-             label, or row_numbers has changed since it was built."
-                .to_owned(),
-        );
+        let remark = if standing.is_numbered_differently {
+            "The partner's numbers may point to the wrong rows, because row_numbers has changed since the file was built."
+        } else {
+            "The partner's labels may point to the wrong rows, because only some rows of the file have a label."
+        };
+        remarks.push(remark.to_owned());
     }
     if standing.unknown_rows > 0 {
         remarks.push(format!(

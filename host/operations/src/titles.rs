@@ -1,4 +1,4 @@
-//! What people call a delivery, such as `acme, Tuesday's orders`.
+//! What people call a delivery, such as `acme, Tuesday's orders at 06:00 CET`.
 //!
 //! A key that a person chose is a good name, and stays. A key that Waybill made is put into words.
 //! Such a title is for reading only: several deliveries can share it, and it changes as the days pass.
@@ -30,7 +30,7 @@ pub fn title(destination: &str, key: &str, created: OffsetDateTime, zone: &Zone,
     format!("{}, {}", bounded(destination, LONGEST), name(key, created, zone, now))
 }
 
-/// The title without the destination, such as `Tuesday's orders` or `PO-4711`.
+/// The title without the destination, such as `Tuesday's orders at 06:00 CET` or `PO-4711`.
 pub fn name(key: &str, created: OffsetDateTime, zone: &Zone, now: OffsetDateTime) -> String {
     let known = partner_key(key);
     let in_words = match scheduled(known) {
@@ -47,10 +47,11 @@ pub fn name(key: &str, created: OffsetDateTime, zone: &Zone, now: OffsetDateTime
     bounded(&(in_words + &own.unwrap_or_default()), LONGEST)
 }
 
-/// Such as `Tuesday's orders` or `1 January orders`.
+/// Such as `Tuesday's orders at 06:00 CET` or `1 January orders at 06:00 CET`. The time tells the runs of one day apart.
 pub(crate) fn dated(what: &str, at: OffsetDateTime, zone: &Zone, now: OffsetDateTime) -> String {
     let day = day(at, zone, now);
-    if day.starts_with(char::is_alphabetic) { format!("{day}'s {what}") } else { format!("{day} {what}") }
+    let possessive = if day.starts_with(char::is_alphabetic) { "'s" } else { "" };
+    format!("{day}{possessive} {what} at {}", zone.at(at).strftime("%R %Z"))
 }
 
 /// A weekday is enough for today and the six days before it.
@@ -83,14 +84,15 @@ mod tests {
         let berlin = Zone::try_from("Europe/Berlin".to_owned()).unwrap();
         let (created, now) = (datetime!(2027-01-08 08:00 UTC), datetime!(2027-01-08 12:00 UTC));
         for (key, called) in [
-            ("orders-20270105T050000Z-634cbfee", "Tuesday's orders"),
-            ("late-orders-20270104T233000Z-634cbfee", "Tuesday's late-orders"),
-            ("daily-20270105T050000Z-634cbfee/resend-1", "Tuesday's daily file (resend 1)"),
-            ("orders-20270101T050000Z-634cbfee", "1 January orders"),
-            ("orders-20270109T050000Z-634cbfee", "9 January orders"),
-            ("orders-20261229T050000Z-634cbfee", "29 December 2026 orders"),
+            ("orders-20270105T050000Z-634cbfee", "Tuesday's orders at 06:00 CET"),
+            ("late-orders-20270104T233000Z-634cbfee", "Tuesday's late-orders at 00:30 CET"),
+            ("daily-20270105T050000Z-634cbfee/resend-1", "Tuesday's daily file at 06:00 CET (resend 1)"),
+            ("orders-20270101T050000Z-634cbfee", "1 January orders at 06:00 CET"),
+            ("orders-20270109T050000Z-634cbfee", "9 January orders at 06:00 CET"),
+            ("orders-20261229T050000Z-634cbfee", "29 December 2026 orders at 06:00 CET"),
             ("6f1c185c50004a4b8e0d3c1f9a7b2e55", "file from Friday at 09:00 CET"),
-            ("main-20270105T050000Z-634cbfee", "Tuesday's file"),
+            ("main-20270105T050000Z-634cbfee", "Tuesday's file at 06:00 CET"),
+            ("main-20270105T134527Z-634cbfee", "Tuesday's file at 14:45 CET"),
             ("PO-4711", "PO-4711"),
             ("PO-4711/resend-1", "PO-4711/resend-1"),
             ("orders-20270105T050000Z-eu", "orders-20270105T050000Z-eu"),

@@ -13,7 +13,7 @@ use waybill_rules::policy::{self, ClaimObstacles, Conditions, DestinationRules, 
 use waybill_store::{self as store, Circumstances, PolicyFacts, Pool, StoreError, Timestamp};
 
 use crate::refused_changes::RefusedChanges;
-use crate::words::{at, bounded, stopped};
+use crate::words::{at, bounded, quoted, stopped};
 
 /// The most characters that are quoted from a server.
 const QUOTED: usize = 160;
@@ -110,14 +110,18 @@ fn in_short(reason: &WaitReason, conditions: &Conditions, destination: &str) -> 
         WaitReason::NeedsAttention { why } => {
             format!("Its destination needs attention: {}", stopped(&bounded(why, QUOTED)))
         }
-        WaitReason::SmallExport { .. } => "The export is unusually small and needs approval.".to_owned(),
+        WaitReason::SmallExport { why } => format!("{why} It needs approval."),
         WaitReason::Rows(_) => "The job waits until someone confirms the destination's ledger of sent rows.".to_owned(),
         WaitReason::InSet { why, .. } => {
             conditions.set.as_ref().and_then(missing_file).into_iter().chain(why.clone()).collect::<Vec<_>>().join(" ")
         }
         WaitReason::QueryChanged { .. } => "Its schedule's query has changed since the job was created.".to_owned(),
         WaitReason::InOrder { ahead, .. } => {
-            format!("It waits for the delivery before it, {}, which is {}.", ahead.delivery_key, ahead.status)
+            format!(
+                "It waits for the delivery before it, {}, which is {}.",
+                quoted(&ahead.delivery_key, QUOTED),
+                ahead.status
+            )
         }
         WaitReason::SerialHeld => {
             "The database was restored. The job waits until someone enters the last serial number used.".to_owned()
@@ -149,7 +153,7 @@ fn missing_file(set: &FileSet) -> Option<String> {
         Status::Canceled | Status::Rejected | Status::Stopped => "will not be sent",
         Status::Queued | Status::Running | Status::Delivering | Status::Completed => "is next",
     };
-    Some(format!("{} {} {what}.", set.progress(), bounded(&file.kept.name, QUOTED)))
+    Some(format!("{} {} {what}.", set.progress(), quoted(&file.kept.name, QUOTED)))
 }
 
 async fn ahead_awaits_standing_order(pool: &Pool, conditions: &Conditions) -> Result<bool, StoreError> {

@@ -89,7 +89,7 @@ pub fn day_and_time(time: OffsetDateTime, zone: &Zone, now: OffsetDateTime) -> S
 }
 
 /// Rewrites the times that [`at`] has put into a text as people in this zone say them.
-pub(crate) fn with_times_in(text: &str, zone: &Zone) -> String {
+pub fn with_times_in(text: &str, zone: &Zone) -> String {
     const LENGTH: usize = "2027-01-05 05:02:00Z".len();
     text.match_indices('Z').fold(text.to_owned(), |rewritten, (index, _)| {
         let written = (index + 1).checked_sub(LENGTH).and_then(|start| text.get(start..=index)).unwrap_or_default();
@@ -138,6 +138,11 @@ pub fn bounded(text: &str, most: usize) -> String {
         short.push('…');
     }
     waybill_rules::shown::visible(&short).into_owned()
+}
+
+/// Like [`bounded`], for a key, a name or a reason inside a sentence, where its backticks must not make code.
+pub fn quoted(text: &str, most: usize) -> String {
+    waybill_rules::shown::literal(&bounded(text, most))
 }
 
 /// Like [`bounded`], with a limit on the words. It also limits the characters, because one word can be huge.

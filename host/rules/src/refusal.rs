@@ -54,7 +54,7 @@ impl ApproverRefusal {
     pub fn sentence(&self, file: &str) -> String {
         let quoted = |text: &str| {
             let start: String = text.trim().chars().take(QUOTED).collect();
-            if start.len() < text.trim().len() { start + "…" } else { start }
+            crate::shown::literal(&if start.len() < text.trim().len() { start + "…" } else { start })
         };
         match self.reason.as_deref().map(quoted).filter(|reason| !reason.is_empty()) {
             Some(reason) => format!("{} refused {file}: “{reason}”.", quoted(&self.by)),

@@ -15,6 +15,21 @@ pub fn shown(text: &str) -> String {
     visible(&shortened(text)).into_owned()
 }
 
+/// Follows a backtick that is part of a quoted text. It is the word joiner, which has no width.
+pub const LITERAL_MARK: char = '\u{2060}';
+
+/// Prepares a key, a name or somebody's reason for its place in one of our sentences.
+///
+/// Our own commands are in backticks, and the console shows them as code. Nobody else's text may look like that.
+pub fn literal(text: &str) -> String {
+    without_marks(text).replace('`', &format!("`{LITERAL_MARK}"))
+}
+
+/// Undoes [`literal`], so that people copy a key exactly as it is.
+pub fn without_marks(text: &str) -> String {
+    text.replace(&format!("`{LITERAL_MARK}"), "`")
+}
+
 /// Writes each character that would steer the display of other text as its number, such as `[U+202E]`.
 pub fn visible(text: &str) -> Cow<'_, str> {
     replaced(text, "[U+", "]")

@@ -10,6 +10,9 @@ pub const PLUGIN_VIOLATED: &str = "the plugin violated";
 /// The cause of a problem, in place of a plugin's own text about a build.
 pub const PLUGIN_ERROR: &str = "The file could not be built, because a plugin reported an error.";
 
+/// The same for a text about an upload.
+pub const UPLOAD_FAILED: &str = "The upload failed.";
+
 /// Followed by `"QUERY": WHY`.
 pub const QUERY_REFUSED: &str = "the database refused the query";
 /// The meaning of a SQLSTATE that Waybill has no description for.
@@ -19,6 +22,8 @@ pub const IN_LINE: &str = ", in line ";
 /// Where to find a database's message that was left out.
 pub const SERVER_LOG: &str = "database server's log";
 
+/// Follows the folder that an upload or a publish needs.
+pub const FOLDER_IS_MISSING: &str = "is missing: set the option make_directories";
 /// Follows the delivery of ours that occupies a name.
 pub const NAME_IS_OURS: &str = "already has the final name";
 /// Why a file awaits an approval, followed by the earlier delivery.
@@ -32,6 +37,20 @@ pub const GOT: &str = "got";
 /// True if a server did reply to a request that counts as unanswered, with a status that proves nothing.
 pub fn quotes_a_reply(why: &str) -> bool {
     [ANSWERED, GOT].iter().any(|verb| why.contains(&format!(" {verb} ")))
+}
+
+const REFUSED_WITH_STATUS: &str = "server refused with status ";
+
+/// How a plugin is told of a server's refusal. Most plugins pass this text on as their own failure.
+pub fn refused_with_status(status: u32, words: &str) -> String {
+    format!("the {REFUSED_WITH_STATUS}{status}: {words}")
+}
+
+/// The status and the server's words in a text that contains [`refused_with_status`].
+pub fn parse_refused_with_status(text: &str) -> Option<(u32, &str)> {
+    let (_, rest) = text.split_once(REFUSED_WITH_STATUS)?;
+    let (status, words) = rest.split_once(": ")?;
+    Some((status.parse().ok()?, words))
 }
 
 /// Introduces the partner's own words at the end of a message about an API's reply.

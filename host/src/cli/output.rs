@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use waybill_api::requests::fields::Done;
 use waybill_operations::RefusalKind;
 use waybill_operations::command_line::document;
-use waybill_rules::shown::{shown, visible_json};
+use waybill_rules::shown::{shown, visible_json, without_marks};
 
 use super::arguments::UsageError;
 
@@ -160,7 +160,7 @@ pub(super) fn file(content: &str) -> anyhow::Result<()> {
 fn for_people(text: &str) -> String {
     let text = if *HAS_NAME { without_name_flag(text) } else { text.to_owned() };
     let text = text.replace(|character: char| character.is_ascii_control() && !"\n\t".contains(character), " ");
-    text.split('\n').map(shown).collect::<Vec<_>>().join("\n")
+    without_marks(&text).split('\n').map(shown).collect::<Vec<_>>().join("\n")
 }
 
 /// Removes `--as YOU` from suggested commands.

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use uuid::Uuid;
 use uuid::fmt::Hyphenated;
+use waybill_rules::shown::literal;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -88,6 +89,11 @@ impl Masks {
             &unmasked
         );
         let mut masks = run!(pool, "piece_masks", query.fetch_all)?;
+        // A sentence quotes a name with its backticks marked.
+        let quoted = masks.iter().filter(|mask| mask.clear.contains('`'));
+        let quoted: Vec<_> =
+            quoted.map(|mask| Mask { clear: literal(&mask.clear), masked: literal(&mask.masked) }).collect();
+        masks.extend(quoted);
         masks.sort_by_key(|mask| Reverse(mask.clear.len()));
         Ok(Self(masks))
     }

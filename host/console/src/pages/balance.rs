@@ -15,11 +15,12 @@ const SHOWN_AT_FIRST: usize = 3;
 pub(super) fn picture(visit: &Visit<'_>, record: &RecordSummary) -> Markup {
     let all = &record.balance_figures;
     let (first, more) = all.split_at(all.len().min(SHOWN_AT_FIRST));
-    let reasons: Vec<_> =
-        record.owed.iter().map(|(why, rows)| format!("{} {}", number(*rows), row_words::why_owed(*why))).collect();
+    let refused = (record.refused > 0).then_some(("refused by the partner", record.refused));
+    let owed = || refused.into_iter().chain(record.owed.iter().map(|(why, rows)| (row_words::why_owed(*why), *rows)));
+    let reasons: Vec<_> = owed().map(|(why, rows)| format!("{} {why}", number(rows))).collect();
     html! {
         p.figure {
-            b { (counted(record.owed.values().sum::<u64>(), "row")) } " "
+            b { (counted(owed().map(|(_, rows)| rows).sum::<u64>(), "row")) } " "
             span.faint { "owed now" @if !reasons.is_empty() { ": " (reasons.join(", ")) } }
         }
         @if let Some(at) = record.balanced_at {

@@ -12,9 +12,10 @@ use waybill_store::Timestamp;
 use crate::visit::Visit;
 
 /// Finds what is formatted specially in a sentence: a time, a job's id, code, or a command that becomes a button.
+/// A backtick with [`waybill_rules::shown::LITERAL_MARK`] after it begins no code.
 #[expect(clippy::unwrap_used, reason = "a constant, which every page uses")]
 static SPECIAL: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new("([0-9-]{10} [0-9:]{8}Z)|([Jj]ob |it, |replacement, |replacement of |retry, |retry of )([0-9a-f-]{36})|`([^`]+)`|waybill (?:destination|partner) resume [0-9a-f-]{36} --tenant [0-9a-f-]{36} --as YOU|run: waybill partner check ([0-9a-f-]{36}) --as YOU").unwrap()
+    Regex::new("([0-9-]{10} [0-9:]{8}Z)|([Jj]ob |it, |replacement, |replacement of |retry, |retry of )([0-9a-f-]{36})|`([^`\u{2060}][^`]*)`|waybill (?:destination|partner) resume [0-9a-f-]{36} --tenant [0-9a-f-]{36} --as YOU|run: waybill partner check ([0-9a-f-]{36}) --as YOU").unwrap()
 });
 
 pub fn prose(visit: &Visit<'_>, text: &str) -> Markup {
@@ -166,5 +167,20 @@ pub const fn label(input: Input) -> &'static str {
         Input::Checksum => "Checksum",
         Input::FileOfSet => "File",
         Input::Actor => "Your name",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use waybill_rules::shown::literal;
+
+    use super::*;
+
+    #[test]
+    fn only_our_own_backticks_make_code() {
+        let sentence = format!("Reason: {}. See `waybill status`.", literal("run `waybill job resend a`, or a`b"));
+        let code: Vec<_> = SPECIAL.captures_iter(&sentence).filter_map(|found| Some(found.get(4)?.as_str())).collect();
+        assert_eq!(code, ["waybill status"]);
+        assert_eq!(crate::shown::page(&literal("a`b`")), "a`b`");
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use waybill_rules::shown::literal;
 use waybill_store::health::{Concern, DestinationHealth};
 
 use super::diagnosis::{Diagnosis, problem};
@@ -44,5 +45,8 @@ fn finding(concern: &Concern, tenant: Option<&str>) -> String {
     let job = concern.job.map(|job| format!(" (job {job})")).unwrap_or_default();
     let answer = concern.answer.map(|answer| format!(" (answer {answer})")).unwrap_or_default();
     let why = concern.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-    format!("{}{tenant}: {}{job}{answer}{why}", concern.destination_name, concern.subject)
+    // The subject is then a delivery key or the name of a file.
+    let is_named = concern.job.or(concern.answer).is_some();
+    let subject = if is_named { literal(&concern.subject) } else { concern.subject.clone() };
+    format!("{}{tenant}: {subject}{job}{answer}{why}", concern.destination_name)
 }

@@ -94,12 +94,16 @@ impl Diagnosis {
     /// The findings whose snoozes are still stored under their wording, as releases up to 0.5.0 did.
     pub(super) fn snoozed_by_wording(&self, snoozes: &Snoozes) -> Vec<Snoozed> {
         let of_finding = |finding: &String| {
-            let (wording, identity) = (self.without_figure(finding), self.identity(finding));
-            (wording != identity && snoozes.find(&self.check, wording).is_some()).then(|| Snoozed {
-                check: self.check.clone(),
-                wording: wording.to_owned(),
-                identity,
-            })
+            let identity = self.identity(finding);
+            // Version 0.5.0 worded some findings of these checks without the cause at their end.
+            let lacked_cause =
+                ["answer_needs_person", "small_export", "rows_held", "rows_question"].contains(&self.check.as_str());
+            let shorter =
+                finding.rmatch_indices(": ").filter(|_| lacked_cause).filter_map(|(end, _)| finding.get(..end));
+            let mut wordings = std::iter::once(self.without_figure(finding)).chain(shorter);
+            let wording =
+                wordings.find(|wording| *wording != identity && snoozes.find(&self.check, wording).is_some())?;
+            Some(Snoozed { check: self.check.clone(), wording: wording.to_owned(), identity })
         };
         self.findings.iter().filter_map(of_finding).collect()
     }

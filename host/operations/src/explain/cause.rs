@@ -4,11 +4,16 @@
 //! from which the host removes only the values that it recognizes; a server's reply after the upload; a partner's reason
 //! for a refusal; and a person's words. [`cause_without_values`] leaves those out.
 
+use waybill_remote::Refusal;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_rules::job::verdict::{Conclusion, NotDeliveredProof, WhyUnknown};
-use waybill_rules::stored_text::{NAME_IS_OURS, PLUGIN_ERROR, parse_partners_words, quotes_a_reply};
+use waybill_rules::shown::literal;
+use waybill_rules::stored_text::{
+    FOLDER_IS_MISSING, NAME_IS_OURS, PLUGIN_ERROR, UPLOAD_FAILED, parse_partners_words, parse_refused_with_status,
+    quotes_a_reply,
+};
 use waybill_store::AttemptEvent;
 
 use super::error_text;
@@ -81,7 +86,7 @@ impl Cause {
     /// Our own words, followed by those of somebody else.
     fn quoting(own: &str, quoted: Option<&str>) -> Self {
         let quoted = quoted.filter(|text| !text.trim().is_empty());
-        let quoted = quoted.map(|text| format!(": {}", shortened(text, MOST_WORDS))).unwrap_or_default();
+        let quoted = quoted.map(|text| format!(": {}", literal(&shortened(text, MOST_WORDS)))).unwrap_or_default();
         Self { sentence: stopped(&format!("{own}{quoted}")), without_values: stopped(own) }
     }
 
@@ -143,21 +148,22 @@ fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
                 Some(&words.unwrap_or(text)),
             ))
         }
-        Evidence::Publish { answer: Answer::Refused { text, .. }, form: PublishForm::CreateWhole } => {
-            Some(Cause::quoting("The storage service refused the file", Some(&text)))
+        Evidence::Publish { answer: Answer::Refused { code, text }, form: PublishForm::CreateWhole } => {
+            Some(Cause::quoting(&format!("The storage service refused the file{}", because_of(code)), Some(&text)))
         }
         Evidence::Publish { answer: Answer::Unanswered { why }, .. } if quotes_a_reply(&why) => {
             Some(Cause::quoting("The server did not confirm the file", Some(&why)))
         }
-        Evidence::Publish { answer: Answer::Refused { text, .. }, .. } => {
-            Some(Cause::quoting("The server refused to give the file its final name", Some(&text)))
+        Evidence::Publish { answer: Answer::Refused { code, text }, .. } => {
+            let own = format!("The server refused to give the file its final name{}", because_of(code));
+            Some(Cause::quoting(&own, Some(&text)))
         }
         Evidence::Publish { answer: Answer::Unanswered { .. }, .. } => {
             Some(Cause::plain("The server did not reply to the request that completes the delivery."))
         }
         Evidence::Receipt(receipt) => match (receipt.held_back, receipt.call) {
             (Some(why), _) => Some(Cause::error(&why, "The host did not start the upload.")),
-            (None, Some(call)) => Some(Cause::quoting("The upload failed", Some(&error_text::in_full(&call)))),
+            (None, Some(call)) => Some(failed_upload(&call)),
             (None, None) => None,
         },
         Evidence::Publish { answer: Answer::Acknowledged, .. }
@@ -173,6 +179,42 @@ fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
             Cause::plain("The last step of the delivery was never completed.")
         }
     })
+}
+
+/// Why the attempt that ended with the event `last` did not get as far as publishing, if its upload failed.
+pub(super) fn of_failed_upload(last: &AttemptEvent, events: &[AttemptEvent]) -> Option<String> {
+    let is_unsent = conclusion(last) == Some(NotDeliveredProof::NeverSent.as_str());
+    let mut documents = events.iter().filter(|event| is_unsent && event.attempt == last.attempt).filter_map(evidence);
+    documents.find_map(|document| match document {
+        Evidence::Receipt(receipt) => Some(failed_upload(&receipt.call?).sentence),
+        _ => None,
+    })
+}
+
+/// `call` is the plugin's text, which may quote a row. The kind of a server's refusal cannot, so mail names it too.
+fn failed_upload(call: &str) -> Cause {
+    let (failed, text) = (UPLOAD_FAILED.trim_end_matches('.'), error_text::in_full(call));
+    let (status, words) = parse_refused_with_status(&text).unzip();
+    // A longer text is about a file that was already created, so its folder exists.
+    let is_not_created = Refusal::of_code(status) == Some(Refusal::Absent) && text.starts_with("the server refused");
+    let because = if is_not_created || text.contains(FOLDER_IS_MISSING) {
+        ", because the folder does not exist on the server"
+    } else {
+        because_of(status)
+    };
+    let words = words.filter(|_| !because.is_empty()).unwrap_or(&text);
+    Cause::quoting(&format!("{failed}{because}"), Some(words.trim_start_matches("not sent: ")))
+}
+
+/// Continues a sentence with what the status of a server's refusal means. It is empty if that names no single cause.
+fn because_of(status: Option<u32>) -> &'static str {
+    match Refusal::of_code(status) {
+        Some(Refusal::Denied) => ", because the account lacks permission",
+        Some(Refusal::Unsupported) => ", because the request is not supported",
+        Some(Refusal::DiskFull) => ", because the partner's disk is full",
+        Some(Refusal::QuotaExceeded) => ", because the account's quota is used up",
+        Some(Refusal::Absent | Refusal::Exists | Refusal::Other) | None => "",
+    }
 }
 
 /// The reason of the newest conclusion, since a later look may have found another one than the attempt did.
@@ -197,10 +239,41 @@ fn unknown(job: &Job, events: &[AttemptEvent]) -> Cause {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use waybill_rules::stored_text::refused_with_status;
 
     use super::*;
     use crate::explain::partner_side::tests::event;
     use crate::explain::status_text::tests::job;
+
+    #[test]
+    fn a_failed_upload_names_the_kind_of_refusal_in_mail_and_in_the_status() {
+        let job = job(Status::Failed, Some(FailureReason::NotDelivered), true, false);
+        let unfinished = "the file was created but not finished: the partner's server refused with status";
+        for (text, mailed) in [
+            (refused_with_status(2, "Ann"), "The upload failed, because the folder does not exist on the server."),
+            (
+                format!("not sent: the folder \"in\" {FOLDER_IS_MISSING}, Ann"),
+                "The upload failed, because the folder does not exist on the server.",
+            ),
+            (refused_with_status(3, "Ann"), "The upload failed, because the account lacks permission."),
+            (format!("{unfinished} 14: Ann"), "The upload failed, because the partner's disk is full."),
+            (format!("{unfinished} 2: Ann"), UPLOAD_FAILED),
+            (refused_with_status(4, "Ann"), UPLOAD_FAILED),
+        ] {
+            let call = format!("the plugin failed (refused): {text:?}");
+            let events = [
+                event(1, EventKind::DeliveryEvidence, json!({ "evidence": "receipt", "call": call })),
+                event(
+                    2,
+                    EventKind::Finished,
+                    json!({ "proof": { "code": "never_sent", "because": "It never asked." } }),
+                ),
+            ];
+            assert_eq!(cause_without_values(&job, &events).as_deref(), Some(mailed));
+            let said = crate::explain::status_text::because(&events).unwrap();
+            assert!(said.starts_with(mailed.trim_end_matches('.')) && said.ends_with("Ann."), "{said}");
+        }
+    }
 
     #[test]
     fn the_words_of_plugins_servers_partners_and_people_are_quoted_but_not_mailed() {

@@ -12,11 +12,12 @@ use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::EventKind;
 use waybill_rules::job::verdict::{Conclusion, WhyUnknown};
+use waybill_rules::shown::literal;
 use waybill_rules::stored_text::quotes_a_reply;
 use waybill_store::AttemptEvent;
 
 use super::error_text;
-use crate::words::{bounded, joined, short};
+use crate::words::{bounded, joined, quoted, short};
 
 /// The most characters that are quoted from a server or a plugin.
 const WORDS: usize = 200;
@@ -140,13 +141,13 @@ fn receipt_in_words(receipt: &Receipt) -> String {
     }
     for put in &receipt.auxiliary {
         let kind = if put.trigger { "trigger" } else { "auxiliary" };
-        said.push(format!("the upload of the {kind} file {} was {}", put.name, answered(&put.answer)));
+        said.push(format!("the upload of the {kind} file {} was {}", literal(&put.name), answered(&put.answer)));
     }
     for acknowledged in receipt.acknowledgments.iter().filter(|one| one.read_by_plugin().is_none()) {
-        let reason = acknowledged.reason.as_ref().map(|reason| format!(" ({})", bounded(reason, WORDS)));
+        let reason = acknowledged.reason.as_ref().map(|reason| format!(" ({})", quoted(reason, WORDS)));
         said.push(format!(
             "the partner's answer {} says {}{}",
-            bounded(&acknowledged.name, WORDS),
+            quoted(&acknowledged.name, WORDS),
             bounded(&acknowledged.says, WORDS),
             reason.unwrap_or_default()
         ));
@@ -154,7 +155,7 @@ fn receipt_in_words(receipt: &Receipt) -> String {
     if let Some(reported) = ReportedAnswer::of(receipt) {
         let remarks: Vec<String> = reported.remarks().iter().map(|remark| bounded(remark, WORDS)).collect();
         let remarks = if remarks.is_empty() { String::new() } else { format!(" ({})", remarks.join("; ")) };
-        let (name, says) = (bounded(&reported.name, WORDS), bounded(&reported.says, WORDS));
+        let (name, says) = (quoted(&reported.name, WORDS), bounded(&reported.says, WORDS));
         said.push(format!("the plugin reports that the answer {name} says {says}{remarks}"));
     }
     said.extend(receipt.triggers.iter().map(seen));
@@ -197,16 +198,17 @@ pub(super) fn conclusion_in_words(conclusion: Conclusion) -> &'static str {
 }
 
 fn seen(look: &Listing) -> String {
+    let at = literal(&look.at);
     match &look.found {
         Found::Absent | Found::NotVisible { .. } if look.not_seen_after_read() => {
-            format!("the file at {} was read back, and was gone right after that", look.at)
+            format!("the file at {at} was read back, and was gone right after that")
         }
-        Found::Absent => format!("the host found no file at {}", look.at),
+        Found::Absent => format!("the host found no file at {at}"),
         Found::Present(entry) if entry.kind == api::DELIVERY => {
-            format!("the API's status endpoint reports that the partner has {}", bounded(&entry.name, WORDS))
+            format!("the API's status endpoint reports that the partner has {}", quoted(&entry.name, WORDS))
         }
         Found::Present(entry) if entry.kind == api::COMPLETE_UPLOAD => {
-            format!("the API's status endpoint reports that all bytes of {} are stored", bounded(&entry.name, WORDS))
+            format!("the API's status endpoint reports that all bytes of {} are stored", quoted(&entry.name, WORDS))
         }
         Found::NotVisible { why } if cannot_ask(&look.found) => format!("nothing was checked, because {why}"),
         Found::NotVisible { why } if api::ApiRefusal::seen_in(&look.found).is_some() => bounded(why, WORDS),
@@ -214,10 +216,10 @@ fn seen(look: &Listing) -> String {
             let bytes = entry.bytes.map_or_else(|| "of unknown size".to_owned(), |bytes| format!("of {bytes} bytes"));
             let digest =
                 look.sha256.map(|digest| format!(", SHA-256 {}", short(&digest.to_string()))).unwrap_or_default();
-            format!("the host found a file {bytes} at {}{digest}", look.at)
+            format!("the host found a file {bytes} at {at}{digest}")
         }
-        Found::NotVisible { why } => format!("the server does not let us see {} ({})", look.at, bounded(why, WORDS)),
-        Found::Unknown { why } => format!("the host could not check {} ({})", look.at, bounded(why, WORDS)),
+        Found::NotVisible { why } => format!("the server does not let us see {at} ({})", bounded(why, WORDS)),
+        Found::Unknown { why } => format!("the host could not check {at} ({})", bounded(why, WORDS)),
     }
 }
 

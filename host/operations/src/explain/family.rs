@@ -21,7 +21,7 @@ use waybill_store::{
 
 use super::partner_side::{PartnerAnswer, SeenFile, SeenKind};
 use crate::standing::Standings;
-use crate::words::bounded;
+use crate::words::quoted;
 
 /// An original and its replacements, newest first, with what happened to each.
 #[derive(Debug, Default)]
@@ -173,7 +173,7 @@ impl Family {
         let key = self.later_delivery.as_ref().filter(|_| is_unguarded)?;
         Some(format!(
             "The later delivery “{}” had the same parameters, so the partner may already have this data.",
-            bounded(key, 200)
+            quoted(key, 200)
         ))
     }
 

@@ -10,7 +10,7 @@ use waybill_rules::policy::Conditions;
 
 use super::{Record, Story};
 use crate::action::Action;
-use crate::words::bounded;
+use crate::words::quoted;
 
 /// The most characters of a name or a key.
 const NAME: usize = 200;
@@ -104,7 +104,7 @@ pub(super) fn remark(conditions: &Conditions) -> Option<String> {
     let set = conditions.set.as_ref()?;
     let all = set.files.len();
     Some(if set.is_member() {
-        let key = bounded(&set.files.last()?.delivery_key, NAME);
+        let key = quoted(&set.files.last()?.delivery_key, NAME);
         match set.place {
             0 => format!("The set “{key}” was built again without this file."),
             place => format!("It is file {place} of the set “{key}”. {}", set.progress()),
@@ -138,7 +138,7 @@ fn to_the_partner(set: &FileSet) -> String {
 
 fn names(set: &FileSet, wanted: impl Fn(Status) -> bool) -> String {
     let all: Vec<_> =
-        set.files.iter().filter(|file| wanted(file.status)).map(|file| bounded(&file.kept.name, NAME)).collect();
+        set.files.iter().filter(|file| wanted(file.status)).map(|file| quoted(&file.kept.name, NAME)).collect();
     match all.split_at_checked(MOST_NAMED) {
         Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
         _ => all.join(", "),

@@ -5,13 +5,14 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::keeping::KeptFile;
 use waybill_rules::policy::Conditions;
+use waybill_rules::shown::literal;
 use waybill_rules::stored_text::SAME_CONTENT;
 
 use super::family::Family;
 use super::sending::Sending;
 use super::step::{Consequence, Step};
 use crate::action::{Action, JobRef};
-use crate::words::{bounded, counted, shortened, stopped};
+use crate::words::{bounded, counted, quoted, shortened, stopped};
 
 /// The most characters of a name or a key.
 const NAME: usize = 200;
@@ -27,15 +28,15 @@ pub(super) fn reply_fields(conditions: &Conditions) -> Option<String> {
 /// Sentences about the approval, the reference and the upload's own name, and about the other deliveries of the same file.
 pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
     let approver = conditions.kept.as_ref().and_then(|kept| kept.approved_by.as_ref());
-    let mut remarks = Vec::from_iter(approver.map(|person| format!("{} approved it.", bounded(person, NAME))));
+    let mut remarks = Vec::from_iter(approver.map(|person| format!("{} approved it.", quoted(person, NAME))));
     let issuer = conditions.kept.as_ref().and_then(|kept| kept.token_issued_by.as_ref());
     remarks.extend(
-        issuer.map(|author| format!("The approver's token was issued by the job's author, {}.", bounded(author, NAME))),
+        issuer.map(|author| format!("The approver's token was issued by the job's author, {}.", quoted(author, NAME))),
     );
     // While a file awaits an approval, the reason for that wait says this already.
     let earlier = conditions.refusal().filter(|_| approver.is_some());
     remarks.extend(earlier.map(|refusal| refusal.sentence("an earlier version")));
-    remarks.extend(conditions.reference.iter().map(|word| format!("Its reference is {}.", bounded(word, NAME))));
+    remarks.extend(conditions.reference.iter().map(|word| format!("Its reference is {}.", quoted(word, NAME))));
     remarks.extend(reply_fields(conditions).map(|fields| format!("The partner's API gave it the {fields}.")));
     remarks.extend(
         conditions
@@ -43,10 +44,10 @@ pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
             .map(|id| format!("The partner's import result needs attention: see `waybill answer show {id}`.")),
     );
     let uploaded = conditions.upload.as_ref().and_then(|upload| upload.name.as_ref());
-    remarks.extend(uploaded.map(|name| format!("The file given to Waybill was named “{}”.", bounded(name, NAME))));
+    remarks.extend(uploaded.map(|name| format!("The file given to Waybill was named “{}”.", quoted(name, NAME))));
     remarks.extend(conditions.resends.iter().map(|first| {
-        let reason = stopped(&shortened(&first.reason, QUOTED_WORDS));
-        format!("It is a resend of the delivery “{}”. Reason: {reason}", bounded(&first.delivery_key, NAME))
+        let reason = stopped(&literal(&shortened(&first.reason, QUOTED_WORDS)));
+        format!("It is a resend of the delivery “{}”. Reason: {reason}", quoted(&first.delivery_key, NAME))
     }));
     remarks.extend(conditions.resent_by.iter().map(|resend| {
         let stands = match resend.status {
@@ -57,8 +58,8 @@ pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
         };
         format!(
             "{} asked for a resend, {}, which {stands}.",
-            bounded(&resend.by, NAME),
-            bounded(&resend.delivery_key, NAME)
+            quoted(&resend.by, NAME),
+            quoted(&resend.delivery_key, NAME)
         )
     }));
     remarks

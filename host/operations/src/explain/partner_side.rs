@@ -22,7 +22,7 @@ use waybill_store::{AttemptEvent, LaterLooks, Timestamp};
 use super::alert::Alert;
 use super::evidence::evidence;
 use super::trigger::Unconfirmed;
-use crate::words::{at, bounded, period};
+use crate::words::{at, bounded, period, quoted};
 
 /// Most characters of the name of a partner's file.
 const NAME: usize = 200;
@@ -196,7 +196,7 @@ impl PartnerAnswer {
                     weightiest = Some(Self {
                         kind,
                         file: bounded(&acknowledged.name, NAME),
-                        reason: reason.map(|reason| bounded(reason, NAME)),
+                        reason: reason.map(|reason| quoted(reason, NAME)),
                         read_by_plugin: remarks.is_some(),
                         seen_at: Timestamp(event.recorded_at),
                         contradicts_the_record: kind.contradicts(job.status),

@@ -12,7 +12,7 @@ use super::{Recommendation, Record, Story, cause, rows};
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::message::Message;
-use crate::words::{bounded, counted};
+use crate::words::{counted, quoted};
 
 /// The most characters of a key.
 const NAME: usize = 200;
@@ -33,7 +33,7 @@ fn summary(pieces: &Pieces) -> String {
 }
 
 fn problems(pieces: &Pieces) -> Option<String> {
-    let named: Vec<_> = pieces.problems.iter().map(|one| bounded(&one.delivery_key, NAME)).collect();
+    let named: Vec<_> = pieces.problems.iter().map(|one| quoted(&one.delivery_key, NAME)).collect();
     (!named.is_empty()).then(|| format!("Look at these pieces first: {}.", named.join(", ")))
 }
 
@@ -90,7 +90,7 @@ pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
         });
     }
     let Some(pieces) = &record.conditions.pieces else { return story };
-    let (job, key) = (&record.job, bounded(&record.job.delivery_key, NAME));
+    let (job, key) = (&record.job, quoted(&record.job.delivery_key, NAME));
     story.headline =
         format!("The delivery “{key}” goes to {} in pieces: {}.", record.destination_name(), pieces.in_short());
     story.status = record.status();
@@ -121,7 +121,7 @@ pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
         story.next.push(Step::new(Action::Cancel(job.into()), cancel).into());
     }
     if let Some(piece) = to_settle {
-        let advice = format!("Open {} to see what to do.", bounded(&piece.delivery_key, NAME));
+        let advice = format!("Open {} to see what to do.", quoted(&piece.delivery_key, NAME));
         let step = Step::new(Action::Explain(JobRef { tenant: job.tenant, id: piece.job }), &advice);
         let (action, command) = (step.action.clone(), step.command());
         story.recommended.get_or_insert(Recommendation {

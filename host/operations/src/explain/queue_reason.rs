@@ -7,12 +7,13 @@ use time::OffsetDateTime;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::EventKind;
 use waybill_rules::policy::{Conditions, WaitReason};
+use waybill_rules::shown::literal;
 use waybill_store::{AttemptEvent, DestinationState};
 
 use super::error_text;
 use crate::command_line::resume;
 use crate::waiting::JobWaits;
-use crate::words::{at, bounded, is_generated_key, shortened, stopped, why_unreachable, without_commands};
+use crate::words::{at, bounded, is_generated_key, quoted, shortened, stopped, why_unreachable, without_commands};
 
 /// The most characters that are quoted from a person or a server.
 const WORDS: usize = 400;
@@ -105,14 +106,14 @@ impl QueueReason<'_> {
         let ahead = conditions.order.as_ref().and_then(|order| order.ahead.as_ref());
         let ruled = self.ruled.map(|ruled| match ahead.filter(|ahead| ruled.contains(&ahead.job.to_string())) {
             Some(ahead) if !is_generated_key(&ahead.delivery_key) => {
-                format!("It waits for the delivery before it, {}.", bounded(&ahead.delivery_key, WORDS))
+                format!("It waits for the delivery before it, {}.", quoted(&ahead.delivery_key, WORDS))
             }
             Some(_) => "It waits for the delivery before it.".to_owned(),
             None => without_commands(ruled),
         });
         let blocked = self.destination.and_then(|state| match (state.enabled, &state.attention, &state.pause) {
             (false, ..) => Some(match self.disabled_by {
-                Some(by) => format!("{} was disabled {}", state.name, stopped(&shortened(by, 25))),
+                Some(by) => format!("{} was disabled {}", state.name, stopped(&literal(&shortened(by, 25)))),
                 None => format!("{} is disabled.", state.name),
             }),
             (true, Some(attention), _) => {
@@ -143,7 +144,7 @@ impl QueueReason<'_> {
         let name = &state.name;
         if !state.enabled {
             return Some(match self.disabled_by {
-                Some(by) => format!("Its destination {name} was disabled {}", stopped(&bounded(by, WORDS))),
+                Some(by) => format!("Its destination {name} was disabled {}", stopped(&quoted(by, WORDS))),
                 None => format!("Its destination {name} is disabled."),
             });
         }

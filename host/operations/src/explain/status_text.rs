@@ -17,7 +17,7 @@ use super::family::{Beside, Key, concludes};
 use super::partner_side::{AnswerKind, PartnerAnswer, PartnerSide, SeenFile};
 use super::queue_reason::QueueReason;
 use super::trigger::Unconfirmed;
-use crate::words::{at, bounded, period, sentence, stopped};
+use crate::words::{at, bounded, period, quoted, sentence, stopped};
 
 /// The most characters that are quoted from a person.
 const WORDS: usize = 400;
@@ -150,7 +150,7 @@ pub fn because(events: &[AttemptEvent]) -> Option<String> {
             return Some(stopped(STORED_WITH_AN_ERROR));
         }
     }
-    let text = |name: &str| detail.get(name).and_then(|value| value.as_str()).map(|text| bounded(text, WORDS));
+    let text = |name: &str| detail.get(name).and_then(|value| value.as_str()).map(|text| quoted(text, WORDS));
     match (text("reason"), text("evidence_ref")) {
         (Some(reason), Some(evidence)) => Some(format!(
             "{} recorded this: {} Evidence: {}",
@@ -160,8 +160,8 @@ pub fn because(events: &[AttemptEvent]) -> Option<String> {
         )),
         _ if held_back(events, last).is_some() => held_back(events, last),
         // A job that failed before its authorization records a cause in place of a conclusion.
-        _ => grounds(detail)
-            .map(|text| stopped(&bounded(text, WORDS)))
+        _ => super::cause::of_failed_upload(last, events)
+            .or_else(|| Some(stopped(&bounded(grounds(detail)?, WORDS))))
             .or_else(|| Some(sentence(&bounded(&error_text::in_full(super::evidence::text(last, "/cause")?), WORDS)))),
     }
 }

@@ -5,12 +5,13 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::EventKind;
+use waybill_rules::shown::literal;
 use waybill_store::{AttemptEvent, RecordedCancellation, RecordedEdit, Timestamp};
 
 use super::error_text;
 use super::evidence::{form_in_words, of_document};
 use super::status_text::{cancellation, grounds, why_exhausted};
-use crate::words::{bounded, short, stopped};
+use crate::words::{bounded, quoted, short, stopped};
 
 /// Most characters of one text of a person, a plugin or a server.
 const WORDS: usize = 400;
@@ -83,21 +84,21 @@ pub(super) fn lines(
 fn created(job: &Job) -> String {
     let by = &job.created_by;
     let Some(original) = job.replaces else {
-        return format!("{by} created the job with the delivery key {}.", job.delivery_key);
+        return format!("{by} created the job with the delivery key {}.", literal(&job.delivery_key));
     };
-    let reason = stopped(&bounded(job.replacement_reason.as_deref().unwrap_or_default(), WORDS));
+    let reason = stopped(&quoted(job.replacement_reason.as_deref().unwrap_or_default(), WORDS));
     let overwrite = job.overwrite_agreement_ref.as_deref().map_or_else(
         || " It overwrites nothing.".to_owned(),
-        |agreement| format!(" It may overwrite a file, as agreed in {}", stopped(&bounded(agreement, WORDS))),
+        |agreement| format!(" It may overwrite a file, as agreed in {}", stopped(&quoted(agreement, WORDS))),
     );
     format!(
         "{by} created this retry of job {original}, with the same delivery key {}. Reason: {reason}{overwrite}",
-        job.delivery_key
+        literal(&job.delivery_key)
     )
 }
 
 fn of_cancellation(request: &RecordedCancellation) -> String {
-    let why = request.reason.as_deref().map(|reason| format!(" ({})", bounded(reason, WORDS))).unwrap_or_default();
+    let why = request.reason.as_deref().map(|reason| format!(" ({})", quoted(reason, WORDS))).unwrap_or_default();
     format!(
         "{} requested a cancellation{why}. {}",
         request.requested_by,
@@ -137,7 +138,7 @@ fn of_event(event: &AttemptEvent) -> String {
                 .unwrap_or_default();
             format!(
                 "Delivery was authorized: {}, {bytes} bytes, SHA-256 {}{rows}. From here on, it is too late to cancel.",
-                text("/expected/name"),
+                literal(&text("/expected/name")),
                 short(&text("/expected/sha256"))
             )
         }
@@ -204,7 +205,7 @@ fn ended(said: String, because: &str) -> String {
 fn settled(observer: &str, act: &str, grounds: &str, text: &impl Fn(&str) -> String) -> String {
     let (from, to, outcome) = (text("/from"), text("/to"), text("/outcome"));
     let what = if to.is_empty() { outcome } else { format!("from {from} to {to}") };
-    let (reason, evidence) = (text("/reason"), text("/evidence_ref"));
+    let (reason, evidence) = (literal(&text("/reason")), literal(&text("/evidence_ref")));
     let said = format!("{observer} {act}: {what}.");
     if evidence.is_empty() {
         ended(said, grounds)

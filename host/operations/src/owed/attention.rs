@@ -34,6 +34,9 @@ pub struct Attention {
     pub findings: Vec<RecordedFinding>,
     /// No running host has the role worker, or none has the role upkeep, so nothing is delivered.
     pub stopped: bool,
+    /// Which of those two roles no running host has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_roles: Vec<HostRole>,
 }
 
 impl Attention {
@@ -77,12 +80,15 @@ pub async fn read(
         let visible = crate::destinations::states_of_tenants(pool, tenants, destinations).await?;
         findings = findings.into_iter().filter_map(|finding| for_tenant(finding, &visible)).collect();
     }
+    let mut missing_roles = vec![HostRole::Worker, HostRole::Upkeep];
+    missing_roles.retain(|role| !hosts.iter().any(|host| host.runs(*role)));
     Ok(Attention {
         problem_count: owed.counts.iter().map(|one| one.count).sum(),
         problems: owed.listed,
         concerns,
         findings,
-        stopped: [HostRole::Worker, HostRole::Upkeep].into_iter().any(|role| !hosts.iter().any(|host| host.runs(role))),
+        stopped: !missing_roles.is_empty(),
+        missing_roles,
     })
 }
 

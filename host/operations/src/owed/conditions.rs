@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use uuid::Uuid;
+use waybill_rules::shown::literal;
 use waybill_rules::status::{Balance, DestinationFacts, OwedRows, PlannedRuns, RemovedSchedule, Violation};
 use waybill_store::health::Concern;
 use waybill_store::owed::conditions::{self, StoredFacts};
@@ -178,5 +179,5 @@ fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
 
 fn newest(names: &[String]) -> String {
     let (named, older) = names.split_at(names.len().min(NAMED_FILES));
-    named.join(", ") + if older.is_empty() { "" } else { " and older files" }
+    literal(&named.join(", ")) + if older.is_empty() { "" } else { " and older files" }
 }

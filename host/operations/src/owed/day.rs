@@ -7,7 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
-use waybill_rules::stored_text::PLUGIN_ERROR;
+use waybill_rules::shown::literal;
+use waybill_rules::stored_text::{PLUGIN_ERROR, UPLOAD_FAILED};
 use waybill_rules::zone::Zone;
 use waybill_store::owed::days::{self, Cause, DueFile, Grouping, Plan, Present};
 use waybill_store::{Pool, Timestamp, retirements};
@@ -186,9 +187,12 @@ fn sentence(cause: Cause) -> Option<String> {
         Cause::Skipped { by } => format!("{} skipped this run.", by.unwrap_or_default()),
         Cause::UnreadResult { why } => match why.as_deref().and_then(waybill_rules::stored_text::parse_failed_import) {
             Some(words) => format!("The import has failed ({words}). Ask the partner which rows they have kept."),
-            None => "The partner's import result is missing or unreadable, so the import may have failed.".to_owned(),
+            None => format!(
+                "The partner's result is not known, so the import may have failed. {}",
+                words::without_commands(&words::sentence(&why.unwrap_or_default()))
+            ),
         },
-        Cause::Dismissed { by, why } => format!("{} dismissed it: {}", by?, why.unwrap_or_default()),
+        Cause::Dismissed { by, why } => format!("{} dismissed it: {}", by?, literal(&why.unwrap_or_default())),
         Cause::Recorded { why } => why?,
     })
 }
@@ -269,6 +273,7 @@ impl PlannedFile<'_> {
             rows: None,
             deadline: None,
             delivered_at: None,
+            time_zone: None,
             why: Some(why),
             standing: None,
         }
@@ -299,7 +304,7 @@ pub(super) fn needs_cause(state: FileState, recorded: Option<&str>) -> bool {
     match state {
         FileState::Overdue | FileState::Replacing | FileState::Waiting => true,
         FileState::Contradicted | FileState::Unknown | FileState::Failed | FileState::Rejected => {
-            recorded.is_none_or(|cause| cause == PLUGIN_ERROR)
+            recorded.is_none_or(|cause| [PLUGIN_ERROR, UPLOAD_FAILED].contains(&cause))
         }
         FileState::RowsOwed
         | FileState::RowsToFollow

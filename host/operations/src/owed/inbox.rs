@@ -8,6 +8,7 @@ use waybill_rules::status::delivery::{DeliveryStatus, StatusFacts};
 use waybill_rules::zone::Zone;
 use waybill_store::Timestamp;
 use waybill_store::health::Concern;
+use waybill_store::hosts::HostRole;
 use waybill_store::owed::findings::RecordedFinding;
 use waybill_store::owed::problems::Problem;
 
@@ -43,14 +44,11 @@ pub enum About<'a> {
 
 /// A job has one row, even if it is a problem and a concern.
 pub fn items<'a>(needs: &'a Attention, zone: &Zone, now: OffsetDateTime) -> Vec<Item<'a>> {
-    let mut items = Vec::from_iter(needs.stopped.then(|| {
-        Item {
-            badge: Badge { word: "Stopped", tone: Tone::Bad },
-            title: "Deliveries have stopped".to_owned(),
-            why: "Waybill needs running hosts for both the worker and upkeep roles, and at least one role is missing."
-                .to_owned(),
-            about: About::Hosts,
-        }
+    let mut items = Vec::from_iter(needs.stopped.then(|| Item {
+        badge: Badge { word: "Stopped", tone: Tone::Bad },
+        title: "Deliveries have stopped".to_owned(),
+        why: why_stopped(&needs.missing_roles).to_owned(),
+        about: About::Hosts,
     }));
     items.extend(needs.problems.iter().map(|problem| of_problem(problem, zone, now)));
     let (blocked, others): (Vec<_>, Vec<_>) = needs.concerns.iter().partition(|one| one.kind == "needs_attention");
@@ -77,6 +75,16 @@ pub fn items<'a>(needs: &'a Attention, zone: &Zone, now: OffsetDateTime) -> Vec<
     items.extend(checks.values().filter_map(|findings| of_check(findings)));
     items.sort_by_key(|item| (item.badge.tone, item.about.rank()));
     items
+}
+
+const fn why_stopped(missing: &[HostRole]) -> &'static str {
+    match missing {
+        [HostRole::Worker] => "No running host has the worker role.",
+        [HostRole::Upkeep] => "No running host has the upkeep role.",
+        // The API of an earlier version does not name the roles.
+        [] => "Waybill needs running hosts for both the worker and upkeep roles.",
+        _ => "No running host has the worker role or the upkeep role.",
+    }
 }
 
 impl About<'_> {
@@ -207,6 +215,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn stopped_deliveries_name_the_missing_role() {
+        let needs = json!({ "problems": [], "concerns": [], "findings": [], "problem_count": 0, "stopped": true, "missing_roles": ["upkeep"] });
+        let needs = serde_json::from_value(needs).unwrap();
+        let all = items(&needs, &Zone::default(), OffsetDateTime::UNIX_EPOCH);
+        assert_eq!(all[0].why, "No running host has the upkeep role.");
+    }
+
+    #[test]
     fn the_worst_comes_first_and_a_job_has_one_row() {
         let (none, since) = (Uuid::nil(), "2027-01-05T06:00:00Z");
         let problem = |job, key: &str, state: &str, awaited_until: Option<&str>| {
@@ -235,7 +251,7 @@ mod tests {
             all.iter().map(|item| format!("{}: {}", item.badge.word, item.title)).collect::<Vec<_>>(),
             [
                 "Needs attention: acme",
-                "Failed: acme, Tuesday's orders",
+                "Failed: acme, Tuesday's orders at 05:00 UTC",
                 "Outcome unknown: acme, lost",
                 "Incomplete: acme, partly",
                 "Needs approval: acme, pay",

@@ -128,8 +128,7 @@ pub(crate) const KINDS: [Kind; 26] = [
         code: "rows_held",
         badge: "Ledger needs review",
         headline: "Jobs are blocked until a ledger is confirmed",
-        meaning: "The ledger may be missing rows that were already sent. After a restore, recover the database \
-                  first. If this item remains, skip those rows, then confirm the ledger.",
+        meaning: "The ledger may be missing rows that were already sent. Skip those rows, then confirm the ledger.",
         advice: "Jobs are blocked because sent rows may be missing from the ledger. After a restore, first run \
                  `waybill database recover`. If this finding remains, ask the partner for the keys of \
                  the rows they received, and add the keys of rows that you wrote off (`waybill partner show` counts \
@@ -140,8 +139,7 @@ pub(crate) const KINDS: [Kind; 26] = [
         code: "rows_question",
         badge: "Jobs wait",
         headline: "Jobs are blocked by a question about a ledger",
-        meaning: "The source, receiver or row key has changed. Confirm whether the ledger of sent rows still \
-                  applies.",
+        meaning: "Confirm whether the ledger of sent rows still applies.",
         advice: "Jobs are blocked until you confirm whether earlier rows still count as sent. Read the question in \
                  `waybill partner show DESTINATION`, then run `waybill partner resume DESTINATION --answer yes|no`.",
     },

@@ -35,7 +35,7 @@ pub struct LastDays {
 /// How many files of these days were on time.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Punctuality {
-    /// The files that were due. Those that were canceled, were empty, can still be on time or may have arrived do not count.
+    /// The files that were due. Those that were canceled, were not approved, were empty, can still be on time or may have arrived do not count.
     pub files: u32,
     /// Those that arrived by their deadline, or without one on the day on which they were due.
     pub on_time: u32,
@@ -91,18 +91,20 @@ pub async fn read(
 
     let mut counts: HashMap<(Uuid, i32), BTreeMap<FileState, u32>> = HashMap::new();
     let mut punctuality = Punctuality::default();
-    let mut add = |destination, day, state, count, on_time| {
-        punctuality.add(state, count, on_time);
+    let mut add = |destination, day, state, count| {
         *counts.entry((destination, day)).or_default().entry(state).or_default() += count;
     };
     for one in days::counts_by_day(pool, tenant, destinations, &bounds).await? {
-        let [count, on_time] = [one.count, one.on_time].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
-        add(one.destination, one.day, one.state.0, count, on_time);
+        let [count, on_time, canceled] =
+            [one.count, one.on_time, one.canceled].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
+        punctuality.add(one.state.0, count - canceled, on_time);
+        add(one.destination, one.day, one.state.0, count);
     }
     let plans = days::plans(pool, &[tenant], Some(destinations)).await?;
     for (span, day) in spans.iter().zip(0..) {
         for file in planned(&plans, span, now).0 {
-            add(file.plan.destination, day, file.state, 1, 0);
+            punctuality.add(file.state, 1, 0);
+            add(file.plan.destination, day, file.state, 1);
         }
     }
 

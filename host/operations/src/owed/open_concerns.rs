@@ -1,10 +1,15 @@
 //! Puts the concerns that the database lists into words.
 
 use uuid::Uuid;
+use waybill_rules::rows::RowsWait;
 use waybill_store::health::{self, Concern};
+use waybill_store::rows::change::{self, LedgerChange};
 use waybill_store::{Pool, StoreError};
 
 use crate::ledger_change;
+
+const RESTORED: &str = "the database was restored, so the ledger may be missing rows that were sent. Recover the \
+    database first. If this item remains, skip those rows, then confirm the ledger";
 
 /// The concerns of some tenants and destinations or of all, the newest first.
 pub(crate) async fn read(
@@ -15,14 +20,19 @@ pub(crate) async fn read(
 ) -> Result<Vec<Concern>, StoreError> {
     let mut all = health::concerns(pool, tenants, destinations, most_of_a_kind).await?;
     for concern in &mut all {
-        if concern.kind == "rows_question" {
-            concern.why = ledger_change::describe(pool, concern.destination).await?;
+        if concern.kind == "rows_question" || (concern.kind == "rows_held" && concern.subject == "earlier_files") {
+            concern.why = change::read(pool, concern.destination).await?.as_ref().and_then(cause_of_wait);
         }
         if let Some(words) = subject_and_cause(concern) {
             (concern.subject, concern.why) = words;
         }
     }
     Ok(all)
+}
+
+fn cause_of_wait(change: &LedgerChange) -> Option<String> {
+    let purged = "A job has new parameters, and old rows have been purged from the ledger.";
+    ledger_change::sentence(change).or_else(|| (change.wait == RowsWait::Purged).then(|| purged.to_owned()))
 }
 
 /// `None` if neither the subject nor the cause is a code.
@@ -39,8 +49,12 @@ fn subject_and_cause(concern: &Concern) -> Option<(String, Option<String>)> {
             let cause = recorded.unwrap_or("no running host has the bundle");
             words("awaited answers", Some(&format!("a refusal would go unseen, because {cause}")))
         }
-        ("rows_held", "restored") => words("rows sent after the backup", None),
-        ("rows_held", "earlier_files") => words("rows that were sent or written off earlier", None),
+        ("rows_held", "restored") => words("rows sent after the backup", Some(RESTORED)),
+        ("rows_held", "earlier_files") => words("rows that were sent or written off earlier", recorded),
+        ("small_export", key) => match recorded? {
+            "empty" => words(key, Some("the export is empty")),
+            _ => words(key, Some("the export is much smaller than expected")),
+        },
         ("rows_question", "ledger") => words("the ledger", recorded),
         ("rows_missed", query) => words(&format!("missed rows{}", crate::titles::of_query(query)), None),
         ("query_fails", "next_file") => words("its next file", recorded),
@@ -51,10 +65,41 @@ fn subject_and_cause(concern: &Concern) -> Option<(String, Option<String>)> {
                 ("notices_and_unmatched_part", notices) => {
                     format!("it has {notices}, and a part that matches no job and may be a refusal")
                 }
+                ("unmatched_part", "") => "it has a part that matches no job and may be a refusal".to_owned(),
+                ("differences", "") => "it reads differently since the reader changed".to_owned(),
                 _ => return None,
             };
             words(name, Some(&why))
         }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_concern_names_only_the_cause_that_applies() {
+        let none = Uuid::nil();
+        for (kind, subject, code, cause) in [
+            ("small_export", "june", Some("empty"), "the export is empty"),
+            ("small_export", "june", Some("small"), "the export is much smaller than expected"),
+            (
+                "answer_needs_person",
+                "a.ack",
+                Some("unmatched_part:"),
+                "it has a part that matches no job and may be a refusal",
+            ),
+            ("answer_needs_person", "a.ack", Some("differences:"), "it reads differently since the reader changed"),
+            ("rows_held", "restored", None, RESTORED),
+        ] {
+            let concern = json!({ "kind": kind, "tenant": none, "destination": none, "destination_name": "acme", "subject": subject,
+                                  "why": code, "answer": (kind == "answer_needs_person").then_some(none) });
+            let (_, why) = subject_and_cause(&serde_json::from_value(concern).unwrap()).unwrap();
+            assert_eq!(why.as_deref(), Some(cause));
+        }
     }
 }

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 use waybill_rules::job::evidence::PublishForm;
 use waybill_rules::job::facts::Found;
+use waybill_rules::stored_text::FOLDER_IS_MISSING;
 
 use super::Inner;
 use crate::check::proof::remove_scratch_file;
@@ -11,10 +12,7 @@ use crate::transport::api::ApiTrouble;
 
 /// Says that the folder of this name is missing, and what to do. A name in the destination's directory has no folder.
 fn missing_folder_advice(name: &str) -> Option<String> {
-    Some(format!(
-        "the folder {:?} is missing: set the option make_directories = \"yes\", or have the partner create it",
-        folder_of(name)?
-    ))
+    Some(format!("the folder {:?} {FOLDER_IS_MISSING} = \"yes\", or have the partner create it", folder_of(name)?))
 }
 
 /// Adds the advice to the failure of an upload, if the server said that the new file has no place.

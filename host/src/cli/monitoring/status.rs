@@ -14,6 +14,7 @@ use waybill_operations::owed::inbox::{self, About, Item};
 use waybill_operations::owed::last_days::LastDays;
 use waybill_operations::owed::states::{Badge, FileState, Verdict, reason};
 use waybill_operations::titles;
+use waybill_operations::words::with_times_in;
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
 use waybill_rules::zone::Zone;
@@ -147,7 +148,8 @@ impl Status {
 impl Report {
     fn in_words(&self, zone: &Zone, audience: Audience, most_items: usize) -> String {
         let now = waybill_telemetry::wall_clock();
-        let mut paragraphs = vec![needs_in_words(&inbox::items(&self.attention, zone, now), audience, most_items)];
+        let mut paragraphs =
+            vec![needs_in_words(&inbox::items(&self.attention, zone, now), zone, audience, most_items)];
         for DayOfTenant { tenant_name, day, .. } in &self.days {
             let tenant = if audience.names_tenants { format!("{tenant_name}, ") } else { String::new() };
             paragraphs.push(format!("{tenant}{} ({}): {}", day.date_in_words(), day.time_zone, day.headline));
@@ -189,15 +191,20 @@ fn row(file: &DueFile, date: &str, zone: &Zone, Timestamp(now): Timestamp) -> [S
     let word = Badge::of_file(file.state, file.awaits_approval).word;
     let state = match (file.state, file.delivered_at, reason(file.state, file.why.as_deref())) {
         (FileState::Delivered, Some(at), _) => {
+            // `job explain` and receipts give the time in the destination's zone.
+            let theirs =
+                file.time_zone.clone().and_then(|name| Zone::try_from(name).ok()).map(|theirs| theirs.at(at.0));
+            let theirs = theirs.filter(|theirs| theirs.offset() != zone.at(at.0).offset());
             format!(
-                "Delivered {}{}{}",
+                "Delivered {}{}{}{}",
                 clock(at),
+                theirs.map(|theirs| theirs.strftime(" (%R %Z)").to_string()).unwrap_or_default(),
                 if file.deadline.is_some_and(|deadline| at > deadline) { ", late" } else { "" },
                 file.standing.as_ref().map(|standing| format!(", {}", standing.summary)).unwrap_or_default()
             )
         }
         (_, _, None) => word.to_owned(),
-        (_, _, Some(why)) => format!("{word}. {why}"),
+        (_, _, Some(why)) => format!("{word}. {}", with_times_in(&why, zone)),
     };
     let title = file.delivery_key.as_ref().map_or(file.destination_name.clone(), |key| {
         titles::title(&file.destination_name, key, file.created_at.unwrap_or(file.due_at).0, zone, now)
@@ -205,10 +212,12 @@ fn row(file: &DueFile, date: &str, zone: &Zone, Timestamp(now): Timestamp) -> [S
     [clock(file.due_at), title, file.label().unwrap_or_default(), state]
 }
 
-fn needs_in_words(items: &[Item<'_>], audience: Audience, most: usize) -> String {
+fn needs_in_words(items: &[Item<'_>], zone: &Zone, audience: Audience, most: usize) -> String {
     let mut lines = vec![if items.is_empty() { "Nothing needs attention." } else { "Needs attention:" }.to_owned()];
     for item in items.iter().take(most) {
-        lines.push(format!("  {}: {}. {}", item.badge.word, item.title, item.why).trim_end().to_owned());
+        lines.push(
+            format!("  {}: {}. {}", item.badge.word, item.title, with_times_in(&item.why, zone)).trim_end().to_owned(),
+        );
         lines.push(format!("    {}", next_command(item.about, audience)));
     }
     if items.len() > most {

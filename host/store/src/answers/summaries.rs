@@ -36,6 +36,8 @@ pub struct Standing {
     pub has_rows_to_release: bool,
     /// The partner names the refused rows by labels or numbers that may point to other rows, so only a person can resend them, by key.
     pub has_doubtful_labels: bool,
+    /// That doubt comes from a change of the setting `row_numbers`. Otherwise only some rows of the file have a label.
+    pub is_numbered_differently: bool,
     /// The database has lost commits since the file left, so it cannot tell whether the refused rows have left again.
     pub may_have_left_again: bool,
     /// An answer has accepted the whole file, whatever later ones say.

@@ -23,6 +23,7 @@ SELECT jsonb_build_object('asked', asked.id, 'job', job.id, 'standing', jsonb_st
            'was_read_differently', was_read_differently(job.id), 'has_unplaced_doubts', said.has_unplaced_doubts,
            'unmatched_parts', unmatched.parts, 'possible_returns', unmatched.possible_returns, 'unmatched_answer', unmatched.first_answer,
            'unreported_rows', unmatched.unreported_rows, 'has_doubtful_labels', refused.has_doubtful_labels,
+           'is_numbered_differently', is_numbered_differently(CASE WHEN refused.has_doubtful_labels THEN job.id END),
            'unknown_rows', (SELECT count(*) FROM unknown_refused_rows(said.job_id)),
            'answer_with_differences', answer_with_differences(job.id), 'is_overdue', awaited.until < statement_timestamp()))) AS "file!: Json<FileStanding>"
 FROM asked

@@ -53,6 +53,9 @@ pub struct DueFile {
     pub deadline: Option<Timestamp>,
     /// When the file got its final name, if it is recorded as delivered and that time is on record.
     pub delivered_at: Option<Timestamp>,
+    /// The time zone of its destination, if it has a job and that is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
     /// Why it is not delivered, in a sentence.
     pub why: Option<String>,
     /// What the partner's answers say of it. Present if a reader reads them.
@@ -148,6 +151,8 @@ pub struct DayCount {
     pub count: i64,
     /// How many of them arrived by their deadline, or without one on their day. Counted only if one destination was asked for.
     pub on_time: i64,
+    /// How many of them ended because a person canceled their job or did not approve it. Counted like `on_time`.
+    pub canceled: i64,
 }
 
 /// Counts the files of each day. `bounds` has the start of each day, and then the end of the last.
@@ -166,7 +171,9 @@ pub async fn counts_by_day(
                                       width_bucket(at, $3) <= width_bucket(due.due_at, $3))
                       FROM (SELECT coalesce(publish_intended_at, (SELECT max(publish_intended_at) FROM export_jobs
                                                                   WHERE piece_of = coalesce(own.replaces_job_id, own.id))) AS at
-                            FROM export_jobs AS own WHERE id = due.job AND status = 'Completed') AS delivered)) AS "on_time!"
+                            FROM export_jobs AS own WHERE id = due.job AND status = 'Completed') AS delivered)) AS "on_time!",
+                  count(*) FILTER (WHERE cardinality($2::uuid[]) = 1 AND state IN ('rejected', 'rows_owed', 'rows_to_follow', 'rows_settled', 'dismissed')
+                                     AND (SELECT status IN ('Canceled', 'Stopped') FROM export_jobs WHERE id = due.job)) AS "canceled!"
            FROM files_due(ARRAY[$1::uuid], $2, ($3::timestamptz[])[1], $3[cardinality($3)]) AS due GROUP BY 1, 2, 3"#,
         tenant,
         destinations,

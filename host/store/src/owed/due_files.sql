@@ -12,6 +12,7 @@ SELECT jsonb_build_object(
             'files_in_set', (SELECT nullif(count(*), 0) + 1 FROM members_of((SELECT set_of(job.*)))),
             'pieces', CASE WHEN job.expected_file_name IS NULL THEN describe_pieces(job.*) END,
             'deadline', (SELECT deadline FROM deliveries WHERE tenant_id = page.tenant AND delivery_key = page.key),
+            'time_zone', (SELECT rules ->> 'time_zone' FROM destinations WHERE id = page.destination),
             'delivered_at', CASE WHEN job.status = 'Completed' THEN
                 coalesce(job.publish_intended_at, (SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = coalesce(job.replaces_job_id, job.id))) END,
             'cause', CASE WHEN page.period IS NOT NULL THEN (

@@ -62,6 +62,9 @@ pub enum RowStanding {
 pub struct RecordSummary {
     /// How many rows are owed, apart from refused ones and those that are still in their first file.
     pub owed: BTreeMap<WhyOwed, u64>,
+    /// How many more are owed because the partner has refused them, in the 200 newest deliveries that need attention for that.
+    #[serde(default)]
+    pub refused: u64,
     /// By query: the value that `:delivered_until` gets next, if its other parameters are those of the last job.
     pub delivered_until: BTreeMap<String, Timestamp>,
     /// What has changed, if jobs wait for the answer to a question.
@@ -125,7 +128,7 @@ pub struct LookedUpRow {
     pub unmatched_answer: Option<Uuid>,
 }
 
-/// Leaves `change` empty. [`super::change::read`] has the facts for it.
+/// Leaves `refused` and `change` empty. [`super::change::read`] has the facts for the latter.
 pub async fn summary(pool: &Pool, destination: Uuid) -> Result<RecordSummary, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::describe_record_of

@@ -96,7 +96,9 @@ async fn no_row_is_retried_by_its_label_if_other_rows_of_its_file_have_none() ->
     let _host = acme.host().await?;
     acme.delivered("a").await?;
     answer(&acme, "one", "trace,result\nT7,refused\n").await?;
-    acme.run("waybill job explain a").says(0, &["may point to the wrong rows", "by their keys"]).omits(&["job retry"]);
+    acme.run("waybill job explain a")
+        .says(0, &["wrong rows, because only some rows", "by their keys"])
+        .omits(&["job retry", "row_numbers"]);
     acme.run("waybill job retry a --reason corrected").says(4, &["Only some rows of this file have labels"]);
     acme.run("waybill job give-up a --rows owed --reason corrected").says(4, &["RowsRefused"]);
     acme.ok("waybill row resend acme 7 --reason 'found in the file'");

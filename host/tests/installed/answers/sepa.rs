@@ -78,6 +78,7 @@ async fn of_two_thousand_payments_exactly_the_two_refused_ones_leave_again() -> 
     answer(&acme, "genuine.pgp", std::fs::read(acme.path("genuine"))?).await?;
     acme.admin.get("/").is(200, &["1,998 of 2,000 accepted"]);
     acme.admin.get("/jobs/monday").is(200, &["1,998 of 2,000 accepted"]);
+    acme.admin.get("/partners/acme").is(200, &["<b>2 rows</b>", "owed now: 2 refused by the partner"]);
     acme.run("waybill job answers monday").says(0, &["R-7", "AC04", "Closed & <b>gone", "R-1999", "AC06"]);
     acme.until(&format!("{} waybill job explain monday", acme.admin.environment()), "job retry monday").await?;
     acme.until("psql $DB -Atc 'SELECT detail FROM events'", "1,998 of 2,000 accepted").await?;

@@ -25,6 +25,9 @@ async fn a_delivery_has_a_receipt_that_claims_only_what_is_on_record() -> anyhow
     let when = acme.ok(&format!("TZ=JST-9 /bin/date -d {} '+%A %-d %B, %R'", receipt["delivered_at"])).stdout;
     let sentence = format!("Delivered {} JST, to /PO-1.csv: 2 rows, checksum verified.", when.trim());
     assert_eq!((told.stdout.lines().next(), receipt["sentence"].as_str()), (Some(&*sentence), Some(&*sentence)));
+    let clock = when.trim().rsplit(' ').next().unwrap();
+    let status = acme.run("waybill status").stdout;
+    assert!(status.contains(&format!("({clock} JST)")), "{status}");
     let bytes = acme.server.read("/PO-1.csv").unwrap().len();
     acme.explain(&plain).says(0, &[&format!("to your top folder on {} JST (2 rows, {bytes} bytes).", when.trim())]);
 

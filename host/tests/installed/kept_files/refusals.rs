@@ -85,6 +85,8 @@ async fn an_operator_closes_a_waiting_or_refused_delivery() -> anyhow::Result<()
         refuse(&acme, person, key).await?;
         assert_eq!(show(&acme, key)["file_state"], state);
     }
+    // Files that were canceled or not approved are not late.
+    assert_eq!(acme.run("waybill status --destination acme --json").json()["last_days"]["punctuality"]["files"], 0);
     acme.run(&format!("{anna} waybill job give-up b --reason withdrawn")).says(4, &["Forbidden"]);
     acme.ok(&format!("{otto} waybill job give-up b --reason withdrawn"));
     acme.ok(&format!("{both} waybill job give-up c --reason withdrawn"));

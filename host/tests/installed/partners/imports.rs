@@ -172,7 +172,7 @@ async fn a_result_counts_only_with_all_its_pages() -> anyhow::Result<()> {
     }
     assert_eq!(acme.count("job_answers"), 1);
     acme.run("waybill job explain failed").says(0, &["waybill answer show"]);
-    acme.run("waybill status").says(4, &["Disputed", "the import may have failed"]);
+    acme.run("waybill status").says(4, &["Disputed", "result is not known", "offset={offset} repeats an earlier"]);
     acme.run(
         "waybill answer dismiss $(psql $DB -Atc 'SELECT id FROM answers WHERE needs_person LIMIT 1') --reason old",
     )

@@ -9,6 +9,7 @@ mod recommendation;
 pub use recommendation::Recommendation;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{FailureReason, Status};
+use waybill_rules::shown::literal;
 use waybill_rules::stored_text::SERVER_LOG;
 use waybill_store::ComingLook;
 
@@ -84,7 +85,7 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
     if let Some((by, why)) =
         record.problem.as_ref().and_then(|one| one.dismissed_by.as_ref().zip(one.dismissed_because.as_ref()))
     {
-        notes.push(stopped(&format!("{} dismissed it: {}", bounded(by, NAME), shortened(why, QUOTED_WORDS))));
+        notes.push(stopped(&format!("{} dismissed it: {}", bounded(by, NAME), literal(&shortened(why, QUOTED_WORDS)))));
     }
     if record.holds_up() {
         notes.push("It is blocking later jobs for this destination.".to_owned());

@@ -18,7 +18,7 @@ use super::Record;
 use super::delivery;
 use super::step::Step;
 use crate::action::Action;
-use crate::words::{bounded, counted, grouped};
+use crate::words::{counted, grouped, quoted};
 
 /// The most characters of a delivery key.
 const KEY: usize = 200;
@@ -101,7 +101,7 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
     if let Some(later) = later_delivery(record) {
         return Some(format!(
             "None of its rows are still owed. See the later delivery {}.",
-            bounded(&later.delivery_key, KEY)
+            quoted(&later.delivery_key, KEY)
         ));
     }
     if record.has_settled_rows() {
@@ -111,7 +111,7 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
         return Some(format!(
             "The later delivery {} contained the rows that were due at that time. This job's build did not finish, \
              so Waybill cannot tell whether it would have found others.",
-            bounded(&later.delivery_key, KEY)
+            quoted(&later.delivery_key, KEY)
         ));
     }
     let (has_rows, in_set) = (with_own_rows(rows).next().is_some(), record.conditions.set.as_ref());

@@ -2,7 +2,7 @@
 
 use waybill_store::rows::of_job::{RowNumbers, RowsOfJob, SharedRows};
 
-use crate::words::{bounded, counted, grouped};
+use crate::words::{counted, grouped, quoted};
 
 /// The most rows that are named in words.
 const MOST_NAMED: usize = 20;
@@ -33,7 +33,7 @@ fn in_both(shared: &SharedRows, numbers: &[RowNumbers]) -> String {
     let list = |number: fn(&RowNumbers) -> u64| {
         numbers.iter().map(|one| number(one).to_string()).collect::<Vec<_>>().join(", ")
     };
-    let name = |file: &Option<String>| bounded(file.as_deref().unwrap_or("its file"), NAME);
+    let name = |file: &Option<String>| quoted(file.as_deref().unwrap_or("its file"), NAME);
     let (subject, verb) = if numbers.len() == 1 { ("Row", "is also row") } else { ("Rows", "are also rows") };
     format!(
         "{subject} {} of {} {verb} {} of {}, in the delivery “{}”.",
@@ -41,6 +41,6 @@ fn in_both(shared: &SharedRows, numbers: &[RowNumbers]) -> String {
         name(&shared.file),
         list(|one| one.other_row),
         name(&shared.other_file),
-        bounded(&shared.other_delivery_key, NAME)
+        quoted(&shared.other_delivery_key, NAME)
     )
 }

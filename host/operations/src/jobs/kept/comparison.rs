@@ -9,7 +9,7 @@ use waybill_store::{Pool, StoreError};
 
 use crate::explain::Family;
 use crate::row_words::{money, sums_and_rows};
-use crate::words::{bounded, counted, grouped};
+use crate::words::{bounded, counted, grouped, quoted};
 
 const MOST_EARLIER: u16 = 5;
 
@@ -51,7 +51,7 @@ async fn warning(pool: &Pool, job: &Job) -> Result<Option<String>, StoreError> {
     Ok(if let Some(first) = &conditions.resends {
         Some(format!(
             "This is a second copy. The partner already received the same file in the delivery “{}”.",
-            bounded(&first.delivery_key, 200)
+            quoted(&first.delivery_key, 200)
         ))
     } else if let Some(why) = conditions.kept.as_ref().and_then(|kept| kept.waits_because.clone()) {
         Some(why)

@@ -79,7 +79,7 @@ pub(super) fn failure(error: RemoteError) -> types::Failure {
         RemoteError::Invalid { why } => types::Failure::Invalid(why),
         RemoteError::NotSent { why } => types::Failure::Other(format!("not sent: {why}")),
         RemoteError::Refused { code, text } => types::Failure::Refused(match code {
-            Some(code) => format!("the server refused with status {code}: {text}"),
+            Some(code) => waybill_rules::stored_text::refused_with_status(code, &text),
             None => format!("the server refused: {text}"),
         }),
         RemoteError::Unknown { why } => types::Failure::Unknown(why),

@@ -65,8 +65,7 @@ reasons! {
     /// The proofs that the final name was never written by this attempt.
     NotDeliveredProof {
         NeverSent = "never_sent":
-            "This attempt never asked the server to publish the file, so any file with the final name came from \
-             elsewhere.",
+            "This attempt never asked the server to publish the file.",
         RefusedAndUnchanged = "refused_and_unchanged":
             "The server refused to publish the file. Nothing changed under the final name, and the temporary file, if \
              any, is still complete.",
