@@ -788,6 +788,7 @@ ALTER TABLE destinations ADD CONSTRAINT uq_destinations_name UNIQUE (tenant_id, 
 ALTER TABLE destinations ADD CONSTRAINT uq_destinations_tenant UNIQUE (tenant_id, id);
 CREATE INDEX ix_destinations_endpoint ON destinations USING btree (lower(endpoint));
 CREATE INDEX ix_destinations_limiting ON destinations USING btree (lower(endpoint)) WHERE ((rules ?| '{endpoint_sessions,endpoint_rate}'::text[]) OR (one_session_until IS NOT NULL));
+CREATE INDEX ix_destinations_tenant_name ON destinations USING btree (lower(tenant_name));
 GRANT INSERT (id, tenant_id, name, partner, revision, manifest, contract, rules, digests, endpoint, updated_at,
     tenant_name) ON destinations TO waybill_worker;
 GRANT SELECT ON destinations TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
@@ -2181,6 +2182,23 @@ CREATE TABLE row_search_terms (
 );
 ALTER TABLE row_search_terms ADD CONSTRAINT row_search_terms_pkey PRIMARY KEY (term, key);
 CREATE INDEX ix_row_search_terms_key ON row_search_terms USING btree (key);
+
+-- The sums of row_amounts, which triggers keep current.
+CREATE TABLE row_sums (
+    -- The batch.
+    batch_id bigint NOT NULL,
+    -- The position of the rows divided by 1,024.
+    chunk integer NOT NULL,
+    -- Their currency.
+    currency text NOT NULL,
+    -- The decimal places of their amounts. A total has as many as the most precise amount that is still part of it.
+    decimals integer NOT NULL,
+    -- How many amounts there are.
+    rows integer NOT NULL,
+    -- Their sum.
+    amount numeric NOT NULL
+);
+ALTER TABLE row_sums ADD CONSTRAINT row_sums_pkey PRIMARY KEY (batch_id, chunk, currency, decimals);
 
 -- The queries with which the job of a period, or its replacement, must be built.
 CREATE TABLE scheduled_jobs (

@@ -9,6 +9,7 @@ DROP FUNCTION decide_rows_of(uuid,text,boolean,text,text);
 DROP FUNCTION end_login_turn(uuid,uuid,bytea,jsonb);
 DROP FUNCTION purge_rows(bigint,integer,boolean);
 DROP FUNCTION release_refused_rows(uuid,uuid,text,text);
+DROP FUNCTION retirement_concerns();
 DROP FUNCTION rows_at_stake(uuid,boolean,boolean);
 DROP FUNCTION take_rows(bigint,integer,uuid[],bigint[]);
 
@@ -847,6 +848,17 @@ REVOKE ALL ON FUNCTION count_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION count_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+CREATE OR REPLACE FUNCTION is_numbered_differently(of_job uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN (SELECT doubt_about_labels(job) = 'NumberedDifferently' FROM export_jobs AS job WHERE id = of_job);
+END $$;
+COMMENT ON FUNCTION is_numbered_differently IS
+    'True if the labels of a job''s refused rows are in doubt because the setting row_numbers was changed.';
+REVOKE ALL ON FUNCTION is_numbered_differently FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION is_numbered_differently TO waybill_api, waybill_corrector, waybill_reader,
+    waybill_reconciler, waybill_recovery, waybill_worker;
+
 CREATE OR REPLACE FUNCTION facts_for_verdicts() RETURNS TABLE (job uuid, earlier jsonb, facts jsonb)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$
@@ -990,6 +1002,15 @@ COMMENT ON FUNCTION same_refusal IS
     'The destinations that wait for the same refused or unreadable credential as this one, which is among them.';
 REVOKE ALL ON FUNCTION same_refusal FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION same_refusal TO waybill_api;
+
+CREATE OR REPLACE FUNCTION destinations_among(tenants uuid[], wanted uuid[]) RETURNS SETOF destinations LANGUAGE sql STABLE AS $$
+    SELECT * FROM public.destinations WHERE id = ANY (wanted) AND coalesce(tenant_id = ANY (tenants), true)
+    UNION ALL
+    SELECT * FROM public.destinations WHERE wanted IS NULL AND tenant_id = ANY (tenants)
+    UNION ALL
+    SELECT * FROM public.destinations WHERE wanted IS NULL AND tenants IS NULL
+$$;
+COMMENT ON FUNCTION destinations_among IS 'The wanted destinations of these tenants. A null array stands for all.';
 
 CREATE OR REPLACE FUNCTION note_refused_source(of_destination uuid, of_query text, version text, why text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -2245,6 +2266,90 @@ REVOKE ALL ON FUNCTION was_canceled FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION was_canceled TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+CREATE OR REPLACE FUNCTION retirement_concerns(destination uuid) RETURNS TABLE (subject text, why text)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp STABLE ROWS 1 AS $$
+BEGIN
+    RETURN QUERY
+    SELECT concern.subject, concern.why
+    FROM destinations AS retired,
+        LATERAL (
+            VALUES (
+                'queued_jobs', NULL,
+                EXISTS (SELECT FROM export_jobs WHERE destination_id = retired.id AND status = 'Queued')
+            ),
+                   ('owed_rows', NULL, EXISTS (SELECT FROM owed_at(retired.id))),
+                   (
+                       'open_periods', NULL,
+                       EXISTS (SELECT FROM open_periods WHERE destination_id = retired.id AND closed_at IS NULL)
+                   ),
+                   (
+                       'awaited_answers', attention_why,
+                       (
+                           attention_since IS NOT NULL
+                           OR NOT EXISTS (
+                               SELECT FROM served_versions AS served
+                               WHERE destination_id = retired.id AND is_still_served(served)
+                           )
+                       )
+                       AND (awaited_answers(retired.id)).files > 0
+                   )
+        ) AS concern (subject, why, applies)
+    WHERE retired.id = destination AND applies;
+END $$;
+COMMENT ON FUNCTION retirement_concerns IS
+    'What a retired destination still owes, and what would otherwise wait in silence.';
+REVOKE ALL ON FUNCTION retirement_concerns FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION retirement_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION concerns_at(chosen uuid[])
+RETURNS TABLE (kind text, destination_id uuid, job_id uuid, subject text, why text, answer_id uuid)
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN QUERY SELECT * FROM public.open_concerns AS concern WHERE concern.destination_id = ANY (chosen);
+END $$;
+COMMENT ON FUNCTION concerns_at IS 'The open concerns of a few destinations, found by index.';
+
+CREATE OR REPLACE FUNCTION concerns_among(tenants uuid[], wanted uuid[])
+RETURNS TABLE (kind text, destination_id uuid, job_id uuid, subject text, why text, answer_id uuid)
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan ROWS 10 AS $$
+DECLARE
+    chosen uuid[];
+BEGIN
+    IF tenants IS NOT NULL OR wanted IS NOT NULL THEN
+        chosen := ARRAY(SELECT id FROM public.destinations_among(tenants, wanted));
+        -- For half of the destinations or more, it is cheaper to read all of them.
+        IF (SELECT true FROM public.destinations OFFSET 2 * cardinality(chosen) LIMIT 1) THEN
+            RETURN QUERY SELECT * FROM public.concerns_at(chosen);
+            RETURN;
+        END IF;
+    END IF;
+    RETURN QUERY
+    WITH concern AS MATERIALIZED (TABLE public.open_concerns)
+    SELECT * FROM concern WHERE coalesce(concern.destination_id = ANY (chosen), true);
+END $$;
+COMMENT ON FUNCTION concerns_among IS 'The open concerns of these destinations. A null array stands for all.';
+
+CREATE OR REPLACE FUNCTION destinations_with_conditions(tenants uuid[], wanted uuid[]) RETURNS uuid[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT id
+        FROM destinations_among(tenants, wanted)
+        WHERE NOT enabled
+           OR rules ?| '{rows,answers}'
+           OR contract ->> 'small' = 'skip'
+           OR id IN (SELECT destination_id FROM removed_schedules)
+           OR id IN (SELECT destination_id FROM looks WHERE last_found ? 'not_understood')
+           OR id::text IN (SELECT detail ->> 'owed_to' FROM audit WHERE outcome = 'LostInRestore')
+    );
+END $$;
+COMMENT ON FUNCTION destinations_with_conditions IS
+    'Those of these destinations at which a condition can be violated. The facts about the others need not be read.';
+REVOKE ALL ON FUNCTION destinations_with_conditions FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION destinations_with_conditions
+    TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+
 CREATE OR REPLACE FUNCTION condition_facts(tenants uuid[], wanted uuid[]) RETURNS SETOF jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 DECLARE
@@ -2344,8 +2449,7 @@ BEGIN
         ),
         'unanswered', CASE WHEN rules ? 'answers' THEN long_unanswered_files(id) ELSE '{}' END
     )
-    FROM destinations AS one
-    WHERE coalesce(tenant_id = ANY (tenants), true) AND coalesce(id = ANY (wanted), true)
+    FROM destinations_among(tenants, wanted) AS one
     ORDER BY name, id;
 END $$;
 COMMENT ON FUNCTION condition_facts IS 'The facts about each of these destinations. A null array stands for all.';
@@ -3549,7 +3653,7 @@ GRANT EXECUTE ON FUNCTION owed_among TO waybill_api, waybill_worker;
 
 CREATE OR REPLACE FUNCTION describe_rows_of(named uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
-SET enable_seqscan = off AS $$
+SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
     of_set uuid := set_of(own);
@@ -4195,6 +4299,201 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION owed_rows_of IS 'How many rows a job''s delivery owes, by the reason.';
 REVOKE ALL ON FUNCTION owed_rows_of FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION amounts_between(batch bigint, first integer, until integer)
+RETURNS TABLE (currency text, decimals integer, rows integer, amount numeric) LANGUAGE sql STABLE AS $$
+    SELECT currency, decimals, rows, amount
+    FROM row_sums
+    WHERE batch_id = batch AND chunk >= (first + 1023) >> 10 AND chunk < until >> 10
+    UNION ALL
+    SELECT currency, scale(amount), 1, amount
+    FROM row_amounts
+    WHERE batch_id = batch AND position >= first AND position < least(until, (first + 1023) & ~1023)
+    UNION ALL
+    SELECT currency, scale(amount), 1, amount
+    FROM row_amounts
+    WHERE batch_id = batch AND position >= greatest(until & ~1023, (first + 1023) & ~1023) AND position < until
+    OFFSET 0
+$$;
+COMMENT ON FUNCTION amounts_between IS
+    'Terms that add up to the amounts at a range of positions: the stored sums of the whole chunks in it, and the '
+    'single amounts before and after them.';
+REVOKE ALL ON FUNCTION amounts_between FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUAGE sql STABLE AS $$
+    -- The rows of each file in each batch, with the verdict on those that no answer names.
+    WITH file AS MATERIALIZED (
+        SELECT batch.id AS batch_id, batch.query, bounds.*, tied.parts, said.*,
+               answers.pending_rows > 0 AS has_pending_rows,
+               -- Reading all rows in their order is then cheaper than looking up each one that is named.
+               coalesce(said.unnamed IS NULL AND answers.accepted_rows * 4 > answers.total_rows, false) AS names_many
+        FROM unnest(senders) AS sender
+        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = sender.id OFFSET 0) AS answers ON true
+        CROSS JOIN LATERAL (SELECT array_agg((part).id) AS parts FROM parts_of_job(sender.id)) AS tied
+        CROSS JOIN LATERAL (
+            SELECT is_clear AND answers.result <> 'refused' AS is_judged_by_row,
+                   CASE
+                       WHEN NOT is_clear THEN NULL
+                       WHEN answers.result = 'refused' THEN 'refused'
+                       WHEN NOT answers.accepts_the_rest THEN NULL
+                       WHEN answers.refused_rows = 0 THEN 'accepted'
+                       WHEN NOT EXISTS (SELECT FROM refused_rows_on_record(sender.id) WHERE record_id IS NULL)
+                           THEN 'accepted'
+                   END AS unnamed
+            FROM coalesce(NOT answers.is_disputed AND answers.disputed_rows = 0, false) AS is_clear
+            OFFSET 0
+        ) AS said
+        CROSS JOIN rows_carried_by(sender) AS carried
+        CROSS JOIN LATERAL (
+            SELECT id, built_at, rows_read, (SELECT query FROM row_records WHERE id = record_id)
+            FROM row_batches
+            WHERE id = carried.batch_id
+            OFFSET 0
+        ) AS batch
+        CROSS JOIN LATERAL (
+            SELECT lower(carried.positions) AS first, coalesce(upper(carried.positions), batch.rows_read) AS until
+        ) AS bounds
+        WHERE batch.built_at IS NOT NULL AND bounds.first < bounds.until
+    ),
+    -- The rows whose verdict may differ from that of their file's unnamed rows.
+    named AS (
+        SELECT file.batch_id, file.query, own.position, own.currency, own.amount,
+               -- This is verdict_of_row, without reading the job's answers again for each row.
+               max(coalesce(
+                   (
+                       SELECT nullif(result, CASE WHEN NOT has_pending_rows THEN 'received' END)
+                       FROM findings_about(own.key)
+                       WHERE part_id + 0 = ANY (parts) AND NOT is_group
+                       ORDER BY severity(result) DESC LIMIT 1
+                   ),
+                   unnamed
+               )) AS verdict,
+               count(*) FILTER (WHERE unnamed = 'accepted') AS accepting_files
+        FROM file
+        CROSS JOIN LATERAL (
+            SELECT *
+            FROM row_amounts
+            WHERE names_many AND batch_id = file.batch_id AND position >= first AND position < until
+            UNION ALL
+            SELECT found.*
+            FROM (
+                SELECT DISTINCT row_digest
+                FROM unnest(parts) AS tied (id), LATERAL (
+                    SELECT row_digest FROM answer_rows WHERE part_id = tied.id AND result <> 'accepted'
+                    UNION ALL
+                    SELECT row_digest FROM answer_rows WHERE unnamed IS NULL AND part_id = tied.id
+                    OFFSET 0
+                ) AS said
+                WHERE NOT names_many
+            ) AS finding
+            CROSS JOIN LATERAL (
+                SELECT position FROM row_entries
+                WHERE key = row_digest AND is_current AND batch_id + 0 = file.batch_id
+                UNION ALL
+                SELECT position FROM row_entries
+                WHERE key = row_digest AND NOT is_current AND batch_id + 0 = file.batch_id
+                OFFSET 0
+            ) AS entry
+            CROSS JOIN LATERAL (
+                SELECT * FROM row_amounts WHERE batch_id = file.batch_id AND position = entry.position OFFSET 0
+            ) AS found
+            WHERE entry.position >= first AND entry.position < until
+            OFFSET 0
+        ) AS own
+        WHERE is_judged_by_row
+        GROUP BY file.batch_id, file.query, own.position, own.currency, own.amount
+    ),
+    -- Several files of a set can have the same row. It counts once, with the worst of their verdicts. So this walks
+    -- through each batch, and counts the files that include each position at which a file begins or ends, or a row is
+    -- named.
+    point AS MATERIALIZED (
+        SELECT batch_id, query, position, currency, amount, verdict, step = 0 AS is_named,
+               lead(position) OVER (PARTITION BY batch_id, step = 0 ORDER BY position) AS until,
+               sum(step) OVER walk > 0 AS is_sent,
+               CASE
+                   WHEN sum(step) FILTER (WHERE unnamed = 'refused') OVER walk > 0 THEN 'refused'
+                   WHEN sum(step) FILTER (WHERE unnamed = 'accepted') OVER walk > 0 THEN 'accepted'
+               END AS unnamed,
+               sum(step) FILTER (WHERE unnamed = 'accepted') OVER walk > accepting_files AS is_accepted_unnamed
+        FROM (
+            SELECT batch_id, query, position, currency, amount, verdict, accepting_files, 0 AS step, NULL AS unnamed
+            FROM named
+            UNION ALL
+            SELECT batch_id, query, edge.position, NULL, NULL, NULL, NULL, edge.step, unnamed
+            FROM file, LATERAL (VALUES (first, 1), (until, -1)) AS edge (position, step)
+        ) AS marked
+        WINDOW walk AS (PARTITION BY batch_id ORDER BY position)
+    ),
+    -- All rows are first counted as unnamed. Each named one is then moved to its own verdict.
+    term AS (
+        SELECT query, unnamed AS verdict, stored.*
+        FROM point, amounts_between(batch_id, position, until) AS stored
+        WHERE NOT is_named AND is_sent AND position < until
+        UNION ALL
+        SELECT query, moved.verdict, currency, scale(amount), moved.rows, moved.rows * amount
+        FROM point, LATERAL (
+            VALUES (unnamed, -1),
+                   (greatest(verdict, CASE WHEN unnamed = 'refused' OR is_accepted_unnamed THEN unnamed END), 1)
+        ) AS moved (verdict, rows)
+        WHERE is_named
+    )
+    SELECT coalesce(jsonb_agg(total ORDER BY query, currency), '[]')
+    FROM (
+        SELECT query, currency, sum(rows) AS rows, sum(amount)::text AS sent,
+               (sum(amount) FILTER (WHERE verdict = 'accepted'))::text AS accepted,
+               (sum(amount) FILTER (WHERE verdict = 'refused'))::text AS refused
+        FROM (
+            SELECT query, currency, verdict, sum(rows) AS rows, sum(amount) AS amount
+            FROM term
+            GROUP BY query, currency, verdict, decimals
+            HAVING sum(rows) > 0
+        ) AS judged
+        GROUP BY query, currency
+    ) AS total
+$$;
+COMMENT ON FUNCTION sums_of IS
+    'The exact sums of the rows in these jobs'' files, and of those that the partner has accepted and refused, unless '
+    'their answers about a file disagree.';
+REVOKE ALL ON FUNCTION sums_of FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION row_findings() RETURNS TABLE (kind text, destination uuid, subject text, why text)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp ROWS 10 AS $$
+BEGIN
+    RETURN QUERY
+    WITH keyed AS MATERIALIZED (
+        SELECT id, rules, enabled
+        FROM destinations
+        WHERE id IN (SELECT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all')
+    )
+    SELECT DISTINCT 'rows_to_follow', keyed.id, query, NULL::text
+    FROM keyed
+    JOIN row_records AS known ON destination_id = keyed.id AND retired_at IS NULL
+    JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
+    WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1)
+    UNION ALL
+    SELECT 'deletions_unsent', keyed.id, query, NULL
+    FROM keyed JOIN row_records ON destination_id = keyed.id AND retired_at IS NULL
+    WHERE enabled AND send = 'changes'
+    UNION ALL
+    SELECT 'no_balance', id, 'ledger', NULL
+    FROM keyed
+    WHERE enabled AND NOT rules -> 'rows' ? 'balance_seconds'
+    UNION ALL
+    SELECT 'query_unchecked', id, 'next_file', fault
+    FROM query_faults()
+    JOIN destinations ON id = destination_id
+    WHERE enabled AND NOT is_certain
+    UNION ALL
+    SELECT notes.kind, id, 'last_build', note
+    FROM source_notes AS notes
+    JOIN destinations ON id = destination_id
+    WHERE notes.kind = 'source_in_doubt' AND NOT is_retired(id);
+END $$;
+COMMENT ON FUNCTION row_findings IS
+    'What the doctor says about rows and sources, apart from what needs a person, which is in open_concerns.';
+REVOKE ALL ON FUNCTION row_findings FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION row_findings TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION unknown_rows(keys uuid[]) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -4949,6 +5248,23 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION set_of IS
     'The original job of the set to which this job belongs, as a member or as the set''s own job. Null outside a set.';
+
+CREATE OR REPLACE FUNCTION jobs_with_keys(tenant uuid, keys text[]) RETURNS SETOF export_jobs
+LANGUAGE plpgsql STABLE ROWS 10 SET enable_sort = off AS $$
+BEGIN
+    RETURN QUERY
+    SELECT job.*
+    -- The subquery hides the number of keys. PostgreSQL would otherwise plan each call again.
+    FROM unnest((SELECT keys)) AS key,
+         LATERAL (
+             -- As a range, so that only the index on keys has the order.
+             SELECT * FROM public.export_jobs WHERE tenant_id = tenant AND delivery_key BETWEEN key AND key
+             ORDER BY delivery_key
+         ) AS job;
+END $$;
+COMMENT ON FUNCTION jobs_with_keys IS
+    'Looks up each of some distinct keys by itself. With ANY, a plan that was made while the tenant had few jobs would '
+    'read them all.';
 
 CREATE OR REPLACE FUNCTION jobs_of_set(of_set uuid) RETURNS TABLE (place integer, job export_jobs) LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -5715,6 +6031,63 @@ COMMENT ON FUNCTION was_released_whole IS
     'the partner has refused it and each row has a newer version.';
 REVOKE ALL ON FUNCTION was_released_whole FROM PUBLIC;
 
+CREATE OR REPLACE VIEW answer_troubles AS
+SELECT 'answer_needs_person' AS kind, destination_id, NULL::uuid AS job_id, name AS subject, id AS answer_id
+FROM answers
+WHERE needs_person
+UNION ALL
+SELECT 'answers_not_fetched', destination_id, NULL, problem, NULL
+FROM answer_folders
+JOIN destinations ON destinations.id = destination_id
+WHERE problem IS NOT NULL AND rules ? 'answers'
+UNION ALL
+SELECT 'answer_overdue', awaiting.id, job_id, (SELECT delivery_key FROM export_jobs WHERE id = job_id), NULL
+FROM destinations AS awaiting, LATERAL (
+    SELECT DISTINCT job AS job_id
+    FROM answer_waits(awaiting.id, NULL, statement_timestamp() - interval '7 days', statement_timestamp())
+    WHERE lacks_answer AND sent_at >= began_at
+    OFFSET 0
+) AS overdue
+WHERE rules ? 'answers' AND (SELECT status FROM export_jobs WHERE id = job_id) = 'Completed';
+COMMENT ON VIEW answer_troubles IS
+    'Answers that need a person, folders whose answers cannot be fetched, and for a week the delivered files on which '
+    'the partner has not decided within a reader''s period.';
+GRANT SELECT ON answer_troubles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+CREATE OR REPLACE VIEW waiting_for_people AS
+SELECT 'small_export'::text AS kind, job.destination_id, job.id AS job_id, job.delivery_key AS subject
+FROM small_exports AS small
+JOIN export_jobs AS job ON job.id = small.job_id AND job.version = small.version
+WHERE job.status = 'Queued' AND NOT small.skip AND small.approved_by IS NULL
+UNION ALL
+SELECT 'order_blocked', ordered.id, job.id, job.delivery_key
+FROM destinations AS ordered,
+     turn_holder(ordered.id) AS holder,
+     LATERAL (SELECT id, delivery_key, status FROM export_jobs WHERE id = holder OFFSET 0) AS job
+WHERE ordered.rules ? 'in_order'
+  AND job.status NOT IN ('Queued', 'Running', 'Delivering')
+UNION ALL
+SELECT 'serial_held', destination_id, NULL, 'serial numbers'
+FROM serial_numbers
+WHERE serial_is_held(destination_id)
+UNION ALL
+SELECT 'schedule_stuck', destination_id, NULL, name
+FROM schedules, database_history() AS here
+WHERE problem IS NOT NULL
+   OR CASE
+       WHEN known_system <> here.system OR known_timeline <> here.timeline
+           THEN NOT history_is_known(NULL, known_system, known_timeline, true)
+   END
+UNION ALL
+SELECT 'approval', job.destination_id, job.id, job.delivery_key
+FROM export_jobs AS job
+JOIN kept_files AS kept ON kept.job_id = job.id
+WHERE job.status = 'Queued' AND (job.member_of IS NULL OR job.replaces_job_id IS NOT NULL) AND awaits_approval(kept);
+COMMENT ON VIEW waiting_for_people IS 'What does not go on until a person acts.';
+GRANT SELECT ON waiting_for_people TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
 CREATE OR REPLACE FUNCTION open_attempts(tenant uuid, key text)
     RETURNS TABLE (job_id uuid, attempt_id uuid, status text, publish_intended_at timestamptz) LANGUAGE sql STABLE
 BEGIN ATOMIC
@@ -5882,6 +6255,97 @@ END;
 COMMENT ON FUNCTION row_verdicts IS
     'The rows and groups of a job that are refused or not decided yet, each with the finding that says so. A refusal '
     'always counts; it is disputed if the row was also accepted, in the answer that first refused it or a later one.';
+
+CREATE OR REPLACE VIEW open_concerns AS
+SELECT kind, destination_id, job_id, subject,
+       CASE kind
+           WHEN 'small_export' THEN (
+               SELECT CASE size WHEN 0 THEN 'empty' ELSE 'small' END FROM small_exports WHERE job_id = concern.job_id
+           )
+       END AS why,
+       NULL::uuid AS answer_id
+FROM (TABLE waiting_for_people UNION ALL TABLE awaited_statements UNION ALL TABLE unclear_answers) AS concern
+-- What an automatic retry is about to replace needs no person.
+WHERE (
+    kind <> 'order_blocked'
+    OR NOT EXISTS (
+        SELECT FROM export_jobs AS job, standing_order_outlook(job) AS outlook
+        WHERE job.id = job_id AND outlook.verdict = 'due'
+    )
+)
+  -- These only hold up later jobs, and a retired destination gets none.
+  AND NOT (
+      kind IN ('order_blocked', 'serial_held', 'standing_order_held', 'rows_held', 'unknown_file')
+      AND is_retired(destination_id)
+  )
+UNION ALL
+SELECT 'unknown_outcomes', destination_id, id, delivery_key, NULL, NULL
+FROM export_jobs
+WHERE status = 'OutcomeUnknown'
+UNION ALL
+SELECT 'needs_attention', id, NULL, name, attention_why, NULL
+FROM destinations
+WHERE enabled AND attention_since IS NOT NULL
+UNION ALL
+SELECT 'needs_attention', id, NULL, name, why, NULL
+FROM destinations, LATERAL (SELECT disabled_by_recovery(id) WHERE NOT enabled) AS recovery (why)
+WHERE NOT enabled AND why IS NOT NULL
+UNION ALL
+SELECT 'retired_owes', destination_id, NULL, concern.subject, concern.why, NULL
+FROM retirements, retirement_concerns(destination_id) AS concern
+UNION ALL
+SELECT 'schedule_stuck', destination_id, NULL, name, repeated_clash, NULL
+FROM schedules
+WHERE repeated_clash IS NOT NULL
+UNION ALL
+SELECT kind, destination_id, job_id, subject, why, NULL
+FROM long_name_waits
+UNION ALL
+SELECT kind, destination_id, job_id, subject,
+       (
+           SELECT CASE
+               WHEN problem IS NOT NULL THEN problem
+               WHEN EXISTS (SELECT FROM answer_parts AS part WHERE part.answer_id = answers.id AND part.job_id IS NULL)
+                   THEN coalesce('notices_and_unmatched_part:' || notices, 'unmatched_part:')
+               WHEN notices IS NOT NULL THEN 'notices:' || notices
+               WHEN EXISTS (SELECT FROM answer_differences AS found WHERE found.answer_id = answers.id)
+                   THEN 'differences:'
+           END
+           FROM answers
+           WHERE id = answer_id
+       ),
+       answer_id
+FROM answer_troubles
+WHERE kind <> 'answers_not_fetched' OR NOT is_retired(destination_id) OR (awaited_answers(destination_id)).files > 0
+UNION ALL
+SELECT 'rows_question', destination_id, NULL, 'ledger', NULL, NULL
+FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all') AS keyed,
+     why_rows_wait(destination_id) AS why
+WHERE why NOT IN ('restored', 'earlier_files') AND (SELECT enabled FROM destinations WHERE id = destination_id)
+UNION ALL
+SELECT 'rows_missed', destination_id, NULL, query, NULL, NULL
+FROM row_records AS known
+WHERE retired_at IS NULL
+  AND (
+      SELECT true
+      FROM row_batches AS origin
+      WHERE record_id = known.id
+        AND has_debts
+        AND job_id IS NULL
+        AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1)
+      LIMIT 1
+  )
+UNION ALL
+SELECT 'query_fails', destination_id, NULL, 'next_file', fault, NULL
+FROM query_faults()
+WHERE is_certain AND (SELECT enabled FROM destinations WHERE id = destination_id)
+UNION ALL
+SELECT kind, destination_id, NULL, 'last_build', note, NULL
+FROM source_notes
+WHERE kind <> 'source_in_doubt' AND NOT is_retired(destination_id);
+COMMENT ON VIEW open_concerns IS 'Everything that needs a person, apart from the problems of single files.';
+GRANT SELECT ON open_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
 
 DROP FUNCTION file_state(uuid,text);
 DROP FUNCTION record_changed_rows(uuid,boolean,bigint,boolean);

@@ -32,7 +32,11 @@ END $$;
 COMMENT ON FUNCTION set_of IS
     'The original job of the set to which this job belongs, as a member or as the set''s own job. Null outside a set.';
 
-CREATE FUNCTION jobs_with_keys(tenant uuid, keys text[]) RETURNS SETOF export_jobs LANGUAGE sql STABLE AS $$
+-- A plan that was made while the tenant had few jobs could read them all through another index, and sort them.
+CREATE FUNCTION jobs_with_keys(tenant uuid, keys text[]) RETURNS SETOF export_jobs
+LANGUAGE plpgsql STABLE ROWS 10 SET enable_sort = off AS $$
+BEGIN
+    RETURN QUERY
     SELECT job.*
     -- The subquery hides the number of keys. PostgreSQL would otherwise plan each call again.
     FROM unnest((SELECT keys)) AS key,
@@ -40,8 +44,8 @@ CREATE FUNCTION jobs_with_keys(tenant uuid, keys text[]) RETURNS SETOF export_jo
              -- As a range, so that only the index on keys has the order.
              SELECT * FROM public.export_jobs WHERE tenant_id = tenant AND delivery_key BETWEEN key AND key
              ORDER BY delivery_key
-         ) AS job
-$$;
+         ) AS job;
+END $$;
 COMMENT ON FUNCTION jobs_with_keys IS
     'Looks up each of some distinct keys by itself. With ANY, a plan that was made while the tenant had few jobs would '
     'read them all.';

@@ -7,7 +7,7 @@ use waybill_store::{ComingLook, Pool, StoreError};
 use super::partner_side::SeenKind;
 use super::{Record, Story, next};
 use crate::action::Action;
-use crate::words::{at, bounded};
+use crate::words::{at, quoted};
 
 impl Story {
     pub(crate) async fn add_requests(&mut self, pool: &Pool, record: &Record) -> Result<(), StoreError> {
@@ -43,7 +43,7 @@ fn result_of(record: &Record, check: &Decision) -> Option<String> {
     if matches!(looks.next, ComingLook::Due | ComingLook::UnderWay) {
         return None;
     }
-    let asked = format!("{} asked for a check at {}", bounded(&check.by, 200), at(check.at.0));
+    let asked = format!("{} asked for a check at {}", quoted(&check.by, 200), at(check.at.0));
     let Some(seen) = record.partner.seen_file else {
         return Some(format!("{asked}. It could not tell whether the partner has the file."));
     };

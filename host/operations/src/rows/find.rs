@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::answers::identifiers::with_hyphens;
+use waybill_rules::shown;
 use waybill_source::{RowLabel, RowSecret};
 use waybill_store::answers::read::{self as answers, UnmatchedRecords, VerdictOfRow};
 use waybill_store::rows::owed::{self, RowStanding};
@@ -220,7 +221,8 @@ async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, O
         is_retired: record.is_retired,
         standing: Some(now.standing),
         amount,
-        sentence,
+        // It quotes keys, names and reasons, and has no command.
+        sentence: shown::literal(&sentence),
         arrived_twice,
         history,
         story,

@@ -36,7 +36,7 @@ pub fn digests_in_file(record: &Record, text: &str) -> Result<NamedKeys, Operati
 
 /// The first few of these keys, in quotation marks.
 pub(super) fn quoted(keys: &[Key]) -> String {
-    some_of(keys.iter().map(|key| format!("“{}”", crate::words::bounded(&key.join(", "), 100))))
+    some_of(keys.iter().map(|key| format!("“{}”", crate::words::quoted(&key.join(", "), 100))))
 }
 
 pub(super) fn some_of(all: impl ExactSizeIterator<Item = String>) -> String {

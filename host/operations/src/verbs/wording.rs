@@ -7,7 +7,7 @@ use crate::explain::Story;
 use crate::message::Message;
 use crate::row_words::money;
 use crate::standing::AFTER_A_LOSS;
-use crate::words::{bounded, counted, grouped};
+use crate::words::{bounded, counted, grouped, quoted};
 
 const MOST_LINES: usize = 10;
 
@@ -32,7 +32,7 @@ pub fn sums(rows: &Rows) -> String {
 /// A line for each step, and then what follows from all of them.
 pub fn lines(plan: &Plan) -> Vec<String> {
     let mut lines: Vec<_> =
-        plan.steps.iter().take(MOST_LINES).map(|one| format!("{}: {}", bounded(&one.name, 200), step(one))).collect();
+        plan.steps.iter().take(MOST_LINES).map(|one| format!("{}: {}", quoted(&one.name, 200), step(one))).collect();
     if let more @ 1.. = plan.steps.len().saturating_sub(MOST_LINES) {
         lines.push(format!("Not shown: {}.", counted(more as u64, "more step")));
     }
@@ -63,7 +63,7 @@ pub fn lines(plan: &Plan) -> Vec<String> {
         lines.push(format!("This file already has {}.", counted(plan.earlier_copies, "resend")));
     }
     let left_out = plan.left_out.iter().take(MOST_LINES);
-    lines.extend(left_out.map(|one| format!("{} is skipped. {}", bounded(&one.name, 200), obstacle(one.why))));
+    lines.extend(left_out.map(|one| format!("{} is skipped. {}", quoted(&one.name, 200), obstacle(one.why))));
     lines.extend(
         plan.has_more.then(|| {
             "The run has more pieces than one request can handle. Repeat the request for the rest.".to_owned()
