@@ -831,11 +831,25 @@ CREATE OR REPLACE FUNCTION count_refused_rows(
 )
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND withholds_rows(record_id)),
-           count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)), count(*) FILTER (WHERE is_disputed),
-           -- The ledger leaves out the refusals that were written off one by one, or before a later refusal.
-           (SELECT count(*) FROM row_verdicts(of_job) WHERE result = 'refused' AND NOT is_group) - count(*)
-    INTO releasable, released, disputed, written_off FROM refused_rows_on_record(of_job);
+    WITH undecided_or_retried AS (
+        SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND withholds_rows(record_id)) AS waiting,
+               count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)) AS retried,
+               count(*) FILTER (WHERE is_disputed) AS contradicted, count(*) AS total
+        FROM refused_rows_on_record(of_job)
+        WHERE is_current IS NOT FALSE OR (holder_of_row(row_digest)).kind IS DISTINCT FROM 'skip'
+    ),
+    refused AS (
+        SELECT count(*) AS total, count(*) FILTER (WHERE is_disputed) AS contradicted
+        FROM row_verdicts(of_job)
+        WHERE result = 'refused' AND NOT is_group
+    )
+    -- A row that the partner accepts after its skip is disputed too, because it may have been settled another way.
+    SELECT waiting, retried,
+           one.contradicted + CASE WHEN refused.contradicted = 0 THEN 0 ELSE (
+               SELECT count(*) FROM row_verdicts(of_job) WHERE is_disputed AND (holder_of_row(row_digest)).kind = 'skip'
+           ) END,
+           refused.total - one.total
+    INTO releasable, released, disputed, written_off FROM undecided_or_retried AS one, refused;
     IF releasable > 0 AND refusals_are_written_off(of_job) THEN
         written_off := written_off + releasable;
     END IF;
@@ -3186,13 +3200,17 @@ BEGIN
         END IF;
         PERFORM review_row_batch(id, true) FROM row_batches WHERE id = named AND is_open;
     END IF;
-    SELECT count(*) FILTER (WHERE NOT stays), count(*) FILTER (WHERE stays),
+    SELECT count(*) FILTER (WHERE NOT stays), count(*) FILTER (WHERE is_read),
            array_agg(entry.ctid) FILTER (WHERE NOT stays), array_agg(key) FILTER (WHERE is_current AND NOT stays),
            max(read_at) FILTER (WHERE NOT stays)
     INTO removed, kept, entries, keys, last_read
     FROM row_entries AS entry
     LEFT JOIN LATERAL (SELECT read_at FROM reread_rows WHERE key = entry.key AND is_current LIMIT 1) AS again ON true
-    CROSS JOIN LATERAL (SELECT is_current AND greatest(read_at, own.began_at) >= read_before AS stays) AS judged
+    CROSS JOIN LATERAL (SELECT is_current AND greatest(read_at, own.began_at) >= read_before AS is_read) AS query
+    -- Only its entries show that a refused row was retried or written off. Without them, its job would need a person.
+    CROSS JOIN LATERAL (
+        SELECT is_read OR EXISTS (SELECT FROM findings_about(entry.key) WHERE result = 'refused') AS stays OFFSET 0
+    ) AS judged
     WHERE batch_id = named AND position >> 14 = chunk;
     IF is_dry_run THEN
         RETURN;
@@ -4616,7 +4634,9 @@ COMMENT ON FUNCTION batches_with_row IS 'The batches that have taken a row, or t
 REVOKE ALL ON FUNCTION batches_with_row FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION batches_with_row TO waybill_api, waybill_worker;
 
-CREATE OR REPLACE FUNCTION row_in_file(of_job uuid, wanted uuid, OUT query text, OUT amount text, OUT currency text)
+CREATE OR REPLACE FUNCTION row_in_file(
+    of_job uuid, wanted uuid, OUT query text, OUT amount text, OUT currency text, OUT is_skipped boolean
+)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 BEGIN
     SELECT (
@@ -4624,8 +4644,8 @@ BEGIN
                FROM row_records AS known
                WHERE id = (SELECT record_id FROM row_batches WHERE id = entry.batch_id)
            ),
-           sent.amount, sent.currency
-    INTO query, amount, currency
+           sent.amount, sent.currency, CASE WHEN NOT entry.is_current THEN (holder_of_row(wanted)).kind = 'skip' END
+    INTO query, amount, currency, is_skipped
     FROM (SELECT * FROM entries_of_row(wanted) OFFSET 0) AS entry
     JOIN rows_carried_by((SELECT job FROM export_jobs AS job WHERE id = of_job)) AS carried
         ON carried.batch_id = entry.batch_id AND entry.position <@ carried.positions
@@ -4703,6 +4723,27 @@ COMMENT ON FUNCTION describe_row IS
     'The ledger that knows a row, why the row is owed if it is, and what each answer of the partner says about it.';
 REVOKE ALL ON FUNCTION describe_row FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION describe_row TO waybill_api;
+
+CREATE OR REPLACE FUNCTION has_decided_rows(of_job uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
+SET enable_seqscan = off AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+BEGIN
+    RETURN partner_has_refused(own) AND EXISTS (
+        SELECT FROM rows_carried_by(own) AS carried,
+             LATERAL (
+                 SELECT * FROM row_entries WHERE batch_id = carried.batch_id AND position <@ carried.positions OFFSET 0
+             ) AS entry
+        WHERE NOT is_current
+          AND withholds_rows((SELECT record_id FROM row_batches WHERE id = carried.batch_id))
+          AND (released_by IS NOT NULL OR (holder_of_row(key)).kind = 'skip')
+    );
+END $$;
+COMMENT ON FUNCTION has_decided_rows IS
+    'True if the partner has refused a job''s file, and a person has retried or skipped one of its rows.';
+REVOKE ALL ON FUNCTION has_decided_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION has_decided_rows TO waybill_api;
 
 CREATE OR REPLACE FUNCTION write_off_refused_rows(of_job uuid, is_whole boolean, selected uuid[], person text, why text)
 RETURNS bigint

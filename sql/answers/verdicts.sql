@@ -61,11 +61,25 @@ CREATE FUNCTION count_refused_rows(
 )
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND withholds_rows(record_id)),
-           count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)), count(*) FILTER (WHERE is_disputed),
-           -- The ledger leaves out the refusals that were written off one by one, or before a later refusal.
-           (SELECT count(*) FROM row_verdicts(of_job) WHERE result = 'refused' AND NOT is_group) - count(*)
-    INTO releasable, released, disputed, written_off FROM refused_rows_on_record(of_job);
+    WITH undecided_or_retried AS (
+        SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND withholds_rows(record_id)) AS waiting,
+               count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)) AS retried,
+               count(*) FILTER (WHERE is_disputed) AS contradicted, count(*) AS total
+        FROM refused_rows_on_record(of_job)
+        WHERE is_current IS NOT FALSE OR (holder_of_row(row_digest)).kind IS DISTINCT FROM 'skip'
+    ),
+    refused AS (
+        SELECT count(*) AS total, count(*) FILTER (WHERE is_disputed) AS contradicted
+        FROM row_verdicts(of_job)
+        WHERE result = 'refused' AND NOT is_group
+    )
+    -- A row that the partner accepts after its skip is disputed too, because it may have been settled another way.
+    SELECT waiting, retried,
+           one.contradicted + CASE WHEN refused.contradicted = 0 THEN 0 ELSE (
+               SELECT count(*) FROM row_verdicts(of_job) WHERE is_disputed AND (holder_of_row(row_digest)).kind = 'skip'
+           ) END,
+           refused.total - one.total
+    INTO releasable, released, disputed, written_off FROM undecided_or_retried AS one, refused;
     IF releasable > 0 AND refusals_are_written_off(of_job) THEN
         written_off := written_off + releasable;
     END IF;

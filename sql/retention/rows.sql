@@ -116,13 +116,17 @@ BEGIN
         END IF;
         PERFORM review_row_batch(id, true) FROM row_batches WHERE id = named AND is_open;
     END IF;
-    SELECT count(*) FILTER (WHERE NOT stays), count(*) FILTER (WHERE stays),
+    SELECT count(*) FILTER (WHERE NOT stays), count(*) FILTER (WHERE is_read),
            array_agg(entry.ctid) FILTER (WHERE NOT stays), array_agg(key) FILTER (WHERE is_current AND NOT stays),
            max(read_at) FILTER (WHERE NOT stays)
     INTO removed, kept, entries, keys, last_read
     FROM row_entries AS entry
     LEFT JOIN LATERAL (SELECT read_at FROM reread_rows WHERE key = entry.key AND is_current LIMIT 1) AS again ON true
-    CROSS JOIN LATERAL (SELECT is_current AND greatest(read_at, own.began_at) >= read_before AS stays) AS judged
+    CROSS JOIN LATERAL (SELECT is_current AND greatest(read_at, own.began_at) >= read_before AS is_read) AS query
+    -- Only its entries show that a refused row was retried or written off. Without them, its job would need a person.
+    CROSS JOIN LATERAL (
+        SELECT is_read OR EXISTS (SELECT FROM findings_about(entry.key) WHERE result = 'refused') AS stays OFFSET 0
+    ) AS judged
     WHERE batch_id = named AND position >> 14 = chunk;
     IF is_dry_run THEN
         RETURN;

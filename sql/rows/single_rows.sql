@@ -1,6 +1,8 @@
 -- What people see of single rows: the page of one row, and the table of a file's refused and invalid rows.
 
-CREATE FUNCTION row_in_file(of_job uuid, wanted uuid, OUT query text, OUT amount text, OUT currency text)
+CREATE FUNCTION row_in_file(
+    of_job uuid, wanted uuid, OUT query text, OUT amount text, OUT currency text, OUT is_skipped boolean
+)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 BEGIN
     SELECT (
@@ -8,8 +10,8 @@ BEGIN
                FROM row_records AS known
                WHERE id = (SELECT record_id FROM row_batches WHERE id = entry.batch_id)
            ),
-           sent.amount, sent.currency
-    INTO query, amount, currency
+           sent.amount, sent.currency, CASE WHEN NOT entry.is_current THEN (holder_of_row(wanted)).kind = 'skip' END
+    INTO query, amount, currency, is_skipped
     FROM (SELECT * FROM entries_of_row(wanted) OFFSET 0) AS entry
     JOIN rows_carried_by((SELECT job FROM export_jobs AS job WHERE id = of_job)) AS carried
         ON carried.batch_id = entry.batch_id AND entry.position <@ carried.positions

@@ -57,6 +57,27 @@ COMMENT ON FUNCTION refused_entries IS
 REVOKE ALL ON FUNCTION refused_entries FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION refused_entries TO waybill_api;
 
+CREATE FUNCTION has_decided_rows(of_job uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
+SET enable_seqscan = off AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+BEGIN
+    RETURN partner_has_refused(own) AND EXISTS (
+        SELECT FROM rows_carried_by(own) AS carried,
+             LATERAL (
+                 SELECT * FROM row_entries WHERE batch_id = carried.batch_id AND position <@ carried.positions OFFSET 0
+             ) AS entry
+        WHERE NOT is_current
+          AND withholds_rows((SELECT record_id FROM row_batches WHERE id = carried.batch_id))
+          AND (released_by IS NOT NULL OR (holder_of_row(key)).kind = 'skip')
+    );
+END $$;
+COMMENT ON FUNCTION has_decided_rows IS
+    'True if the partner has refused a job''s file, and a person has retried or skipped one of its rows.';
+REVOKE ALL ON FUNCTION has_decided_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION has_decided_rows TO waybill_api;
+
 CREATE FUNCTION note_refusals_written_off(of_job uuid, is_whole boolean, person text, why text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN

@@ -130,3 +130,13 @@ pub async fn copies(pool: &Pool, job: Uuid) -> Result<u64, StoreError> {
     );
     run!(pool, "copies_of_file", query.fetch_one).map(i64::unsigned_abs)
 }
+
+/// True if the partner has refused one of these files, and a person has retried or written off one of its rows.
+pub async fn has_decided_rows(pool: &Pool, jobs: &[Uuid]) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::has_decided_rows
+           SELECT EXISTS (SELECT FROM unnest($1::uuid[]) AS job WHERE has_decided_rows(job)) AS "has!""#,
+        jobs
+    );
+    run!(pool, "has_decided_rows", query.fetch_one)
+}

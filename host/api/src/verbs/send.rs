@@ -165,7 +165,7 @@ impl Retry {
             (Effect::SendRowsOfRefusedFile | Effect::SendRefusedRows | Effect::SendRowsAgain, _) => {
                 let request = ReleaseRows {
                     refused: step.effect == Effect::SendRefusedRows,
-                    only_own_file: step.effect != Effect::SendRowsAgain,
+                    only_own_file: step.effect != Effect::SendRowsAgain || !record.is_in_set(),
                     selected: Some(step.rows.ids.clone()).filter(|ids| !ids.is_empty()),
                     ..release_of(record, step.subject, reason, dry_run)
                 };
@@ -204,7 +204,8 @@ fn release_of(record: &Record, job: Uuid, reason: Words, dry_run: bool) -> Relea
         key_file: None,
         job: Some(job.to_string()),
         refused: false,
-        only_own_file: false,
+        // This leaves out the rows that a newer version has replaced.
+        only_own_file: !record.is_in_set(),
         selected: None,
         anyway: false,
         reason,

@@ -30,6 +30,13 @@ const ON_OWN_PAGE: u16 = 500;
 /// A page waits this long for values from the source. A download waits as long as the API allows.
 pub(super) const WAIT_SECONDS: u8 = 5;
 
+/// `words` are what the row is called. The page shows them only if they do find it.
+pub(super) fn row_link(visit: &Visit<'_>, destination: Uuid, id: Uuid, words: &[String]) -> String {
+    let destination = destination.to_string();
+    let parameters = words.iter().map(|word| ("key", word.as_str())).chain([("destination", destination.as_str())]);
+    visit.link(&format!("/rows/{id}"), &parameters.collect::<Vec<_>>())
+}
+
 fn has_rows(job: &JobSummary) -> bool {
     job.standing.as_ref().is_some_and(|standing| standing.has_rows_to_list)
         || job.keyed_rows.as_ref().is_some_and(|rows| rows.owed.counts.contains_key(&WhyOwed::Bad))
@@ -142,7 +149,7 @@ fn recognizable_name(line: &ProblemLine) -> String {
 fn name(visit: &Visit<'_>, destination: Uuid, line: &ProblemLine) -> Cell {
     line.id.map_or_else(
         || Cell::text(&line.name),
-        |id| Cell::link(&line.name, &super::row::link(visit, destination, id, &line.key)),
+        |id| Cell::link(&line.name, &row_link(visit, destination, id, &line.key)),
     )
 }
 

@@ -17,13 +17,6 @@ use crate::visit::{Result, Visit};
 use crate::widgets::text::{prose, time};
 use crate::widgets::{audited, card};
 
-/// `words` are what the row is called. The page shows them only if they do find it.
-pub(super) fn link(visit: &Visit<'_>, destination: Uuid, id: Uuid, words: &[String]) -> String {
-    let destination = destination.to_string();
-    let parameters = words.iter().map(|word| ("key", word.as_str())).chain([("destination", destination.as_str())]);
-    visit.link(&format!("/rows/{id}"), &parameters.collect::<Vec<_>>())
-}
-
 /// A search that finds only rows which were never in a file is refused, with those rows as a detail.
 async fn find(visit: &Visit<'_>, request: FindRow) -> Result<Vec<FoundRow>> {
     match visit.ask(request).await {
@@ -180,7 +173,7 @@ pub(super) async fn search(visit: &Visit<'_>, text: &str) -> Result<Search> {
         }
     }
     let summary = |(row, key): &(FoundRow, Vec<String>)| {
-        let page = link(visit, row.destination, row.id, key);
+        let page = problem_rows::row_link(visit, row.destination, row.id, key);
         html! { section.card.verdict.(state(row).0) {
             h2 { a href=(page) { (row.destination_name) ", " (name(row)) } " " (badge(row)) @if let Some(amount) = &row.amount { " " span.amount { (amount) } } }
             p { (prose(visit, &row.sentence)) @if let Some(reason) = latest_reason(row) { " " (reason) } }

@@ -14,7 +14,8 @@
 //! - `partly_accepted`: a file of which the partner has refused some rows
 //! - `requests`: the last decision of a person, and the result of a check that one asked for
 //! - `verb_facts`: what the plan of a verb needs to know; `settling`: whether only a person can settle an outcome
-//! - `step`: a possible step, with its condition and consequence; `plain_text`: the layout for a terminal
+//! - `step`: a possible step, with its condition and consequence; `story`: all of this put together; `plain_text`: the
+//!   layout for a terminal
 //!
 //! Only the `async` functions read from the database; the rest is pure.
 //!
@@ -51,6 +52,7 @@ mod sending;
 mod settling;
 mod status_text;
 mod step;
+mod story;
 mod timeline;
 mod trigger;
 mod verb_facts;
@@ -93,7 +95,6 @@ use self::trigger::Unconfirmed;
 use crate::action::Action;
 use crate::destinations::disabled_by;
 use crate::waiting::{JobWaits, Wait, waits_of};
-use crate::words::state;
 use crate::{standing, tenants};
 
 /// A job's story.
@@ -429,74 +430,4 @@ pub(crate) async fn acknowledgment_period(
     let then = evidence::contract(job, events).and_then(|contract| contract.acknowledgment_period());
     let now = store::acknowledgment_period(pool, job.destination).await?;
     Ok(now.max(then))
-}
-
-impl Story {
-    pub fn of(record: &Record) -> Self {
-        let mut story = file_set::story(record);
-        story.status = rows::notes(record, true).iter().fold(story.status, |text, note| text + " " + note);
-        story.notes.extend(rows::notes(record, false));
-        pieces::tell_run(record, story)
-    }
-
-    fn of_own_file(record: &Record) -> Self {
-        let (job, delivery) = (&record.job, record.delivery());
-        let (to_the_partner, mut next) = if record.purged_at.is_some() {
-            (purged::to_the_partner(job, &delivery), purged::steps(job, &delivery))
-        } else if record.held {
-            (held::to_the_partner(job), held::steps(job))
-        } else if record.key_in_doubt() {
-            (held::to_the_partner(job), held::steps_of_failed(record.family.original(job)))
-        } else {
-            let key = record.family.key(job);
-            let is_delivered = matches!(key.beside, family::Beside::Delivered | family::Beside::Found);
-            (
-                if record.may_have_been_replaced && !is_delivered {
-                    held::to_the_partner(job)
-                } else {
-                    record.with_sending(status_text::to_the_partner(job, key, &record.partner))
-                },
-                conditions::steps(
-                    job,
-                    &record.conditions,
-                    delivery.steps(
-                        job,
-                        &record.family,
-                        next::steps(job, &record.family, &record.partner, &record.queue_reason()),
-                    ),
-                ),
-            )
-        };
-        if let Some(changed) = record.changed_query.as_ref().filter(|_| !record.held) {
-            changed.offer_approval(job, &mut next);
-        }
-        rows::adjust_steps(record, &mut next);
-        if partly_accepted::job_in(&record.family).is_some() || record.partner.is_partly_accepted() {
-            partly_accepted::remove_repetitions(&mut next);
-        }
-        let receipt = DeliveryReceipt::of(record);
-        let (headline, notes) = brief::headline_and_notes(record, receipt.as_ref());
-        Self {
-            job: job.id.to_string(),
-            headline,
-            notes,
-            last_decision: None,
-            check_result: None,
-            time_zone: record.zone.name().to_owned(),
-            recommended: Recommendation::of(record, &next),
-            keyed_rows: record.rows.clone(),
-            dismissal: brief::dismissal(record),
-            way_out: brief::way_out(record),
-            receipt,
-            state: state(job.status, job.failure_reason),
-            timeline: record.timeline(),
-            answer: record.partner.answer.clone(),
-            standing: record.partner.standing.clone(),
-            status: record.status(),
-            delivery,
-            later_looks: record.partner.later_looks.filter(|_| record.purged_at.is_none()).map(LooksInWords::of),
-            to_the_partner,
-            next: next.into_iter().map(Into::into).collect(),
-        }
-    }
 }

@@ -153,6 +153,10 @@ impl Record {
         }
     }
 
+    pub const fn is_in_set(&self) -> bool {
+        self.conditions.set.is_some()
+    }
+
     /// The job that a replacement would name.
     fn job_to_replace(&self) -> Option<Uuid> {
         let (job, family, conditions) = (&self.job, &self.family, &self.conditions);

@@ -73,6 +73,14 @@ pub async fn prepare_resend(pool: &Pool, job: JobRef, request: ResendRequest) ->
         );
         return Err(OperationError::conflict("PartlyAccepted", Message::new(text).input(Input::Anyway).text(".")));
     }
+    let files = files_of(job.id, &conditions).into_iter().map(|(id, _)| id);
+    let files: Vec<_> = files.filter(|id| whole_set || *id == job.id).collect();
+    if !request.anyway && store::verbs::has_decided_rows(pool, &files).await? {
+        let text = "Nothing was created. Some rows of this refused file have been retried or written off since, and \
+             the copy would still contain them. Retry the other rows instead. If the partner has asked for the whole \
+             file, repeat this with ";
+        return Err(OperationError::conflict("RowsMovedOn", Message::new(text).input(Input::Anyway).text(".")));
+    }
     Ok(NewResend { id: Uuid::now_v7(), of: job.id, by: request.by, reason: request.reason, name, whole_set })
 }
 

@@ -154,7 +154,7 @@ impl ProblemTable {
         };
         let missing = has(None).then(|| match why_unread {
             Some(why) => format!("Some values could not be read from your database. {why}"),
-            None => "Rows that the query no longer returns have no values, and a retry cannot send them.".to_owned(),
+            None => "A row has no values if the query no longer returns it under the same key.".to_owned(),
         });
         known.map(str::to_owned).into_iter().chain(missing).reduce(|known, missing| format!("{known} {missing}"))
     }

@@ -11,8 +11,8 @@ use waybill_rows::RowValues;
 use waybill_rules::answers::codes;
 use waybill_rules::job::model::Job;
 use waybill_rules::rows::RowRules;
-use waybill_rules::verbs::{Effect, Plan};
-use waybill_store::answers::read::{self, RowVerdict};
+use waybill_rules::verbs::{Effect, Plan, Step};
+use waybill_store::answers::read::{self, RowVerdict, VerdictSubject};
 use waybill_store::answers::summaries::Standing;
 use waybill_store::rows::records;
 use waybill_store::rows::search::{self, InvalidRow};
@@ -130,13 +130,22 @@ pub async fn current_values(
 
 /// How many of the refused rows that a plan sends again the partner has called duplicates.
 pub async fn duplicates_in(pool: &Pool, plan: &Plan) -> Result<u64, OperationError> {
-    let steps = plan.steps.iter().filter(|step| step.effect == Effect::SendRefusedRows);
-    let files: Vec<_> = steps.clone().map(|step| step.subject).collect();
-    if files.is_empty() {
+    let sends_refused = |step: &&Step| matches!(step.effect, Effect::SendRefusedRows | Effect::SendRowsOfRefusedFile);
+    let steps: Vec<_> = plan.steps.iter().filter(sends_refused).collect();
+    if steps.is_empty() {
         return Ok(0);
     }
-    let selected: HashSet<_> = steps.flat_map(|step| &step.rows.ids).collect();
-    let is_sent = |row: &RowVerdict| row.id.is_some_and(|id| selected.is_empty() || selected.contains(&id));
-    let rows = verdicts(pool, &files, 0, MOST_EXAMINED).await?;
-    Ok(rows.iter().filter(|row| row.is_duplicate && row.awaits_decision && is_sent(row)).count() as u64)
+    let files: Vec<_> = steps.iter().map(|step| step.subject).collect();
+    let mut duplicates = verdicts(pool, &files, 0, MOST_EXAMINED).await?;
+    duplicates.retain(|row| row.is_duplicate);
+    let count = |step: &Step| {
+        let own = duplicates.iter().filter(|row| row.job == step.subject);
+        if step.effect == Effect::SendRowsOfRefusedFile && own.clone().any(|row| row.about != VerdictSubject::Row) {
+            return step.rows.count;
+        }
+        let selected: HashSet<_> = step.rows.ids.iter().collect();
+        let is_sent = |id: Uuid| selected.is_empty() || selected.contains(&id);
+        own.filter(|row| row.awaits_decision && row.id.is_some_and(is_sent)).count() as u64
+    };
+    Ok(steps.into_iter().map(count).sum())
 }

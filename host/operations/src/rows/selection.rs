@@ -7,7 +7,7 @@ use waybill_rules::job::model::Job;
 use waybill_rules::verbs::Plan;
 use waybill_store::Pool;
 
-use super::keys::{self, Key, SPELLING};
+use super::keys::{self, Key};
 use super::records::records_in_force;
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
@@ -80,7 +80,7 @@ impl Selection {
         match keys_of(|count| count == 0).as_slice() {
             _ if others == 0 => Ok(()),
             [] => refuse("NoSuchRow", format!("{limits} That excludes {}.", counted(others as u64, "selected row"))),
-            named => refuse("NoSuchRow", format!("{limits} That excludes {}. {SPELLING}", keys::quoted(named))),
+            named => refuse("NoSuchRow", format!("{limits} That excludes {}.", keys::quoted(named))),
         }
     }
 }

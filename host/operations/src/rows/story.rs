@@ -212,6 +212,11 @@ impl Sources<'_> {
             (RowStanding::NotOnRecord, _) if self.facts.is_withdrawn => {
                 step("It is sent if the query returns it again. Skip it before you settle it another way.", None)
             }
+            (RowStanding::WrittenOff, _) if self.verdicts.values().any(|verdict| verdict.is_disputed) => step(
+                "It is written off, but the partner has also accepted it. Ask them whether they processed it. If you \
+                 settled it another way, they may have it twice.",
+                last_job,
+            ),
             (RowStanding::Delivered | RowStanding::WrittenOff | RowStanding::NotOnRecord, _) => None,
         }
     }

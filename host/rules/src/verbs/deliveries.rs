@@ -169,8 +169,13 @@ pub fn settle(delivery: &Delivery, is_delivered: bool, may_overturn: bool) -> Re
         Some(_) | None => {}
     }
     let effect = if is_delivered { Effect::RecordDelivered } else { Effect::RecordNotDelivered };
+    // The other rows of a refused file have been retried or written off.
+    let is_partly_decided = delivery.beneath.is_empty()
+        && file.refusal == Some(Refusal::WholeFile)
+        && (1..file.contents.count).contains(&file.rows.refused.count);
+    let owed = if is_partly_decided { &file.rows.refused } else { &file.contents };
     Ok(Plan {
-        sent: if file.has_ledger && !is_delivered { file.contents.clone() } else { Rows::default() },
+        sent: if file.has_ledger && !is_delivered { owed.clone() } else { Rows::default() },
         unblocked_jobs: delivery.blocked_jobs.filter(|_| is_delivered).unwrap_or_default(),
         ..Plan::of(vec![file.step(effect, file.contents.clone())])
     })

@@ -41,7 +41,7 @@ pub(in crate::cli) struct Answers {
 struct Report {
     #[serde(flatten)]
     answered: AnswersOfJob,
-    /// Null if the answers name no such row, or if the caller may not see them.
+    /// Null if no row is refused, undecided or invalid, or if the caller may not see them.
     rows: Option<ProblemRows>,
     /// Why the source could not supply the values of some rows.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -77,14 +77,14 @@ impl Answers {
         }
         let mut report =
             Report { answered, rows: None, values_not_shown: None, rows_not_shown: None, notices: Vec::new() };
-        if report.answered.standing.as_ref().is_some_and(|standing| standing.has_rows_to_list) {
-            match read(limit, cursor).await {
-                Ok(mut rows) => {
-                    report.values_not_shown = add_values(backend, &target.tenant, &by, &mut rows, job).await;
-                    report.rows = Some(rows);
-                }
-                Err(error) => report.rows_not_shown = Some(why_not_shown(error)?),
+        let names_rows = report.answered.standing.as_ref().is_some_and(|standing| standing.has_rows_to_list);
+        match read(limit, cursor).await {
+            Ok(rows) if !names_rows && rows.invalid.is_empty() => {}
+            Ok(mut rows) => {
+                report.values_not_shown = add_values(backend, &target.tenant, &by, &mut rows, job).await;
+                report.rows = Some(rows);
             }
+            Err(error) => report.rows_not_shown = Some(why_not_shown(error)?).filter(|_| names_rows),
         }
         let with_notices = report.answered.answers.iter().filter(|part| part.notices > 0);
         let with_records = report.answered.unmatched.iter().filter(|part| part.refused_rows + part.notices > 0);
@@ -137,7 +137,7 @@ impl Report {
             format!("{}  {name}: {says} (answer {})", one.fetched_at, one.answer)
         });
         paragraphs.extend(answers.reduce(|lines, line| lines + "\n" + &line));
-        if let Some(rows) = self.rows.as_ref().filter(|rows| !rows.items.is_empty()) {
+        if let Some(rows) = self.rows.as_ref().filter(|rows| !(rows.items.is_empty() && rows.invalid.is_empty())) {
             let table = ProblemTable::of(rows);
             let lines = table.lines.iter().map(|line| line_in_words(&table.columns, line));
             paragraphs.push(lines.fold("Not accepted:".to_owned(), |lines, line| lines + "\n" + &line));

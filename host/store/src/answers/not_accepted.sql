@@ -20,8 +20,8 @@ SELECT jsonb_build_object(
            'answer', part.answer_id, 'answer_name', (SELECT name FROM answers WHERE id = part.answer_id),
            'reader', (SELECT reader FROM answers WHERE id = part.answer_id),
            'id', CASE WHEN sent.query IS NOT NULL THEN verdict.row_digest END, 'amount', sent.amount, 'currency', sent.currency,
-           'is_retried', recorded.is_retried IS TRUE,
-           'is_written_off', coalesce(said.result = 'refused' AND NOT said.is_group AND (recorded.job IS NULL OR (recorded.counts_as_sent AND is_given_up)), false),
+           'is_retried', recorded.is_retried IS TRUE AND sent.is_skipped IS NOT TRUE,
+           'is_written_off', coalesce(said.result = 'refused' AND NOT said.is_group AND (recorded.job IS NULL OR sent.is_skipped OR (recorded.counts_as_sent AND is_given_up)), false),
            'awaits_decision', coalesce(recorded.counts_as_sent AND NOT recorded.is_disputed AND NOT is_given_up, false)) AS "row!: Json<RowVerdict>"
 FROM verdict JOIN answer_parts AS part ON part.id = verdict.part_id
 LEFT JOIN answer_rows AS said ON said.part_id = verdict.part_id AND said.number = verdict.number

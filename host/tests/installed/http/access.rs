@@ -98,7 +98,10 @@ async fn api_02_every_route_against_every_role_and_another_tenant() -> anyhow::R
 pub(super) fn valid_body(operation: &Value, job: &str, destination: &str) -> Value {
     let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
     let last = if operation["operationId"] == "schedule.resume" { json!("2026-01-01T00:00:00Z") } else { json!(1) };
-    let values = json!({ "last": last, "search": "key:none", "job": job, "destination": destination, "reason": "r", "evidence": "e", "outcome": "completed", "to": "completed", "times": 0, "send": true });
+    let mut values = json!({ "last": last, "search": "key:none", "job": job, "destination": destination, "reason": "r", "evidence": "e", "outcome": "completed", "to": "completed", "times": 0, "send": true });
+    if operation["operationId"] == "row.values" {
+        values["row_ids"] = json!([Uuid::nil()]);
+    }
     values
         .as_object()
         .unwrap()

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, SftpPartner};
 
-use super::{DESTINATIONS, MANIFEST, dump_while_stopped, edited, lines, next_file, payments, sql, state};
+use super::{DESTINATIONS, MANIFEST, dump_while_stopped, edited, lines, next_file, payments, sql, state, with_margin};
 use crate::answers::{answer, read_answers};
 use crate::database::recoveries::{recover, restore};
 use crate::http::console::browse;
@@ -113,17 +113,59 @@ async fn each_refused_row_gets_its_own_decision_and_a_write_off_survives_a_resto
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_rows_of_a_wholly_refused_file_can_be_decided_one_by_one() -> anyhow::Result<()> {
-    let acme = bank("", "").await?;
+    let acme = bank("", "keep_files = '30d'").await?;
     let _host = acme.host().await?;
     acme.delivered("a").await?;
-    refuse(&acme, "a", "RJCT", &[]).await?;
+    refuse(&acme, "a", "RJCT", &[(3, "AM05")]).await?;
     acme.until("waybill job explain a --json", r#""state": "contradicted""#).await?;
     acme.ok("waybill job give-up a --only 1 --reason canceled");
+    acme.run("waybill job resend a --name copy.csv --reason asked").says(4, &["RowsMovedOn", "--anyway"]);
+    let plan = |command: &str| acme.ok(&format!("waybill job {command} --dry-run --json")).json()["plan"].clone();
+    assert_eq!(plan("retry a")["duplicates"], 1);
+    assert_eq!(plan("settle a --outcome not-delivered")["sent"]["count"], 3);
     acme.ok("waybill job retry a --only 2 --reason corrected");
     assert_eq!((next_file(&acme, "b").await?, state(&acme, "a").as_str()), (vec![2], "contradicted"));
     acme.until("waybill job give-up a --only 3 --only 4 --reason canceled", "2 refused rows").await?;
     assert_eq!(state(&acme, "a"), "dismissed");
     acme.run("waybill row find 4").says(0, &["wrote it off", "canceled"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_row_that_is_accepted_after_its_write_off_is_disputed() -> anyhow::Result<()> {
+    let acme = bank("", "").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    refuse(&acme, "a", "PART", &[(1, "AC06"), (2, "AC04")]).await?;
+    acme.ok("waybill job give-up a --only 1 --reason 'paid by hand'");
+    acme.ok("waybill job retry a --only 2 --reason corrected; echo 2 >keys; waybill row skip acme --keys keys --reason canceled");
+    acme.run("waybill job answers a").omits(&["retried"]);
+
+    let report = "<Document xmlns='urn:iso:std:iso:20022:tech:xsd:pain.002.001.10'><CstmrPmtStsRpt><OrgnlGrpInfAndSts>\
+         <OrgnlMsgId>a</OrgnlMsgId></OrgnlGrpInfAndSts><OrgnlPmtInfAndSts><OrgnlPmtInfId>1</OrgnlPmtInfId><TxInfAndSts>\
+         <OrgnlEndToEndId>1</OrgnlEndToEndId><TxSts>ACSC</TxSts></TxInfAndSts></OrgnlPmtInfAndSts></CstmrPmtStsRpt></Document>";
+    answer(&acme, "later.xml", report).await?;
+    acme.until("waybill job explain a", "resend nothing until you know").await?;
+    acme.run("waybill row find 1").says(0, &["they may have it twice"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_purge_does_not_reopen_a_refusal_that_was_decided() -> anyhow::Result<()> {
+    let acme = with_margin("once", "", "keep_rows = '90d'").await?;
+    read_answers(&acme, "builtin = 'pain002'\nname = 'out/*.xml'", "")?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    refuse(&acme, "a", "PART", &[(2, "AC04")]).await?;
+    acme.ok("waybill job give-up a --only 2 --reason canceled");
+    for key in ["b", "c"] {
+        acme.delivered(key).await?;
+        acme.database.pass("100 days").await?;
+    }
+    let purged = acme.ok("waybill purge --admin-url $DB --json").json();
+    assert_eq!([&purged["rows"], &purged["kept_keys"]], [1, 0]);
+    assert_eq!(acme.ok("waybill job answers a --json").json()["standing"]["needs_person"], false);
+    assert_eq!(row(&acme, "2")["standing"], "written_off");
     Ok(())
 }
 
@@ -141,6 +183,7 @@ async fn an_invalid_row_is_found_by_its_number_and_can_be_given_up_alone() -> an
     assert!(unsent.to_string().contains("quoted") && !for_reader.text.contains("quoted"));
     acme.admin.get("/jobs/a").is(200, &["PO-4713", "PO-4714", "30 EUR", "Give up selected"]);
 
+    acme.run("waybill job answers a").says(0, &["invalid, and not sent", "PO-4713"]);
     acme.run("waybill job retry a --only 3 --reason why").says(4, &["NoSuchRow"]);
     acme.ok("waybill job give-up a --only 3 --reason canceled");
     assert_eq!(state(&acme, "a"), "rows_owed");

@@ -242,7 +242,8 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
         FileState::Contradicted if is_released && record.is_refused() && job.status == Status::Completed => {
             return Some(Step::new(
                 Action::Dismiss(job.into()),
-                "This file's rows can already be sent again. Correct the data, and give this file up.",
+                "Each row of this file has been retried or written off. Correct the data of the retried ones, and give \
+                 this file up.",
             ));
         }
         _ => return release_step(record),
