@@ -129,9 +129,15 @@ impl Actions<'_> {
 
     fn is_for_lost_file(&self, step: &OfferedStep) -> bool {
         let needs_nobody = self.story.recommended.is_none();
+        // A check makes the job disputed if the partner had agreed to keep the file, and its advice has no button.
+        let is_only_missing = self.story.check_result.is_some()
+            && self.story.answer.is_none()
+            && self.story.recommended.as_ref().is_some_and(|one| one.action.is_none());
         self.job.status == "Completed"
             && match step.action {
-                Some(Action::Resend(job) | Action::ResendRows(job)) => job.id == self.job.job && needs_nobody,
+                Some(Action::Resend(job) | Action::ResendRows(job)) => {
+                    job.id == self.job.job && (needs_nobody || is_only_missing)
+                }
                 Some(Action::Look(_)) => needs_nobody,
                 Some(Action::Create { .. }) => needs_nobody && self.story.check_result.is_some(),
                 _ => false,

@@ -142,8 +142,8 @@ impl Sources<'_> {
         let verdict = self.verdicts.get(&job)?;
         let record = verdict.unmatched.as_ref()?;
         let entry = StoryEntry::new(StoryKind::Unmatched, record.seen_at?, Some(job), doubt_in_words(verdict)?);
-        let quoted =
-            record.quoted.iter().flatten().chain(&record.reason).cloned().reduce(|all, next| format!("{all} {next}"));
+        let names = record.quoted.iter().filter(|names| !names.is_empty()).map(|names| names.join(", "));
+        let quoted = names.chain(record.reason.clone()).reduce(|names, reason| format!("{names}: {reason}"));
         Some(StoryEntry { answer: Some(record.answer), quoted, ..entry })
     }
 

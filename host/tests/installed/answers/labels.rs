@@ -39,9 +39,8 @@ async fn a_line_finds_its_row_in_a_part_past_withheld_and_bad_rows_but_not_past_
     assert_eq!(refused(&acme), [4]);
     acme.ok(&format!("waybill answer tie {id} --job a --reason asked"));
     assert_eq!(refused(&acme), [4, 6]);
-    acme.run("waybill job answers a").says(0, &["line 2", "line 3", "waybill partner balance"]);
-    acme.run("waybill partner balance acme").says(4, &["2 refused"]);
     acme.run("waybill job answers a").says(0, &["line 2 (key 6)", "line 3 (key 4)"]);
+    acme.run("waybill partner balance acme").says(4, &["2 refused"]);
     revise(&acme, "row_numbers = 'line'", "row_numbers = 'row'").await?;
     acme.run("waybill job retry a --reason corrected").says(4, &["NothingToRelease", "row_numbers"]);
     Ok(())

@@ -122,7 +122,7 @@ async fn the_rows_of_a_wholly_refused_file_can_be_decided_one_by_one() -> anyhow
     acme.run("waybill job resend a --name copy.csv --reason asked").says(4, &["RowsMovedOn", "--anyway"]);
     let plan = |command: &str| acme.ok(&format!("waybill job {command} --dry-run --json")).json()["plan"].clone();
     assert_eq!(plan("retry a")["duplicates"], 1);
-    assert_eq!(plan("settle a --outcome not-delivered")["sent"]["count"], 3);
+    assert_eq!(plan("settle a --outcome not-delivered --reason refused --evidence a.xml")["sent"]["count"], 3);
     acme.ok("waybill job retry a --only 2 --reason corrected");
     assert_eq!((next_file(&acme, "b").await?, state(&acme, "a").as_str()), (vec![2], "contradicted"));
     acme.until("waybill job give-up a --only 3 --only 4 --reason canceled", "2 refused rows").await?;
