@@ -423,13 +423,15 @@ CREATE TABLE api_tokens (
     proves_name boolean DEFAULT true NOT NULL,
     -- Who has issued this token, or a token with which it was obtained. Null if 0.3.0 or an earlier release issued it.
     issuers text[],
+    -- The issuer of OpenID Connect that confirmed this session, if one did.
+    provider text,
     CONSTRAINT api_tokens_kind_check CHECK ((kind = ANY (ARRAY['token'::text, 'session'::text, 'link'::text]))),
     CONSTRAINT ck_api_tokens_sha256 CHECK ((octet_length(sha256) = 32))
 );
 ALTER TABLE api_tokens ADD CONSTRAINT api_tokens_pkey PRIMARY KEY (id);
 ALTER TABLE api_tokens ADD CONSTRAINT api_tokens_sha256_key UNIQUE (sha256);
-GRANT INSERT (id, name, sha256, tenant_id, roles, created_by, expires_at, grants, kind, proves_name, issuers) ON
-    api_tokens TO waybill_api;
+GRANT INSERT (id, name, sha256, tenant_id, roles, created_by, expires_at, grants, kind, proves_name, issuers, provider)
+    ON api_tokens TO waybill_api;
 GRANT SELECT ON api_tokens TO waybill_api;
 GRANT UPDATE (revoked_at, last_used_at) ON api_tokens TO waybill_api;
 
@@ -715,7 +717,12 @@ CREATE TABLE destination_versions (
     -- The required parameters that cannot be empty, because the query casts them to a type such as date.
     typed_parameters text[] DEFAULT '{}'::text[] NOT NULL,
     -- The account and folder to which it delivers. Null if only hosts of 0.3.0 have served it.
-    receiver text
+    receiver text,
+    -- Who has signed the newest bundle that had this version. Null unless a host that requires signatures has loaded
+    -- it.
+    signed_by text[],
+    -- When that bundle's list of files was created. Hosts refuse an older bundle of the same partner.
+    signed_at timestamp with time zone
 );
 ALTER TABLE destination_versions ADD CONSTRAINT destination_versions_pkey PRIMARY KEY (destination_id, digest);
 CREATE UNIQUE INDEX uq_destination_versions_in_force ON destination_versions USING btree (destination_id) WHERE (in_force_since IS NOT NULL);

@@ -1,7 +1,7 @@
 -- Each request is made in a proven name, and its outcome is recorded once.
 
 CREATE FUNCTION use_token(digest bytea)
-RETURNS TABLE (id uuid, name text, grants jsonb, valid boolean, proves_name boolean)
+RETURNS TABLE (id uuid, name text, grants jsonb, valid boolean, proves_name boolean, provider text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     token api_tokens;
@@ -14,6 +14,7 @@ BEGIN
     name := token.name;
     grants := token.grants;
     proves_name := token.proves_name;
+    provider := token.provider;
     valid := token.revoked_at IS NULL AND coalesce(token.expires_at > clock_timestamp(), true);
     IF valid AND coalesce(token.last_used_at < clock_timestamp() - interval '1 minute', true) THEN
         UPDATE api_tokens SET last_used_at = clock_timestamp() WHERE sha256 = digest;

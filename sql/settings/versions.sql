@@ -11,10 +11,15 @@ BEGIN ATOMIC
     ON CONFLICT DO NOTHING;
     UPDATE destination_versions SET receiver = version ->> 'receiver'
     WHERE destination_id = (version ->> 'destination_id')::uuid AND digest = version ->> 'digest' AND receiver IS NULL;
+    UPDATE destination_versions AS stored SET signed_by = new.signed_by, signed_at = new.signed_at
+    FROM jsonb_populate_record(NULL::destination_versions, version) AS new
+    WHERE stored.destination_id = new.destination_id AND stored.digest = new.digest
+      AND new.signed_at >= coalesce(stored.signed_at, '-infinity')
+      AND (stored.signed_by, stored.signed_at) IS DISTINCT FROM (new.signed_by, new.signed_at);
     SELECT * FROM destination_versions
     WHERE destination_id = (version ->> 'destination_id')::uuid AND digest = version ->> 'digest';
 END;
-COMMENT ON FUNCTION add_version IS 'Records a version unless it is known, and returns its row.';
+COMMENT ON FUNCTION add_version IS 'Records a version unless it is known, updates its signers, and returns its row.';
 REVOKE ALL ON FUNCTION add_version FROM PUBLIC;
 
 CREATE FUNCTION describe_changes(before jsonb, after jsonb) RETURNS text LANGUAGE sql IMMUTABLE
@@ -35,6 +40,11 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION audit_version IS 'Writes an entry of the audit about a change in a host''s partners directory.';
 REVOKE ALL ON FUNCTION audit_version FROM PUBLIC;
+
+CREATE FUNCTION describe_signers(version jsonb) RETURNS text LANGUAGE sql IMMUTABLE
+    RETURN (SELECT 'signed by ' || string_agg(name, ', ')
+            FROM jsonb_array_elements_text(nullif(version -> 'signed_by', 'null')) AS name);
+COMMENT ON FUNCTION describe_signers IS 'Names the signers of a version as a host presents it. Null if it has none.';
 
 CREATE FUNCTION revision_of(revision integer, digest text) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN revision = 0 THEN split_part(digest, '-', 1) ELSE revision::text END;
@@ -149,6 +159,11 @@ CREATE FUNCTION put_version_in_force(own_host text, own_directory text, occasion
                                      OUT changes text, OUT removed text[])
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    earlier_signers CONSTANT text[] := (
+        SELECT signed_by FROM destination_versions
+        WHERE destination_id = (version ->> 'destination_id')::uuid AND digest = version ->> 'digest'
+    );
+    signers CONSTANT text := describe_signers(version);
     own destination_versions := add_version(version);
     former destination_versions;
     -- The files changed under this host, or since the last process that read its directory.
@@ -166,6 +181,9 @@ BEGIN
     removed := '{}';
     IF own.in_force_since IS NOT NULL THEN
         PERFORM follow_receiver(own, own);
+        IF own.signed_by IS DISTINCT FROM earlier_signers THEN
+            PERFORM audit_version(own_host, own.destination_id, 'destination.change', 'the same settings, ' || signers);
+        END IF;
         RETURN;
     END IF;
     UPDATE destination_versions SET in_force_since = NULL
@@ -186,6 +204,10 @@ BEGIN
     SET in_force_since = clock_timestamp(), was_edited = was_edited OR is_edit,
         chosen_at = CASE WHEN chosen_at IS NULL OR is_edit THEN clock_timestamp() ELSE chosen_at END
     WHERE destination_id = own.destination_id AND digest = own.digest;
+    -- An unsigned copy of a version must not show the signers of an earlier, signed one. Their time stays, so that
+    -- older signed copies are still refused.
+    UPDATE destination_versions SET signed_by = NULL
+    WHERE destination_id = own.destination_id AND digest = own.digest AND signers IS NULL AND signed_by IS NOT NULL;
     PERFORM follow_receiver(own, former);
 
     -- The row in destinations keeps the highest revision, so its trigger does not see the schedules of a lower one.
@@ -217,10 +239,11 @@ BEGIN
     IF former.digest IS NULL THEN
         PERFORM audit_version(own_host, own.destination_id, 'destination.register', describe_changes('{}', (
             SELECT jsonb_object_agg(key, value) FROM jsonb_each(own.description)
-            WHERE key NOT LIKE 'partner.toml.%' OR key = 'partner.toml.revision')));
+            WHERE key NOT LIKE 'partner.toml.%' OR key = 'partner.toml.revision'
+        )) || coalesce('; ' || signers, ''));
     ELSE
         changes := coalesce(describe_changes(former.description, own.description), 'the files were rearranged');
-        PERFORM audit_version(own_host, own.destination_id, 'destination.change', changes);
+        PERFORM audit_version(own_host, own.destination_id, 'destination.change', concat_ws('; ', changes, signers));
     END IF;
 END $$;
 COMMENT ON FUNCTION put_version_in_force IS
@@ -246,8 +269,10 @@ BEGIN
     WHERE served.digest <> excluded.digest;
     -- A worker delivers with what it serves, even if that is not in force.
     IF FOUND AND own.in_force_since IS NULL AND session_user = 'waybill_worker' THEN
-        PERFORM audit_version(own_host, own.destination_id, 'destination.serve_other_version',
-                              describe_changes(description, own.description))
+        PERFORM audit_version(
+            own_host, own.destination_id, 'destination.serve_other_version',
+            concat_ws('; ', describe_changes(description, own.description), describe_signers(version))
+        )
         FROM destination_versions WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL;
     END IF;
     DELETE FROM served_versions

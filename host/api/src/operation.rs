@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 use waybill_bundle::Limits;
+use waybill_bundle::signatures::SignaturePolicy;
 use waybill_operations::bundles::Bundles;
 use waybill_operations::{JobRef, OperationError, jobs};
 use waybill_plugin::{Registry, ServedDestination};
@@ -53,6 +54,7 @@ pub struct PartnersDirectory {
     pub limits: Limits,
     /// Where hosts keep compiled plugins.
     pub compiled: PathBuf,
+    pub signatures: Option<SignaturePolicy>,
 }
 
 /// What a request gets to do its work, once the gateway has admitted it.
@@ -127,7 +129,8 @@ impl Context {
     }
 
     pub async fn bundles(&self) -> Result<Bundles> {
-        Bundles::read(&self.pool, &self.partners.path, self.partners.limits, &self.partners.compiled).await
+        let PartnersDirectory { path, limits, compiled, signatures } = &self.partners;
+        Bundles::read(&self.pool, path, *limits, compiled, signatures.clone()).await
     }
 }
 

@@ -40,6 +40,7 @@ pub async fn issue_link(
         grants,
         by,
         obtained_with,
+        provider: None,
         lasts: std::time::Duration::from_hours(1),
     };
     let issued = issue(pool, &link).await?;

@@ -36,7 +36,7 @@ pub enum BundleFault {
     /// Reported only by a load that was told not to compile.
     #[error("{file} is not compiled yet")]
     NotCompiled { file: String },
-    /// The bundle contradicts what the database has recorded about its destinations.
+    /// The bundle contradicts what is recorded about it, in the database or in its signatures.
     #[error("{what}")]
     OnRecord { what: String },
     /// Another destination has this name. Unlike `OnRecord`, this fault ends when that destination is renamed.

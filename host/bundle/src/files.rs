@@ -2,10 +2,11 @@
 //!
 //! Other people write the partners directory. A pipe in it would block the reader, and a device might never end.
 
+use std::cell::RefCell;
 use std::fs::{File, OpenOptions};
 use std::io::Read as _;
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The size limit of a document. Real ones have a few hundred lines.
 pub(crate) const DOCUMENT_BYTES: u64 = 1 << 20;
@@ -38,7 +39,40 @@ pub fn read(file: &Path, limit: u64) -> Result<Vec<u8>, ReadError> {
     // The file may have grown since its length was read.
     opened.take(limit + 1).read_to_end(&mut bytes)?;
     let length = bytes.len() as u64;
-    if length > limit { Err(ReadError::TooLarge { length, limit }) } else { Ok(bytes) }
+    if length > limit {
+        return Err(ReadError::TooLarge { length, limit });
+    }
+    RECORDED.with_borrow_mut(|recorded| {
+        if let Some(all) = recorded {
+            all.push((file.to_owned(), bytes.clone()));
+        }
+    });
+    Ok(bytes)
+}
+
+/// The path and the bytes of each read. A file that was read twice appears twice.
+pub type Reads = Vec<(PathBuf, Vec<u8>)>;
+
+thread_local! {
+    static RECORDED: RefCell<Option<Reads>> = const { RefCell::new(None) };
+}
+
+/// Runs `reading`, and also returns every file that it read on this thread.
+///
+/// Signatures are verified against these bytes, because a file could be replaced before a second read. The record is
+/// made in [`read`], so that a new kind of file is covered without any change to its reader.
+pub fn recording<T>(reading: impl FnOnce() -> T) -> (T, Reads) {
+    /// Ends the record even after a panic, because the thread is used again.
+    struct Ending;
+    impl Drop for Ending {
+        fn drop(&mut self) {
+            RECORDED.set(None);
+        }
+    }
+    RECORDED.set(Some(Vec::new()));
+    let _ending = Ending;
+    let result = reading();
+    (result, RECORDED.take().unwrap_or_default())
 }
 
 /// Opens a regular file. The type is checked on the handle, because the name could be replaced in between.

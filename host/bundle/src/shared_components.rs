@@ -10,7 +10,7 @@ use crate::files;
 /// How a manifest's `file` begins if it names a shared component.
 pub(crate) const PREFIX: &str = "../components/";
 /// It has the format of `sha256sum`.
-const PINS: &str = "../components/SHA256SUMS";
+pub(crate) const PINS: &str = "../components/SHA256SUMS";
 
 /// True of the folder in a partners directory that has the shared components. A bundle may have the same name.
 pub fn is_components_folder(directory: &Path) -> bool {

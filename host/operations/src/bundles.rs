@@ -11,6 +11,7 @@ use std::path::Path;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_bundle::signatures::SignaturePolicy;
 use waybill_bundle::{BundleFault, Limits, Manifest};
 use waybill_plugin::{Destination, ExaminedBundle, examine_preferring};
 use waybill_store::obstacles::{self, Obstacles};
@@ -34,26 +35,35 @@ pub struct Bundles {
     refused: RefusedChanges,
     /// Where hosts keep compiled plugins.
     compiled: std::path::PathBuf,
+    signatures: Option<SignaturePolicy>,
 }
 
 impl Bundles {
     /// Reads the partners directory, on a thread that may block.
-    pub async fn read(pool: &Pool, partners: &Path, most: Limits, compiled: &Path) -> Result<Self, OperationError> {
+    pub async fn read(
+        pool: &Pool,
+        partners: &Path,
+        most: Limits,
+        compiled: &Path,
+        signatures: Option<SignaturePolicy>,
+    ) -> Result<Self, OperationError> {
         let (directory, partners) = (partners.to_owned(), partners.to_owned());
         let in_database = store::all_destinations(pool).await?;
         let known = in_database.clone();
         let rank = move |bundle: &ExaminedBundle| upkeep::distance(bundle, &known);
         let database = upkeep::database_facts(pool).await?;
-        let facts = std::sync::Arc::clone(&database);
-        let mut all =
-            tokio::task::spawn_blocking(move || examine_preferring(&partners, &most, Some(&facts), rank)).await??;
+        let (facts, policy) = (std::sync::Arc::clone(&database), signatures.clone());
+        let mut all = tokio::task::spawn_blocking(move || {
+            examine_preferring(&partners, &most, Some(&facts), policy.as_ref(), rank)
+        })
+        .await??;
         crate::unserved::add_faults(&mut all, &in_database, &database, &directory, compiled).await?;
         let here: HashSet<Uuid> =
             all.iter().flat_map(|bundle| &bundle.destinations).map(|destination| destination.id).collect();
         let (states, missing): (Vec<_>, _) = in_database.into_iter().partition(|state| here.contains(&state.id));
         let states = states.into_iter().map(|state| (state.id, state)).collect();
         let refused = RefusedChanges::read(pool).await?;
-        Ok(Self { directory, all, states, missing, refused, compiled: compiled.to_owned() })
+        Ok(Self { directory, all, states, missing, refused, compiled: compiled.to_owned(), signatures })
     }
 
     /// The destinations in the database whose entries in this bundle cannot be read. They are found by
@@ -75,7 +85,14 @@ impl Bundles {
         destination: &Destination,
         manifest: &Manifest,
     ) -> Result<Destination, OperationError> {
-        Box::pin(connectable(destination, manifest, &self.directory_of(destination), &self.compiled)).await
+        Box::pin(connectable(
+            destination,
+            manifest,
+            &self.directory_of(destination),
+            &self.compiled,
+            self.signatures.as_ref(),
+        ))
+        .await
     }
 
     /// The destinations in the database that no bundle here has.

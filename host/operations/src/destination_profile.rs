@@ -33,6 +33,9 @@ pub struct DestinationProfile {
     /// Which of `encryption`, `signing` and `approval` are in force. For one file of a set, it has `encryption of NAME`.
     #[serde(default)]
     pub protection: Vec<String>,
+    /// Who has signed the bundle of the active version. It is empty unless hosts require signatures.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub signed_by: Vec<String>,
     /// In sentences.
     pub contract: Vec<String>,
     /// The latest since its server or contract changed.
@@ -207,6 +210,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
         )
         .await?,
         revision: terms.revision,
+        signed_by: terms.signed_by,
         protection: Protection::from_stored(&terms.rules).beyond(&Protection::default()),
         contract: crate::partners::contract_in_words(&contract),
         check: check.map(|check| server_check::summarize(&check, &contract, &names, &limits)),

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use uuid::Uuid;
+use waybill_bundle::signatures::SignaturePolicy;
 use waybill_bundle::{BundleFault, DatabaseFacts, Manifest};
 use waybill_plugin::{Bundle, Destination, ExaminedBundle, PluginError, PluginSettings, Plugins};
 use waybill_store::DestinationState;
@@ -21,12 +22,13 @@ pub(crate) struct Loader {
 }
 
 impl Loader {
-    pub fn open(compiled: &Path) -> Result<Self, PluginError> {
+    pub fn open(compiled: &Path, signatures: Option<&SignaturePolicy>) -> Result<Self, PluginError> {
         let scratch =
             tempfile::tempdir().map_err(|source| PluginError::Cache { directory: std::env::temp_dir(), source })?;
         let own = Plugins::open(&PluginSettings::new(scratch.path().join("compiled")))?;
         let hosts = compiled.is_dir().then(|| Plugins::open(&PluginSettings::new(compiled.to_owned())).ok()).flatten();
-        Ok(Self { hosts, own, _scratch: scratch })
+        let requiring = |plugins: Plugins| plugins.requiring(signatures.cloned());
+        Ok(Self { hosts: hosts.map(requiring), own: requiring(own), _scratch: scratch })
     }
 
     pub async fn load(&self, directory: &Path, manifest: &Manifest) -> Result<Bundle, BundleFault> {
@@ -48,11 +50,12 @@ pub async fn connectable(
     manifest: &Manifest,
     directory: &Path,
     compiled: &Path,
+    signatures: Option<&SignaturePolicy>,
 ) -> Result<Destination, OperationError> {
     if !manifest.signs_requests() {
         return Ok(destination.clone());
     }
-    let loader = Loader::open(compiled)?;
+    let loader = Loader::open(compiled, signatures)?;
     let loaded = match Box::pin(loader.load(directory, manifest)).await {
         Err(BundleFault::NotCompiled { .. }) => loader.own.load_one(directory).await.map_err(|error| error.fault),
         loaded => loaded,
@@ -76,7 +79,7 @@ pub(crate) async fn add_faults(
     if unserved.is_empty() {
         return Ok(());
     }
-    let mut loader = Loader::open(compiled)?;
+    let mut loader = Loader::open(compiled, None)?;
     for plugins in loader.hosts.iter_mut().chain([&mut loader.own]) {
         *plugins = plugins.for_database(Arc::clone(database));
     }

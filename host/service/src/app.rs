@@ -172,6 +172,10 @@ async fn registrar(parts: &mut Assembly<'_>) -> anyhow::Result<Option<(Arc<Regis
     let Config { directories, plugins: settings, .. } = parts.config;
     let compiled = parts.config.partners_directory().compiled;
     let plugins = Plugins::open(&PluginSettings { most: Some(settings.limits), ..PluginSettings::new(compiled) })?;
+    let plugins = plugins.requiring(parts.config.signature_policy());
+    if let Some(fault) = parts.config.signers_fault() {
+        anyhow::bail!(fault);
+    }
     let every = Duration::from_secs(settings.every_seconds);
     let registrar = Registrar::new(pool, plugins, directories.partners.clone(), parts.registry.clone());
     let registrar = Arc::new(registrar.for_host(&parts.name).scanning_every(every).until(parts.stop.clone()));

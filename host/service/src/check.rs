@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use serde::Serialize;
 use uuid::Uuid;
-use waybill_bundle::Limits;
 use waybill_outbox::DispatcherSettings;
 use waybill_plugin::{ExaminedBundle, PluginError, PluginSettings, Plugins};
 use waybill_postgres::AddressError;
@@ -34,6 +33,7 @@ pub fn host_faults(config: &Config, with_secrets: bool) -> Vec<String> {
         faults.push(NOTHING_TO_DO.to_owned());
     }
     faults.extend(database_fault(config, with_secrets));
+    faults.extend(config.signers_fault().filter(|_| works || drains));
     faults.extend(broker_fault(config, with_secrets && (works || drains)));
     let dispatcher = DispatcherSettings {
         page: config.dispatcher.page,
@@ -112,9 +112,10 @@ pub struct CheckedBundle {
 }
 
 /// Loads every bundle as a host does, which reads no secret. Plugins are compiled into the directory `compiled`.
-pub async fn bundles(partners: &Path, most: &Limits, compiled: PathBuf) -> Result<Vec<CheckedBundle>, PluginError> {
-    let examined = waybill_plugin::examine_all(partners, most)?;
-    let (plugins, now) = (Plugins::open(&PluginSettings::new(compiled))?, waybill_telemetry::wall_clock());
+pub async fn bundles(partners: &Path, config: &Config, compiled: PathBuf) -> Result<Vec<CheckedBundle>, PluginError> {
+    let examined = waybill_plugin::examine_all(partners, &config.plugins.limits)?;
+    let plugins = Plugins::open(&PluginSettings::new(compiled))?.requiring(config.signature_policy());
+    let now = waybill_telemetry::wall_clock();
     let (mut checked, mut holders) = (Vec::new(), HashMap::new());
     for mut one in examined {
         let mut faults: Vec<_> = one.problems.iter().map(ToString::to_string).collect();

@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use waybill_bundle::signatures::{MOST_SIGNERS, SignaturePolicy};
 use waybill_rules::job::status::Role;
 use waybill_store::hosts::HostRole;
 use waybill_telemetry::log::{LogFilter, error_chain};
@@ -15,8 +16,8 @@ use waybill_web::settings::{Http, Webhook};
 
 use crate::parsing;
 pub use crate::tables::{
-    Broker, Database, Directories, Dispatcher, Host, Log, Plugins, Reconciler, Recovery, Retention, Sweeper, Watcher,
-    Worker,
+    Broker, Database, Directories, Dispatcher, Host, Log, Plugins, Reconciler, Recovery, Retention, Signatures,
+    Sweeper, Watcher, Worker,
 };
 
 /// Everything that `waybill serve` needs to know.
@@ -29,6 +30,7 @@ pub struct Config {
     pub database_url_file: Option<PathBuf>,
     pub directories: Directories,
     pub plugins: Plugins,
+    pub signatures: Option<Signatures>,
     pub worker: Worker,
     pub dispatcher: Dispatcher,
     pub sweeper: Sweeper,
@@ -148,6 +150,9 @@ impl Config {
         if let Some((name, least, most)) = self.plugins.limits.out_of_range() {
             wrong(&format!("[plugins.limits] {name} must be from {least} to {most}"));
         }
+        if self.signatures.as_ref().is_some_and(|one| !(1..=MOST_SIGNERS).contains(&one.required)) {
+            wrong(&format!("[signatures] required must be from 1 to {MOST_SIGNERS}"));
+        }
         if let Err(error) = self.uploads() {
             wrong(&error.to_string());
         }
@@ -201,7 +206,18 @@ impl Config {
             path: self.directories.partners.clone(),
             limits: self.plugins.limits,
             compiled: self.directories.compiled.clone().unwrap_or_else(|| self.directories.data.join("compiled")),
+            signatures: self.signature_policy(),
         }
+    }
+
+    pub fn signature_policy(&self) -> Option<SignaturePolicy> {
+        let Signatures { allowed_signers, required } = self.signatures.clone()?;
+        Some(SignaturePolicy { allowed_signers, required })
+    }
+
+    /// Says why the allowed signers cannot be used. It blocks to read their file.
+    pub(crate) fn signers_fault(&self) -> Option<String> {
+        Some(format!("[signatures] {}", self.signature_policy()?.fault(&self.directories.partners)?))
     }
 
     pub fn uploads(&self) -> Result<waybill_uploads::Uploads, ConfigError> {

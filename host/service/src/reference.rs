@@ -7,7 +7,7 @@ use crate::changes::Needs;
 use crate::config::Config;
 
 /// The order of the tables in the reference: first what every operator sets, last what few need to tune.
-const TABLE_ORDER: &str = "database directories host log http notify webhook uploads retention broker plugins worker recovery reconciler watcher sweeper dispatcher";
+const TABLE_ORDER: &str = "database directories host log http notify webhook uploads retention broker signatures plugins worker recovery reconciler watcher sweeper dispatcher";
 
 /// A Markdown table with a row for each key.
 pub fn table() -> String {

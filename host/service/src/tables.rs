@@ -68,6 +68,22 @@ struct MostLimits {
     read_back_mib: u32,
 }
 
+/// `[signatures]`
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Signatures {
+    /// The file with the names and SSH keys of the people who may sign bundles, in the format of git and OpenSSH. With this
+    /// table, the host serves only signed bundles. An edit of the file takes effect without a restart.
+    pub allowed_signers: PathBuf,
+    /// How many different people must sign a bundle, from 1 to 5.
+    #[serde(default = "two")]
+    pub required: u8,
+}
+
+const fn two() -> u8 {
+    2
+}
+
 /// `[worker]`
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]

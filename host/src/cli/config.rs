@@ -106,7 +106,7 @@ impl Check {
 
 async fn check_bundles(partners: &Path, config: &Config, compiled: Compiled) -> anyhow::Result<Vec<CheckedBundle>> {
     let (directory, _scratch) = cache(compiled)?;
-    Ok(Box::pin(check::bundles(partners, &config.plugins.limits, directory)).await?)
+    Ok(Box::pin(check::bundles(partners, config, directory)).await?)
 }
 
 /// The directory for compiled plugins. A user without a cache gets one that ends with the second value.

@@ -36,6 +36,9 @@ impl Config {
         if !read.notify.is_empty() || read.watcher != Watcher::default() {
             return Err(ConfigError::Value("[[notify]] and [watcher] work only with `waybill serve`".to_owned()));
         }
+        if read.signatures.is_some() {
+            return Err(ConfigError::Value("[signatures] works only with `waybill serve`".to_owned()));
+        }
         if read.log != current::Log::default() {
             return Err(ConfigError::Value("[log] works only with `waybill serve`".to_owned()));
         }

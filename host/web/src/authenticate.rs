@@ -23,8 +23,32 @@ pub(crate) async fn caller(
     headers: &HeaderMap,
     action: Option<&'static str>,
 ) -> Result<Caller, Problem> {
+    identify(site, visit, headers, action, text(headers, "authorization").is_none()).await
+}
+
+/// Like [`caller`], for the console. A browser can be made to send a token in a header, so that counts as a sign-in too.
+pub(crate) async fn person(
+    site: &Site,
+    visit: &Visit,
+    headers: &HeaderMap,
+    action: Option<&'static str>,
+) -> Result<Caller, Problem> {
+    identify(site, visit, headers, action, true).await
+}
+
+async fn identify(
+    site: &Site,
+    visit: &Visit,
+    headers: &HeaderMap,
+    action: Option<&'static str>,
+    is_signed_in: bool,
+) -> Result<Caller, Problem> {
+    let required = site.required_provider().filter(|_| is_signed_in);
     let (actor, why) = match bearer(site, headers).await? {
-        Some(Bearer { valid: true, id, name, grants, proves_name }) => {
+        Some(Bearer { valid: true, name, provider, .. }) if required.is_some() && provider != required => {
+            (name, "this host requires a sign-in with your company's account")
+        }
+        Some(Bearer { valid: true, id, name, grants, proves_name, .. }) => {
             let too_many = |_| {
                 Problem::new(
                     429,

@@ -22,7 +22,7 @@ pub(crate) async fn page(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, ErrorPage> {
-    let caller = match authenticate::caller(&site, &visit, &headers, None).await {
+    let caller = match authenticate::person(&site, &visit, &headers, None).await {
         Err(problem) if problem.status() == StatusCode::UNAUTHORIZED => {
             return Ok(sign_in::form(&site, "").into_response());
         }
@@ -59,7 +59,7 @@ pub(crate) async fn action(
 ) -> Result<Html<String>, Problem> {
     let ((parts, body), route) =
         (request.into_parts(), ENDPOINTS.iter().map(|endpoint| endpoint.route).find(|route| route.name == name));
-    let caller = authenticate::caller(&site, &visit, &parts.headers, route.map(|route| route.name)).await?;
+    let caller = authenticate::person(&site, &visit, &parts.headers, route.map(|route| route.name)).await?;
     let (key, mut fields) =
         (input::idempotency_key(&parts.headers)?, format!("{}&", parts.uri.query().unwrap_or_default()).into_bytes());
     let upload = if route.is_some_and(|route| route.takes_file) {

@@ -74,6 +74,10 @@ pub struct Oidc {
     /// Whether the host also asks the provider's endpoint for user information. Without it, only the ID token's claims count.
     #[serde(default = "yes")]
     pub userinfo: bool,
+    /// Whether this provider is the only way into the console. Tokens then work only for the API and the command line, and
+    /// sign-in links do not work.
+    #[serde(default)]
+    pub required: bool,
     pub access: Vec<AccessRule>,
 }
 

@@ -28,6 +28,7 @@ const VERIFIER_COOKIE: &str = "waybill_sign_in";
 const FOR_TERMINAL: &str = ".terminal";
 const ACTION: &str = "access.sign_in";
 const FOREIGN_FORM: &str = "This form came from another site. Behind a proxy, set public_url under [http].";
+const PROVIDER_REQUIRED: &str = "Tokens and links cannot sign in at this host. Sign in with your company's account.";
 
 /// A link that signs in as an admin, once and within an hour.
 pub async fn sign_in_link(pool: &Pool, url: &str) -> Result<String, StoreError> {
@@ -41,13 +42,13 @@ pub(crate) fn form(site: &Site, message: &str) -> Html<String> {
         div #sign-in.card {
             @if !message.is_empty() { p.note.bad role="alert" { (message) } }
             @if site.provider.get().is_some() { a.button.primary href="/login" { "Sign in with your company's account" } }
-            form.fields method="post" action="/login/token" {
+            @if site.required_provider().is_none() { form.fields method="post" action="/login/token" {
                 label {
                     "Token" input type="password" name="token" required;
                     small { "An admin can create a token under System, Tokens, or with " code { "waybill token create" } ". On the host's machine, " code { "waybill console" } " prints a sign-in link." }
                 }
                 button.primary[site.provider.get().is_none()] { "Sign in with the token" }
-            }
+            } }
         }
     };
     page("Sign in", &body)
@@ -63,6 +64,9 @@ pub(crate) async fn by_token(
     limit_stranger(&site, &visit)?;
     if !is_own_form(&site, &headers) {
         return refuse(&site, &visit, "unknown", FOREIGN_FORM).await;
+    }
+    if site.required_provider().is_some() {
+        return refuse(&site, &visit, "unknown", PROVIDER_REQUIRED).await;
     }
     let body = small_body(&headers, body).await?;
     let token = url::form_urlencoded::parse(&body).find(|(name, _)| name == "token").unwrap_or_default().1;
@@ -92,8 +96,11 @@ pub(crate) async fn by_link(
     uri: Uri,
 ) -> Result<Response, ErrorPage> {
     limit_stranger(&site, &visit)?;
+    if site.required_provider().is_some() {
+        return refuse(&site, &visit, "unknown", PROVIDER_REQUIRED).await;
+    }
     match tokens::redeem_link(&site.gateway.pool, &secret::digest(&parameter(&uri, "token"))).await? {
-        Some(link) => admit(&site, &visit, &link.name, Some(&link), &link.grants, false).await,
+        Some(link) => admit(&site, &visit, &link.name, Proof::Link(&link), &link.grants, false).await,
         None => {
             refuse(
                 &site,
@@ -157,7 +164,8 @@ pub(crate) async fn callback(
         let why = format!("No rule gives {name} a role here. Ask an admin. {came}{}", provider.tested_values(&claims));
         return refuse(&site, &visit, name, &why).await;
     }
-    admit(&site, &visit, name, None, &grants, verifier.ends_with(FOR_TERMINAL)).await
+    admit(&site, &visit, name, Proof::Provider(&provider.settings.issuer), &grants, verifier.ends_with(FOR_TERMINAL))
+        .await
 }
 
 pub(crate) async fn end(
@@ -179,15 +187,27 @@ pub(crate) async fn end(
         .into_response())
 }
 
+/// What shows who a person is.
+#[derive(Clone, Copy)]
+enum Proof<'a> {
+    Link(&'a tokens::Bearer),
+    /// It has the provider's issuer.
+    Provider(&'a str),
+}
+
 async fn admit(
     site: &Site,
     visit: &Visit,
     name: &str,
-    link: Option<&tokens::Bearer>,
+    proof: Proof<'_>,
     grants: &Grants,
     for_terminal: bool,
 ) -> Result<Response, ErrorPage> {
     authenticate::record(site, visit, name, ACTION, "Done").await?;
+    let (link, provider) = match proof {
+        Proof::Link(link) => (Some(link), None),
+        Proof::Provider(issuer) => (None, Some(issuer)),
+    };
     let session = secret::issue(
         &site.gateway.pool,
         &NewToken {
@@ -198,6 +218,7 @@ async fn admit(
             lasts: SESSION,
             proves_name: link.is_none_or(|link| link.proves_name),
             obtained_with: link.map(|link| link.id),
+            provider,
         },
     )
     .await?;

@@ -85,6 +85,14 @@ impl Site {
         })
     }
 
+    /// The issuer through which everybody must sign in, if `[http.oidc] required` is set.
+    pub fn required_provider(&self) -> Option<String> {
+        self.provider
+            .get()
+            .filter(|provider| provider.settings.required)
+            .map(|provider| provider.settings.issuer.clone())
+    }
+
     /// True if browsers reach this host over TLS.
     pub fn is_secure(&self) -> bool {
         self.settings.certificate_file.is_some()

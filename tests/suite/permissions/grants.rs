@@ -175,7 +175,11 @@ const INSERT: &[(&str, &[Role], &str)] = &[
     ("idempotency_keys", &[Api], "tenant_id key operation fingerprint started_by answered_at answer"),
     ("restores", &[Corrector], "statement declared_by"),
     ("standing_orders", &[Api], "destination_id times reason ordered_by"),
-    ("api_tokens", &[Api], "id name sha256 tenant_id roles grants kind created_by expires_at proves_name issuers"),
+    (
+        "api_tokens",
+        &[Api],
+        "id name sha256 tenant_id roles grants kind created_by expires_at proves_name issuers provider",
+    ),
     ("audit", &[Api, Worker, Corrector], "tenant_id actor action target detail origin outcome request_id"),
     ("export_jobs", &[Api], "trace_parent builds_anew"),
     ("hosts", &[Api, Worker, Recovery], "report"),

@@ -90,6 +90,7 @@ impl Operation for CreateToken {
         let lasts =
             std::time::Duration::from_secs(self.expires_in_seconds.map_or(90 * 86_400, |seconds| seconds.get().into()));
         let new = NewToken {
+            provider: None,
             name,
             kind: TokenKind::Token,
             grants: &grants,

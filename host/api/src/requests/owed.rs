@@ -128,7 +128,7 @@ impl Operation for ShowAttention {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let tenants = context.caller.grants.tenants(AccessRole::Reader);
-        attention::read(&context.pool, tenants.as_deref(), context.destinations()).await
+        attention::read(&context.pool, tenants.as_deref(), context.destinations(), context.caller.token).await
     }
 }
 

@@ -192,7 +192,8 @@ impl Operation for PreviewFile {
         } else {
             let bundles = context.bundles().await?;
             let (manifest, found) = partners::find(&context.pool, &bundles, Some(&[context.tenant]), &typed).await?;
-            partners::load(&bundles.directory_of(found), manifest, found.id, &context.partners.compiled).await?
+            let crate::PartnersDirectory { compiled, signatures, .. } = &context.partners;
+            partners::load(&bundles.directory_of(found), manifest, found.id, compiled, signatures.as_ref()).await?
         };
         let trial =
             Trial::read(&context.pool, &served.destination, TrialRequest { schedule, scope, delivery_key }).await?;

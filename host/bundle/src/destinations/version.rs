@@ -21,6 +21,7 @@ use crate::destinations::check_digest::canonical_digest;
 use crate::destinations::written::PrivateKey;
 use crate::manifest::Manifest;
 use crate::manifest::component_file::ComponentFile;
+use crate::signatures::Signed;
 
 /// The built-in builders that open exactly one query, and give it nothing but the job's scope.
 pub const SINGLE_QUERY_BUILDERS: [&str; 6] = ["csv", "xml", "xlsx", "json-lines", "fixed-width", "openpgp"];
@@ -34,6 +35,7 @@ pub struct DestinationVersion {
     /// The comments and layout of the entry do not change it, nor does the version of this program.
     pub digest: String,
     /// The revision and the builders, as a job records them and a search names them: `revision:3 builder:0123456789ab`.
+    /// Each signer follows, as in `signer:ada@example.com`.
     pub built_by: String,
     /// The digest of the queries and of the settings that choose among them.
     pub query_digest: String,
@@ -73,6 +75,10 @@ pub struct DestinationVersion {
     pub environment: Option<Environment>,
     /// The path in the bundle of the file that has the destination.
     pub file: String,
+    /// Who has signed its bundle. It is set only where signatures are required.
+    pub signed: Option<Signed>,
+    /// The key and the value of each `ca_file` and `known_hosts_file`.
+    pub(crate) trust_files: Vec<(String, String)>,
     /// Where the operator has written each setting, for the line of a fault that a plugin finds.
     pub(crate) setting_offsets: BTreeMap<String, usize>,
 }
@@ -151,7 +157,19 @@ impl BundleFacts<'_> {
     }
 }
 
+const SIGNER: &str = " signer:";
+
+/// The signers that a job's `built_by` names.
+pub fn signers_in(built_by: &str) -> Vec<String> {
+    built_by.split(SIGNER).skip(1).map(str::to_owned).collect()
+}
+
 impl DestinationVersion {
+    pub fn record_signers(&mut self, signed: &Signed) {
+        self.built_by.extend(signed.signers.iter().flat_map(|name| [SIGNER, name]));
+        self.signed = Some(signed.clone());
+    }
+
     pub(crate) fn of(
         shared: &BundleFacts<'_>,
         entry: &toml::Table,
@@ -232,6 +250,9 @@ impl DestinationVersion {
             description,
             reader_digest,
             rows,
+            trust_files: (["/ca_file", "/known_hosts_file", "/jump/known_hosts_file"].into_iter())
+                .filter_map(|at| Some((at.rsplit('/').next()?.to_owned(), entry.pointer(at)?.as_str()?.to_owned())))
+                .collect(),
             serial_digits: super::counting::serial_digits(manifest, settings),
             ..Self::default()
         })

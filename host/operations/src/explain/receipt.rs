@@ -7,7 +7,7 @@ use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::file_set::SetFile;
 use waybill_rules::job::model::Job;
-use waybill_rules::job::status::Status;
+use waybill_rules::job::status::{EventKind, Status};
 use waybill_rules::job::verdict::Proof;
 use waybill_rules::zone::Zone;
 use waybill_store::answers::summaries::Standing;
@@ -70,6 +70,9 @@ pub struct DeliveryReceipt {
     /// The author of the job who had issued the approver's token, if one had.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token_issued_by: Option<String>,
+    /// Who had signed the bundle that built the file, if the host required signatures.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings_signed_by: Vec<String>,
     /// The code of the conclusion that completed the job, or `person`. Null once the job's history is purged.
     pub proof: Option<String>,
     /// The proof in words.
@@ -188,6 +191,10 @@ impl DeliveryReceipt {
                 .or_else(|| own?.small.as_ref()?.approved_by.clone()),
             approved_at: kept.and_then(|kept| kept.approved_at).map(Timestamp),
             token_issued_by: kept.and_then(|kept| kept.token_issued_by.clone()),
+            settings_signed_by: (events.iter().rfind(|event| event.kind == EventKind::Claimed))
+                .and_then(|claim| text(claim, "/built_by"))
+                .map(waybill_bundle::signers_in)
+                .unwrap_or_default(),
             proof: proof.map(str::to_owned),
             evidence: because(events),
             answer,
@@ -247,6 +254,7 @@ impl DeliveryReceipt {
             ("Rows", rows_of(&self.files).or(self.rows).map(grouped)),
             ("Amount", crate::row_words::sums(&self.sums)),
             ("Approved", self.approved_by.as_ref().map(approved)),
+            ("Settings signed by", (!self.settings_signed_by.is_empty()).then(|| self.settings_signed_by.join(", "))),
             ("Evidence", self.evidence.as_ref().map(|evidence| format!("{of_last}{evidence}"))),
             ("Answer", self.answer.as_ref().map(answered)),
             ("Result", self.standing.as_ref().map(|standing| standing.summary.clone())),

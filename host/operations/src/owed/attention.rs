@@ -53,10 +53,12 @@ impl Attention {
 }
 
 /// Reads what needs a person in these tenants, or in the whole installation. With `destinations`, only theirs.
+/// `token` is the caller's own.
 pub async fn read(
     pool: &Pool,
     tenants: Option<&[Uuid]>,
     destinations: Option<&[Uuid]>,
+    token: Option<Uuid>,
 ) -> Result<Attention, OperationError> {
     let (mut owed, mut concerns, hosts) = tokio::try_join!(
         problems::list(pool, tenants, destinations, MOST_OF_A_STATE),
@@ -78,7 +80,11 @@ pub async fn read(
     findings.extend(crate::doctor::storage::full_disk(pool, &hosts).await?);
     if let Some(tenants) = tenants.filter(|_| !findings.is_empty()) {
         let visible = crate::destinations::states_of_tenants(pool, tenants, destinations).await?;
-        findings = findings.into_iter().filter_map(|finding| for_tenant(finding, &visible)).collect();
+        let mut tokens = Vec::from_iter(token);
+        if destinations.is_none() && findings.iter().any(|finding| finding.check == "expiry") {
+            tokens.extend(store::tokens::of_tenants(pool, tenants).await?);
+        }
+        findings = findings.into_iter().filter_map(|finding| for_tenant(finding, &visible, &tokens)).collect();
     }
     let mut missing_roles = vec![HostRole::Worker, HostRole::Upkeep];
     missing_roles.retain(|role| !hosts.iter().any(|host| host.runs(*role)));
@@ -117,12 +123,17 @@ pub(crate) async fn concerns_with_snoozed(
     Ok(all)
 }
 
-/// What a caller who sees only these destinations learns of a finding.
-fn for_tenant(finding: RecordedFinding, visible: &[DestinationState]) -> Option<RecordedFinding> {
+/// What a caller who sees only these destinations and tokens learns of a finding.
+fn for_tenant(finding: RecordedFinding, visible: &[DestinationState], tokens: &[Uuid]) -> Option<RecordedFinding> {
     let own = visible.iter().filter(|one| finding.destinations.contains(&one.id));
     let (destinations, names): (Vec<_>, Vec<_>) = own.map(|one| (one.id, one.name.as_str())).unzip();
     match finding.check.as_str() {
         "restore" | "database_disk" => Some(finding),
+        "expiry" if tokens.iter().any(|id| finding.finding.contains(&crate::doctor::token_label(*id))) => {
+            let advice =
+                "Ask an administrator for a new token with the same name. This warning ends once that one is used.";
+            Some(RecordedFinding { advice: advice.to_owned(), ..finding })
+        }
         _ if destinations.is_empty() => None,
         // Their texts can quote the settings of other tenants.
         "bundles" | "hosts_disagree" => {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 use uuid::Uuid;
+use waybill_bundle::signatures::SignaturePolicy;
 use waybill_bundle::{BundleFault, Manifest};
 use waybill_plugin::{Destination, ExaminedBundle, ServedDestination};
 use waybill_store::Pool;
@@ -50,8 +51,9 @@ pub async fn load(
     manifest: &Manifest,
     destination: Uuid,
     compiled: &Path,
+    signatures: Option<&SignaturePolicy>,
 ) -> Result<ServedDestination, OperationError> {
-    let bundle = Loader::open(compiled)?.load(directory, manifest).await.map_err(|fault| {
+    let bundle = Loader::open(compiled, signatures)?.load(directory, manifest).await.map_err(|fault| {
         if matches!(fault, BundleFault::NotCompiled { .. }) {
             let text =
                 "no host on this machine has compiled the bundle's plugins yet; try again once one serves the bundle";

@@ -1,7 +1,7 @@
 //! Compares two texts line by line.
 
 /// The lines that only one of the texts has, each after `- ` or `+ `.
-pub(super) fn changed_lines<T: AsRef<str>>(before: &[T], after: &[T]) -> Vec<String> {
+pub(crate) fn changed_lines<T: AsRef<str>>(before: &[T], after: &[T]) -> Vec<String> {
     let (mut lines, mut rest) = (Vec::new(), after);
     let as_added = |line: &T| format!("+ {}", line.as_ref());
     for line in before.iter().map(AsRef::as_ref) {

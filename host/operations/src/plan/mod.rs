@@ -9,7 +9,7 @@
 mod differences;
 mod dry_run;
 mod jobs;
-mod lines;
+pub(crate) mod lines;
 mod next_file;
 mod report;
 mod rows;

@@ -14,10 +14,11 @@ use crate::destination::Destination;
 use crate::error::PluginError;
 use crate::sandbox::component::{self, CheckedComponent, InterfaceVersion, Validation};
 use crate::sandbox::engine;
+use waybill_bundle::signatures::SignaturePolicy;
 use waybill_bundle::{
     BundleFacts, BundleFault, BundleIdentity, ComponentBytes, ComponentFile, DatabaseFacts, DestinationTexts, Limits,
-    MANIFEST_FILE, Manifest, Part, RefusedDestination, World, check_conflicts, parse_destinations, parse_with_files,
-    read_component, read_text,
+    MANIFEST_FILE, Manifest, Part, RefusedDestination, World, check_conflicts, files, parse_destinations,
+    parse_with_files, read_component, read_text,
 };
 
 /// The contents and faults of a bundle.
@@ -50,7 +51,7 @@ pub struct ExaminedComponent {
 /// Examines every bundle of a partners directory, sorted by name. If two bundles claim the same partner or destination,
 /// the later one gets the fault. `most` holds the operator's limits.
 pub fn examine_all(partners_dir: &Path, most: &Limits) -> Result<Vec<ExaminedBundle>, PluginError> {
-    examine_preferring(partners_dir, most, None, |_| ())
+    examine_preferring(partners_dir, most, None, None, |_| ())
 }
 
 /// Groups the bundles that share a partner name.
@@ -71,11 +72,20 @@ pub fn examine_preferring<R: Ord>(
     partners_dir: &Path,
     most: &Limits,
     database: Option<&DatabaseFacts>,
+    signatures: Option<&SignaturePolicy>,
     rank: impl Fn(&ExaminedBundle) -> R,
 ) -> Result<Vec<ExaminedBundle>, PluginError> {
     let mut found = Vec::new();
     for directory in bundle_directories(partners_dir)? {
-        found.push((examine_texts(&directory, Some(DestinationTexts::read(&directory)), database)?, directory));
+        let read = || examine_texts(&directory, Some(DestinationTexts::read(&directory)), database);
+        let examined = match signatures {
+            Some(policy) => {
+                let (examined, reads) = files::recording(read);
+                examined?.verified(&directory, policy, &reads)
+            }
+            None => read()?,
+        };
+        found.push((examined, directory));
     }
     found.sort_by_cached_key(|(examined, _)| rank(examined));
     let mut all: Vec<ExaminedBundle> = Vec::new();
@@ -177,6 +187,15 @@ pub fn examine_texts(
 }
 
 impl ExaminedBundle {
+    /// Adds the fault of its signatures, unless another fault may have kept some of its files from being read.
+    fn verified(mut self, directory: &Path, policy: &SignaturePolicy, reads: &files::Reads) -> Self {
+        if self.problems.is_empty() {
+            let versions = self.destinations.iter().map(Destination::version);
+            self.problems.extend(policy.verify(directory, reads, versions, waybill_telemetry::wall_clock()).err());
+        }
+        self
+    }
+
     fn holder(&self) -> Option<BundleIdentity<'_>> {
         let partner = &self.manifest.as_ref()?.partner;
         let destinations = self.destinations.iter().map(|destination| destination.id).collect();

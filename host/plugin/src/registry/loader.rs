@@ -3,20 +3,19 @@
 //! Compiling runs on low-priority threads, so that it does not delay deliveries or the renewal of leases. It cannot be
 //! canceled; only the size limit on the file bounds its duration.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio::time::Instant;
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Engine, Strategy};
+use waybill_bundle::signatures::SignaturePolicy;
 use waybill_bundle::{
-    BundleError, BundleFacts, BundleFault, BundleIdentity, ComponentBytes, DatabaseFacts, DestinationList,
-    DestinationTexts, DocumentTexts, Limits, MANIFEST_FILE, Part, World, parse_destinations, parse_with_files,
-    read_component, read_text,
+    BundleError, BundleFault, BundleIdentity, ComponentBytes, DatabaseFacts, DestinationList, DocumentTexts, Limits,
+    World,
 };
-use waybill_rules::job::facts::Sha256;
 
+use super::bundle_files::BundleFiles;
 use super::settings_check;
 use crate::bundle::{Bundle, LoadedReader, MemberBuilder, Prepared};
 use crate::destination::Destination;
@@ -56,6 +55,8 @@ pub struct Plugins {
     shared: Arc<SharedParts>,
     /// Without it, the destinations of all environments are loaded.
     database: Option<Arc<DatabaseFacts>>,
+    /// Without it, signatures are ignored.
+    signatures: Option<SignaturePolicy>,
 }
 
 struct SharedParts {
@@ -108,13 +109,24 @@ impl Plugins {
                 most,
             }),
             database: None,
+            signatures: None,
         })
     }
 
     /// A copy that loads only the destinations that this database takes.
     #[must_use]
     pub fn for_database(&self, database: Arc<DatabaseFacts>) -> Self {
-        Self { shared: Arc::clone(&self.shared), database: Some(database) }
+        Self { database: Some(database), ..self.clone() }
+    }
+
+    /// A copy that loads only the bundles whose signatures meet this policy, or all bundles if there is none.
+    #[must_use]
+    pub fn requiring(&self, signatures: Option<SignaturePolicy>) -> Self {
+        Self { signatures, ..self.clone() }
+    }
+
+    pub const fn signature_policy(&self) -> Option<&SignaturePolicy> {
+        self.signatures.as_ref()
     }
 
     /// Loads one bundle. Compiling a JavaScript or Python plugin takes from a few seconds to two minutes.
@@ -212,49 +224,20 @@ impl Bundle {
 }
 
 fn load_bundle(
-    Plugins { shared, database }: &Plugins,
+    Plugins { shared, database, signatures }: &Plugins,
     directory: &Path,
     with_destinations: bool,
     compiling: Compiling,
 ) -> Result<(Bundle, DocumentTexts), BundleFault> {
     let name = directory.file_name().and_then(|name| name.to_str()).ok_or(BundleFault::DirectoryName)?;
-    let text = read_text(directory, MANIFEST_FILE)?;
-    let (manifest, spellings) = parse_with_files(directory, &text).map_err(BundleFault::Document)?;
-    if let Some(most) = &shared.most {
-        manifest.within(most, &text).map_err(BundleFault::Document)?;
-    }
-    if let Some(part) = manifest.part.filter(|_| with_destinations) {
-        return Err(BundleFault::OnePart { part });
-    }
-    // The documents are read first, so that their faults are reported without waiting for the compiler.
-    let destinations_text = with_destinations.then(|| DestinationTexts::read(directory)).transpose()?;
-    let read = |part, file| manifest.has(part).then(|| read_component(directory, file)).transpose();
-    let builder = read(Part::Builder, &manifest.builder)?;
-    let destination = read(Part::Destination, &manifest.destination)?;
-    let readers = manifest.answers().iter().map(|answers| read_component(directory, &answers.reader));
-    let readers: Vec<_> = readers.collect::<Result<_, _>>()?;
-    let others = manifest.member_builders().into_iter().map(|file| read_component(directory, file));
-    let others: BTreeMap<_, _> =
-        others.map(|read| read.map(|read| (read.file.clone(), read))).collect::<Result<_, _>>()?;
-    let others: Vec<_> = others.into_values().filter(|read| read.file != manifest.builder.file).collect();
-    let sha256 = |read: &Option<ComponentBytes>| read.as_ref().map_or(Sha256([0; 32]), |read| read.sha256);
-    let described = BundleFacts {
-        manifest: &manifest,
-        spellings,
-        builder: sha256(&builder),
-        destination: sha256(&destination),
-        readers: readers.iter().map(|read| read.sha256).collect(),
-        member_builders: others.iter().map(|read| (read.file.clone(), read.sha256)).collect(),
-        directory,
-    };
-    let DestinationList { entries, refused } = match &destinations_text {
-        Some(texts) => parse_destinations(texts, &described, database.as_deref()).map_err(BundleFault::Document)?,
-        None => DestinationList::default(),
-    };
-    if let Some(first) = refused.first().filter(|_| entries.is_empty()) {
-        return Err(first.fault.clone());
-    }
-
+    let read = || BundleFiles::read(directory, shared.most.as_ref(), database.as_deref(), with_destinations);
+    // No component is compiled or run before this point, so none that lacks its signatures ever is.
+    let BundleFiles { text, manifest, destinations_text, builder, destination, readers, others, list } =
+        match signatures {
+            Some(policy) => BundleFiles::verified(directory, policy, read)?,
+            None => read()?,
+        };
+    let DestinationList { entries, refused } = list;
     let warnings = [&builder, &destination].into_iter().flatten().chain(&readers).chain(&others);
     let warnings = warnings.filter_map(|read| frozen_javascript::warning(&read.file, &read.bytes));
     let warnings = warnings.chain(destinations_text.as_ref().and_then(|texts| texts.warning.clone())).collect();

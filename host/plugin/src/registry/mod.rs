@@ -1,8 +1,10 @@
 //! From the partners directory to the bundles that a host serves.
 //!
-//! `scan` notices which directories changed. `loader` reads and compiles one bundle, and `settings_check` lets its plugins
-//! check their settings. `served` holds the result. `examine` reports all faults of a bundle without compiling it.
+//! `scan` notices which directories changed. `bundle_files` reads one bundle, `loader` compiles it, and `settings_check`
+//! lets its plugins check their settings. `served` holds the result. `examine` reports all faults of a bundle without
+//! compiling it.
 
+mod bundle_files;
 pub(crate) mod examine;
 pub(crate) mod loader;
 mod reader_check;

@@ -1,8 +1,8 @@
 //! Detects changes in the partners directory by the content of its files.
 //!
-//! A bundle consists of its `.toml` and `.wasm` files, its destinations' files, and the files that those name. Keys and
-//! passwords are never read here. A file's digest is reused while its metadata is unchanged, but only after two reads have
-//! agreed: a write within one clock tick of the first read does not change the metadata.
+//! A bundle consists of its `.toml` and `.wasm` files, its destinations' files, the files that those name, and its
+//! signatures. Keys and passwords are never read here. A file's digest is reused while its metadata is unchanged, but only
+//! after two reads have agreed: a write within one clock tick of the first read does not change the metadata.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::os::unix::fs::MetadataExt as _;
@@ -13,6 +13,7 @@ use waybill_rules::job::facts::Sha256;
 
 use crate::error::PluginError;
 use waybill_bundle::files::{self, ReadError};
+use waybill_bundle::signatures::{self, SignaturePolicy};
 
 /// Each bundle's directory with a digest of its files' names and contents.
 pub type BundleDigests = BTreeMap<PathBuf, Sha256>;
@@ -21,6 +22,8 @@ pub type BundleDigests = BTreeMap<PathBuf, Sha256>;
 #[derive(Debug, Default)]
 pub struct Scanner {
     read: HashMap<PathBuf, Read>,
+    /// It counts as a file of every bundle, so that an edit of it has them all verified again.
+    allowed_signers: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +46,18 @@ struct Read {
 }
 
 impl Scanner {
+    #[doc(hidden)]
+    pub fn watch_signers(&mut self, policy: Option<&SignaturePolicy>) {
+        self.allowed_signers = policy.map(|policy| policy.allowed_signers.clone());
+    }
+
+    /// A scanner that watches the same files, and remembers none of them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn emptied(&self) -> Self {
+        Self { read: HashMap::new(), allowed_signers: self.allowed_signers.clone() }
+    }
+
     /// Returns the current digest of each bundle. It blocks to read files.
     pub fn scan(&mut self, partners_dir: &Path) -> Result<BundleDigests, PluginError> {
         let mut contents = BundleDigests::new();
@@ -74,6 +89,11 @@ impl Scanner {
         match waybill_bundle::destination_files(directory) {
             Ok(names) => files.extend(names.iter().map(|name| directory.join(name))),
             Err(error) => add(error.to_string().as_bytes()),
+        }
+        if let Some(allowed_signers) = &self.allowed_signers {
+            let names = signatures::signature_files(directory).unwrap_or_default();
+            files.extend(names.iter().map(|name| directory.join(name)));
+            files.extend([directory.join(signatures::LIST_FILE), allowed_signers.clone()]);
         }
         let mut index = 0;
         while let Some(file) = &files.get(index).cloned() {

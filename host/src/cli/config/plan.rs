@@ -51,7 +51,8 @@ impl Plan {
         let (config, pool) = (&backend.config, backend.own_pool(Role::Worker).await?);
         let (compiled, _scratch) = super::cache(self.compiled)?;
         let plugins =
-            Plugins::open(&PluginSettings { most: Some(config.plugins.limits), ..PluginSettings::new(compiled) })?;
+            Plugins::open(&PluginSettings { most: Some(config.plugins.limits), ..PluginSettings::new(compiled) })?
+                .requiring(config.signature_policy());
         let configured = Some(config.directories.partners.as_path()).filter(|path| path.read_dir().is_ok());
         let request = PlanRequest {
             proposed: &self.proposed,

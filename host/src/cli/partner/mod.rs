@@ -12,6 +12,7 @@ mod retire;
 pub(super) mod run_now;
 pub(super) mod sample;
 mod show;
+mod sign;
 mod statement;
 pub(super) mod switch;
 
@@ -30,6 +31,13 @@ pub(super) enum PartnerCommand {
     #[command(after_help = "Example:\n  waybill partner show northwind\n\n\
 Exit code 0: shown; 3: no such destination or bundle; 4: shown, but hosts refuse it.")]
     Show(show::Show),
+    /// Show what has changed in a bundle, and sign it with your SSH key.
+    ///
+    /// Hosts with `[signatures]` in their configuration serve a bundle only if enough people have signed it. The
+    /// signature is made by `ssh-keygen`, and saved as a file in the bundle.
+    #[command(after_help = "Example:\n  waybill partner sign partners/acme --key ~/.ssh/id_ed25519\n\n\
+Exit code 0: signed, or shown; 4: the bundle has an error, or you did not confirm.")]
+    Sign(sign::Sign),
     /// Check a destination's server against its contract.
     ///
     /// Logs in, lists the directory, and uploads and removes scratch files to test how the server behaves. The result
@@ -113,6 +121,7 @@ impl PartnerCommand {
             Self::Balance(command) => Box::pin(command.run(backend, output)).await,
             Self::Serial(command) => Box::pin(command.run(backend, output)).await,
             Self::Show(command) => Box::pin(command.run(backend, output)).await,
+            Self::Sign(command) => Box::pin(command.run(backend, output)).await,
             Self::Statement(command) => command.run(backend, output).await,
             Self::Check(command) => command.run(backend, output).await,
             Self::Retire(command) => command.run(backend, output).await,

@@ -47,6 +47,8 @@ pub struct NewToken<'a> {
     pub lasts: Duration,
     /// False if somebody merely typed the name.
     pub proves_name: bool,
+    /// The issuer of OpenID Connect that has confirmed this session.
+    pub provider: Option<&'a str>,
 }
 
 /// Who has shown a token.
@@ -57,14 +59,16 @@ pub struct Bearer {
     /// False if it has expired or was revoked.
     pub valid: bool,
     pub proves_name: bool,
+    /// The issuer of OpenID Connect that has confirmed this session.
+    pub provider: Option<String>,
 }
 
 /// Answers with its id and its end.
 pub async fn create(pool: &Pool, token: &NewToken<'_>, digest: &[u8]) -> Result<(Uuid, Timestamp), StoreError> {
     let query = sqlx::query!(
         r#"-- store::create_token
-        INSERT INTO api_tokens (id, name, kind, grants, created_by, expires_at, sha256, proves_name, issuers)
-        VALUES (gen_random_uuid(), $1, $2, $3, $4, clock_timestamp() + make_interval(secs => $5), $6, $7,
+        INSERT INTO api_tokens (id, name, kind, grants, created_by, expires_at, sha256, proves_name, provider, issuers)
+        VALUES (gen_random_uuid(), $1, $2, $3, $4, clock_timestamp() + make_interval(secs => $5), $6, $7, $9,
                 ARRAY(SELECT $4::text UNION SELECT unnest(issuers_of(earlier)) FROM api_tokens AS earlier WHERE id = $8))
         RETURNING id, expires_at AS "expires_at!""#,
         token.name,
@@ -74,7 +78,8 @@ pub async fn create(pool: &Pool, token: &NewToken<'_>, digest: &[u8]) -> Result<
         token.lasts.as_secs_f64(),
         digest,
         token.proves_name,
-        token.obtained_with
+        token.obtained_with,
+        token.provider
     );
     run!(pool, "create_token", query.fetch_one).map(|row| (row.id, row.expires_at.into()))
 }
@@ -84,7 +89,8 @@ pub async fn bearer(pool: &Pool, digest: &[u8]) -> Result<Option<Bearer>, StoreE
     let query = sqlx::query_as!(
         Bearer,
         r#"-- store::use_token
-        SELECT id AS "id!", name AS "name!", grants AS "grants!: _", valid AS "valid!", proves_name AS "proves_name!"
+        SELECT id AS "id!", name AS "name!", grants AS "grants!: _", valid AS "valid!", proves_name AS "proves_name!",
+               provider
         FROM use_token($1)"#,
         digest
     );
@@ -98,7 +104,7 @@ pub async fn redeem_link(pool: &Pool, digest: &[u8]) -> Result<Option<Bearer>, S
         r#"-- store::redeem_link
         UPDATE api_tokens SET revoked_at = clock_timestamp(), last_used_at = clock_timestamp()
         WHERE sha256 = $1 AND kind = 'link' AND revoked_at IS NULL AND expires_at > clock_timestamp()
-        RETURNING id, name, grants AS "grants: _", true AS "valid!", proves_name"#,
+        RETURNING id, name, grants AS "grants: _", true AS "valid!", proves_name, provider"#,
         digest
     );
     run!(pool, "redeem_link", query.fetch_optional)
@@ -116,6 +122,18 @@ pub async fn list(pool: &Pool) -> Result<Vec<Token>, StoreError> {
         ORDER BY created_at"#
     );
     run!(pool, "list_tokens", query.fetch_all)
+}
+
+/// The tokens that have roles only in these tenants.
+pub async fn of_tenants(pool: &Pool, tenants: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::tokens_of_tenants
+        SELECT id FROM api_tokens
+        WHERE kind = 'token' AND revoked_at IS NULL
+          AND (SELECT bool_and(coalesce((one ->> 'tenant')::uuid = ANY ($1), false)) FROM jsonb_array_elements(grants) AS one)",
+        tenants
+    );
+    run!(pool, "tokens_of_tenants", query.fetch_all)
 }
 
 pub async fn revoke(pool: &Pool, id: Uuid) -> Result<(), StoreError> {

@@ -83,6 +83,8 @@ pub struct RegisteredTerms {
     pub parameters: Vec<String>,
     /// The parameters that a job without a file needs. `None` if the builder may supply them itself.
     pub required_parameters: Option<Vec<String>>,
+    /// Who has signed the version in force.
+    pub signed_by: Vec<String>,
     /// The manifest's option `name`, if that is known to make the files' names.
     pub name_setting: Option<String>,
 }
@@ -96,7 +98,7 @@ pub async fn registered_terms(
         RegisteredTerms,
         r#"-- store::registered_terms
          SELECT destination.revision, endpoint, manifest, contract, rules, digests ->> 'checked' AS checked,
-                coalesce(parameters, '{}') AS "parameters!", required_parameters,
+                coalesce(parameters, '{}') AS "parameters!", required_parameters, coalesce(signed_by, '{}') AS "signed_by!",
                 CASE WHEN manifest @> '{"destination": {"file": "builtin:sftp"}}' AND NOT description ? 'settings.name'
                      THEN manifest #>> '{options,name}' END AS name_setting
          FROM destinations AS destination LEFT JOIN destination_versions ON destination_id = id AND in_force_since IS NOT NULL

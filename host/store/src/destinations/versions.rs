@@ -14,6 +14,7 @@ use crate::database::connection::Connection;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
 
 /// A process that serves bundles.
 #[derive(Debug, Clone)]
@@ -59,6 +60,8 @@ pub struct ServedVersion<'a> {
     pub required_parameters: Option<&'a [String]>,
     pub typed_parameters: &'a [String],
     pub description: &'a BTreeMap<String, String>,
+    pub signed_by: Option<&'a [String]>,
+    pub signed_at: Option<Timestamp>,
     pub schedules: &'a [Schedule],
     pub receiver: String,
     #[serde(skip)]
@@ -149,6 +152,20 @@ pub async fn withdraw(pool: &Pool, host: &ServingHost, destinations: &[Uuid]) ->
         "this host no longer has a bundle that serves the destination"
     );
     run!(pool, "withdraw_served_versions", query.execute).map(drop)
+}
+
+/// For each of these partners, when the newest bundle that a host has accepted was signed.
+pub async fn last_signed_at(pool: &Pool, partners: &[String]) -> Result<BTreeMap<String, Timestamp>, StoreError> {
+    let query = sqlx::query!(
+        r#"-- store::last_signed_at
+           SELECT partner, max(signed_at) AS "signed_at!"
+           FROM destinations JOIN destination_versions ON destination_id = id
+           WHERE partner = ANY ($1) AND signed_at IS NOT NULL
+           GROUP BY partner"#,
+        partners
+    );
+    let rows = run!(pool, "last_signed_at", query.fetch_all)?;
+    Ok(rows.into_iter().map(|row| (row.partner, row.signed_at.into())).collect())
 }
 
 /// A destination of which the database has something else than a host's bundle.

@@ -20,7 +20,8 @@ async fn the_claims_of_common_providers_give_roles_and_a_refusal_says_what_came(
     let oidc = format!(
         "public_url = 'URL'\n[http.oidc]\nissuer = 'http://127.0.0.1:{port}'\nclient_id = 'waybill'\nsecret_file = 'secret'\n{RULES}"
     );
-    let (url, tools) = (listen(&acme, "api.toml", &oidc)?.url, extra_tool("target/tools/node"));
+    let (admin, tools) = (listen(&acme, "api.toml", &oidc)?, extra_tool("target/tools/node"));
+    let (url, token) = (admin.url, admin.token);
     let provider = acme.start(&format!("exec {tools}/node {tools}/provider.js {port} {url}/login/callback"))?;
     provider.logs("ready").await?;
     // The host is no proxy, so a sign-in would fail if requests to loopback obeyed this variable.
@@ -64,6 +65,26 @@ async fn the_claims_of_common_providers_give_roles_and_a_refusal_says_what_came(
     acme.edit("api.toml", "client_id =", "userinfo = false\nclient_id =");
     let host = serve().await?;
     assert_eq!(roles("keycloak")?, ["operator"]);
+
+    // Once the provider is required, the sign-ins that did not go through it end, and programs keep their tokens.
+    acme.ok(&format!(
+        "curl -sf -c by-token -d token={token} {url}/login/token; curl -sf -c by-link $(waybill console)"
+    ));
+    let (link, header) = (acme.ok("waybill console").stdout, format!("-H 'Authorization: Bearer {token}'"));
+    let answers = |who: &str| {
+        let page = acme.ok(&format!("curl -s {who} {url}/")).stdout;
+        (!page.contains("id=\"sign-in\""), acme.run(&format!("curl -sf {who} {url}/v1/me")).stdout.contains("role"))
+    };
+    let all = ["-b jar", "-b by-token", "-b by-link", header.as_str()];
+    assert_eq!(all.map(answers), [(true, true); 4]);
+    host.stop();
+    acme.edit("api.toml", "client_id =", "required = true\nclient_id =");
+    let host = serve().await?;
+    assert_eq!(all.map(answers), [(true, true), (false, false), (false, false), (false, true)]);
+    acme.ok(&format!("curl -s {url}/")).says(0, &["your company"]).omits(&["/login/token"]);
+    for refused in [format!("-d token={token} {url}/login/token"), format!("'{}'", link.trim())] {
+        acme.ok(&format!("curl -si {refused}")).says(0, &["403", "cannot sign in"]).omits(&["set-cookie"]);
+    }
     host.stop();
 
     acme.ok("echo expired >secret");

@@ -1,6 +1,7 @@
 //! Silence means that all is well: each failure reaches somebody, and no all-clear is false.
 
 use waybill_tests::api_host::{documents, receiver};
+use waybill_tests::installation::ROWS;
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, SftpPartner, wait};
 
@@ -68,11 +69,21 @@ async fn an_expired_token_gives_no_all_clear_until_its_successor_is_in_use() -> 
     let shop = acme.client("shop --role creator --expires-in 1h");
     shop.get("/v1/me").is(200, &[]);
     server.logs(") expires at 20").await?;
+    // Its own tenant is told too, and no other.
+    for own in [&shop, &acme.client("desk --role reader")] {
+        own.get("/v1/attention").is(200, &["the token shop (", "Ask an administrator"]);
+    }
+    acme.ok(&format!("mkdir birch; waybill partner add birch --to birch --tenant birch {ROWS} --no-check"));
+    acme.until("waybill tenant list", "birch").await?;
+    assert_eq!(
+        acme.client("other --role reader --tenant birch").get("/v1/attention").json["findings"],
+        serde_json::json!([])
+    );
 
     acme.database.pass("2 hours").await?;
     shop.get("/v1/me").is(401, &[]);
     server.logs(") expired at 20").await?;
-    let successor = acme.client("shop --role creator");
+    let successor = acme.client("shop --role creator --tenant main");
     acme.run("waybill doctor").says(4, &["token shop"]);
     assert!(!server.log().contains("Cleared: A token"));
     successor.get("/v1/me").is(200, &[]);

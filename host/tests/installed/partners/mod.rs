@@ -18,5 +18,6 @@ mod partner_add;
 mod resuming;
 mod retirement;
 mod server_table;
+mod signed_bundles;
 mod signed_requests;
 mod stores;

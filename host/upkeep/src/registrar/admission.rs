@@ -19,7 +19,7 @@ use super::joining::{
 };
 use super::on_record::conflicts_on_record;
 use super::state::{BundleState, Candidate, State, conflict, unprotected};
-use super::{BundleChange, Registrar, RegistrarError, RunReport, comparison, refuse};
+use super::{BundleChange, Registrar, RegistrarError, RunReport, comparison, outdated, refuse};
 
 type JoinOutcomes = Vec<(Uuid, JoinOutcome)>;
 
@@ -166,6 +166,9 @@ impl Registrar {
         bundles: &[Arc<Bundle>],
         occasion: impl Fn(&Destination) -> Occasion,
     ) -> Result<Result<JoinOutcomes, Refusal>, RegistrarError> {
+        if let Some((index, fault)) = outdated::first_of(&self.pool, bundles).await? {
+            return Ok(Err(Refusal { index, destination: None, fault }));
+        }
         let (mut all, mut presented, host) = (Vec::new(), BTreeMap::new(), self.serving_host());
         for (index, bundle) in bundles.iter().enumerate() {
             for destination in &bundle.destinations {

@@ -168,6 +168,8 @@ pub(super) fn served_version<'a>(
         typed_parameters: &version.typed_parameters,
         receiver: destination.receiver(&bundle.manifest),
         description: &version.description,
+        signed_by: version.signed.as_ref().map(|signed| signed.signers.as_slice()),
+        signed_at: version.signed.as_ref().map(|signed| signed.at.into()),
         schedules: &destination.rules.schedules,
         expected_files: version.expected_files.as_ref(),
         occasion,

@@ -14,7 +14,7 @@
 //!
 //! `environment` follows the database's environment, and `admission` decides what is served of a loaded bundle.
 //! `joining` writes a bundle's destinations to the database, `comparison` compares the served versions with those in
-//! force, and `rivals` chooses between bundles with the same partner name.
+//! force, `outdated` finds older signed copies, and `rivals` chooses between bundles with the same partner name.
 
 mod admission;
 mod changes;
@@ -22,6 +22,7 @@ mod comparison;
 pub(crate) mod environment;
 mod joining;
 pub(crate) mod on_record;
+mod outdated;
 pub(crate) mod proposal;
 pub(crate) mod rivals;
 mod start;
@@ -85,6 +86,8 @@ pub enum RegistrarError {
 
 impl Registrar {
     pub fn new(pool: Pool, plugins: Plugins, partners: PathBuf, registry: Registry) -> Self {
+        let mut state = State::default();
+        state.scanner.watch_signers(plugins.signature_policy());
         Self {
             host: Uuid::now_v7().to_string(),
             pool,
@@ -93,7 +96,7 @@ impl Registrar {
             registry,
             scan_every: Duration::from_secs(2),
             stop: CancellationToken::new(),
-            state: Mutex::default(),
+            state: Mutex::new(state),
             refusals: watch::Sender::default(),
             refused_protection: watch::Sender::default(),
         }
@@ -401,7 +404,8 @@ async fn with_scanner<T: Send + 'static>(
     state: &mut State,
     read: impl FnOnce(&mut Scanner) -> T + Send + 'static,
 ) -> Result<T, RegistrarError> {
-    let mut scanner = std::mem::take(&mut state.scanner);
+    let empty = state.scanner.emptied();
+    let mut scanner = std::mem::replace(&mut state.scanner, empty);
     let reading = tokio::task::spawn_blocking(move || {
         let read = read(&mut scanner);
         (scanner, read)

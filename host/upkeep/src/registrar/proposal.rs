@@ -20,14 +20,23 @@ pub struct Proposal {
     loaded: Vec<(PathBuf, Sha256, Arc<Bundle>)>,
     /// The bundles that could not be loaded, each with the partner that it seems to be for.
     unread: Vec<(String, BundleError)>,
+    /// Why hosts would refuse the signatures of bundles that were loaded all the same.
+    unsigned: Vec<BundleError>,
 }
 
 impl Proposal {
-    /// Loads and compiles every bundle. It blocks to read files.
+    /// Loads and compiles every bundle, also one that lacks signatures, because people read the plan before they sign.
+    /// It blocks to read files.
     pub async fn load(plugins: &Plugins, partners: &Path) -> Result<Self, PluginError> {
-        let (mut loaded, mut unread) = (Vec::new(), Vec::new());
+        let (mut loaded, mut unread, mut unsigned) = (Vec::new(), Vec::new(), Vec::new());
         for (directory, contents) in Scanner::default().scan(partners)? {
-            match plugins.load_one(&directory).await {
+            let bundle = match plugins.load_one(&directory).await {
+                Err(refused) if plugins.signature_policy().is_some() => {
+                    plugins.requiring(None).load_one(&directory).await.inspect(|_| unsigned.push(refused))
+                }
+                bundle => bundle,
+            };
+            match bundle {
                 Ok(bundle) => loaded.push((directory, contents, Arc::new(bundle))),
                 Err(refused) => {
                     let manifest =
@@ -36,7 +45,7 @@ impl Proposal {
                 }
             }
         }
-        Ok(Self { plugins: plugins.clone(), partners: partners.to_owned(), loaded, unread })
+        Ok(Self { plugins: plugins.clone(), partners: partners.to_owned(), loaded, unread, unsigned })
     }
 
     /// The destinations that were loaded. The database may still refuse some.
@@ -76,7 +85,7 @@ impl Proposal {
         registrar.admit(&mut state, &mut run, candidates).await;
         run.into_result()?;
         let served = state.known.values().filter_map(|known| known.served.as_ref()).flat_map(destinations_of);
-        let unread = self.unread.iter().map(|(_, refused)| refused.to_string());
+        let unread = self.unread.iter().map(|(_, refused)| refused).chain(&self.unsigned).map(ToString::to_string);
         Ok((
             served.collect(),
             unread.chain(state.known.values().flat_map(|known| known.refusals.keys().cloned())).collect(),

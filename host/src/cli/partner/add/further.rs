@@ -214,7 +214,7 @@ impl Add {
         };
         output.say(&format!("Checking {} without delivering anything.", destination.account()))?;
         let compiled = crate::cli::plugin::compiled_directory().unwrap_or_default();
-        let destination = Box::pin(connectable(destination, manifest, directory, &compiled)).await?;
+        let destination = Box::pin(connectable(destination, manifest, directory, &compiled, None)).await?;
         let report = server_check::check_unrecorded(&destination, manifest).await;
         let findings = interview::agreeing(report, &[], Prompt::new(true))?;
         output.say(&findings_text(&findings))?;

@@ -431,7 +431,7 @@ impl Interview<'_> {
         }
         let preview = async {
             let compiled = compiled_directory().unwrap_or_default();
-            let served = partners::load(&staged.path, &staged.manifest, self.draft.id, &compiled).await?;
+            let served = partners::load(&staged.path, &staged.manifest, self.draft.id, &compiled, None).await?;
             let trial = Trial::new(&served.destination, &[], waybill_telemetry::wall_clock(), request)?;
             partners::preview(&served, trial, PreviewOptions { lines: 5, with_content: false }).await
         };

@@ -13,6 +13,32 @@ DROP FUNCTION retirement_concerns();
 DROP FUNCTION rows_at_stake(uuid,boolean,boolean);
 DROP FUNCTION take_rows(bigint,integer,uuid[],bigint[]);
 
+CREATE OR REPLACE FUNCTION use_token(digest bytea)
+RETURNS TABLE (id uuid, name text, grants jsonb, valid boolean, proves_name boolean, provider text)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    token api_tokens;
+BEGIN
+    SELECT * INTO token FROM api_tokens WHERE sha256 = digest AND kind <> 'link';
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    id := token.id;
+    name := token.name;
+    grants := token.grants;
+    proves_name := token.proves_name;
+    provider := token.provider;
+    valid := token.revoked_at IS NULL AND coalesce(token.expires_at > clock_timestamp(), true);
+    IF valid AND coalesce(token.last_used_at < clock_timestamp() - interval '1 minute', true) THEN
+        UPDATE api_tokens SET last_used_at = clock_timestamp() WHERE sha256 = digest;
+    END IF;
+    RETURN NEXT;
+END $$;
+COMMENT ON FUNCTION use_token IS
+    'Says whose token this is, and notes its use once a minute. Hosts without the API need it to guard their metrics.';
+REVOKE ALL ON FUNCTION use_token FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION use_token TO waybill_api, waybill_recovery, waybill_worker;
+
 CREATE OR REPLACE FUNCTION answer_for_result(of_job uuid, route text) RETURNS answers LANGUAGE plpgsql AS $$
 DECLARE
     job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = of_job);
@@ -5437,6 +5463,175 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION cancel_part IS
     'Cancels a member with its set, a piece with its run, or a refused file. The caller holds the job''s lock.';
+
+CREATE OR REPLACE FUNCTION add_version(version jsonb) RETURNS destination_versions LANGUAGE sql
+BEGIN ATOMIC
+    INSERT INTO destination_versions (
+        destination_id, digest, revision, query_digest, parameters, description, required_parameters, typed_parameters
+    )
+    SELECT destination_id, digest, revision, query_digest, parameters, description, required_parameters,
+           typed_parameters
+    FROM jsonb_populate_record(NULL::destination_versions, version)
+    ON CONFLICT DO NOTHING;
+    UPDATE destination_versions SET receiver = version ->> 'receiver'
+    WHERE destination_id = (version ->> 'destination_id')::uuid AND digest = version ->> 'digest' AND receiver IS NULL;
+    UPDATE destination_versions AS stored SET signed_by = new.signed_by, signed_at = new.signed_at
+    FROM jsonb_populate_record(NULL::destination_versions, version) AS new
+    WHERE stored.destination_id = new.destination_id AND stored.digest = new.digest
+      AND new.signed_at >= coalesce(stored.signed_at, '-infinity')
+      AND (stored.signed_by, stored.signed_at) IS DISTINCT FROM (new.signed_by, new.signed_at);
+    SELECT * FROM destination_versions
+    WHERE destination_id = (version ->> 'destination_id')::uuid AND digest = version ->> 'digest';
+END;
+COMMENT ON FUNCTION add_version IS 'Records a version unless it is known, updates its signers, and returns its row.';
+REVOKE ALL ON FUNCTION add_version FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION describe_signers(version jsonb) RETURNS text LANGUAGE sql IMMUTABLE
+    RETURN (SELECT 'signed by ' || string_agg(name, ', ')
+            FROM jsonb_array_elements_text(nullif(version -> 'signed_by', 'null')) AS name);
+COMMENT ON FUNCTION describe_signers IS 'Names the signers of a version as a host presents it. Null if it has none.';
+
+CREATE OR REPLACE FUNCTION put_version_in_force(own_host text, own_directory text, occasion text, version jsonb,
+                                     OUT changes text, OUT removed text[])
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    earlier_signers CONSTANT text[] := (
+        SELECT signed_by FROM destination_versions
+        WHERE destination_id = (version ->> 'destination_id')::uuid AND digest = version ->> 'digest'
+    );
+    signers CONSTANT text := describe_signers(version);
+    own destination_versions := add_version(version);
+    former destination_versions;
+    -- The files changed under this host, or since the last process that read its directory.
+    is_edit boolean := occasion = 'edit'
+        OR (
+            occasion = 'start'
+            AND EXISTS (
+                SELECT FROM served_versions
+                WHERE destination_id = own.destination_id AND directory = own_directory AND digest <> own.digest
+            )
+        );
+    -- This identifies the schedules that the current transaction has removed or restored. It is not used as a time.
+    this_transaction CONSTANT timestamptz := transaction_timestamp();
+BEGIN
+    removed := '{}';
+    IF own.in_force_since IS NOT NULL THEN
+        PERFORM follow_receiver(own, own);
+        IF own.signed_by IS DISTINCT FROM earlier_signers THEN
+            PERFORM audit_version(own_host, own.destination_id, 'destination.change', 'the same settings, ' || signers);
+        END IF;
+        RETURN;
+    END IF;
+    UPDATE destination_versions SET in_force_since = NULL
+    WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL RETURNING * INTO former;
+    -- A bundle that is numbered again may use an earlier number for other contents.
+    IF own.revision > 0
+       AND EXISTS (SELECT FROM destination_versions WHERE destination_id = own.destination_id AND revision = 0)
+    THEN
+        UPDATE destination_versions
+        SET (query_digest, parameters, description, required_parameters, typed_parameters, receiver) = (
+            SELECT query_digest, parameters, description, required_parameters, typed_parameters, receiver
+            FROM jsonb_populate_record(NULL::destination_versions, version)
+        )
+        WHERE destination_id = own.destination_id AND digest = own.digest RETURNING * INTO own;
+    END IF;
+    -- An older version that only fills in for absent hosts stays older, so that they take over again when they return.
+    UPDATE destination_versions
+    SET in_force_since = clock_timestamp(), was_edited = was_edited OR is_edit,
+        chosen_at = CASE WHEN chosen_at IS NULL OR is_edit THEN clock_timestamp() ELSE chosen_at END
+    WHERE destination_id = own.destination_id AND digest = own.digest;
+    -- An unsigned copy of a version must not show the signers of an earlier, signed one. Their time stays, so that
+    -- older signed copies are still refused.
+    UPDATE destination_versions SET signed_by = NULL
+    WHERE destination_id = own.destination_id AND digest = own.digest AND signers IS NULL AND signed_by IS NOT NULL;
+    PERFORM follow_receiver(own, former);
+
+    -- The row in destinations keeps the highest revision, so its trigger does not see the schedules of a lower one.
+    PERFORM follow_schedules(own.destination_id, version -> 'schedules');
+    -- A schedule that a newer version had removed must not come back merely because that version's hosts are away.
+    -- Other schedules may have exported its rows since, so it waits for a person, as it does after a restore.
+    UPDATE schedules
+    SET known_system = 0
+    WHERE destination_id = own.destination_id
+      AND returned_at = this_transaction
+      AND (
+          SELECT chosen_at FROM destination_versions WHERE destination_id = own.destination_id AND digest = own.digest
+      ) < former.chosen_at;
+    removed := ARRAY(SELECT name FROM removed_schedules
+                     WHERE destination_id = own.destination_id AND removed_at = this_transaction ORDER BY name);
+
+    -- Jobs and open periods from before the upgrade belong to the revision that the database had then.
+    IF own.revision = (SELECT revision FROM destinations WHERE id = own.destination_id) THEN
+        UPDATE scheduled_jobs
+        SET query_digest = own.query_digest
+        WHERE destination_id = own.destination_id
+          AND query_digest IS NULL
+          AND coalesce(revision_at_upgrade = own.revision, true);
+        UPDATE open_periods
+        SET query_digest = own.query_digest
+        WHERE destination_id = own.destination_id AND query_digest IS NULL;
+    END IF;
+
+    IF former.digest IS NULL THEN
+        PERFORM audit_version(own_host, own.destination_id, 'destination.register', describe_changes('{}', (
+            SELECT jsonb_object_agg(key, value) FROM jsonb_each(own.description)
+            WHERE key NOT LIKE 'partner.toml.%' OR key = 'partner.toml.revision'
+        )) || coalesce('; ' || signers, ''));
+    ELSE
+        changes := coalesce(describe_changes(former.description, own.description), 'the files were rearranged');
+        PERFORM audit_version(own_host, own.destination_id, 'destination.change', concat_ws('; ', changes, signers));
+    END IF;
+END $$;
+COMMENT ON FUNCTION put_version_in_force IS
+    'Makes a version the one in force, and writes what changed to the audit. It returns that text and the schedules '
+    'that were removed.';
+REVOKE ALL ON FUNCTION put_version_in_force FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION put_version_in_force TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION record_served_version(own_host text, own_directory text, version jsonb) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own destination_versions;
+BEGIN
+    -- A host without a worker cannot register a destination, and may see it first.
+    IF NOT EXISTS (SELECT FROM destinations WHERE id = (version ->> 'destination_id')::uuid) THEN
+        RETURN false;
+    END IF;
+    own := add_version(version);
+    INSERT INTO served_versions AS served (destination_id, host_id, digest, directory)
+    VALUES (own.destination_id, own_host, own.digest, own_directory)
+    ON CONFLICT (destination_id, host_id) DO UPDATE
+    SET digest = excluded.digest, directory = excluded.directory, recorded_at = excluded.recorded_at
+    WHERE served.digest <> excluded.digest;
+    -- A worker delivers with what it serves, even if that is not in force.
+    IF FOUND AND own.in_force_since IS NULL AND session_user = 'waybill_worker' THEN
+        PERFORM audit_version(
+            own_host, own.destination_id, 'destination.serve_other_version',
+            concat_ws('; ', describe_changes(description, own.description), describe_signers(version))
+        )
+        FROM destination_versions WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL;
+    END IF;
+    DELETE FROM served_versions
+    WHERE (destination_id, host_id) IN (
+        SELECT destination_id, host_id
+        FROM served_versions AS ended
+        WHERE destination_id = own.destination_id
+          AND host_id <> own_host
+          AND NOT is_still_served(ended)
+          AND (
+              directory = own_directory
+              OR coalesce((SELECT seen_at FROM hosts WHERE id = host_id), recorded_at)
+                  < clock_timestamp() - interval '1 day'
+          )
+        FOR UPDATE SKIP LOCKED
+    );
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION record_served_version IS
+    'Records which version a host serves, and forgets hosts that have ended. False if the destination is not '
+    'registered.';
+REVOKE ALL ON FUNCTION record_served_version FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION announce_contradiction(
     job uuid, why text, is_refusal boolean, is_news boolean DEFAULT true, judged_status text DEFAULT NULL

@@ -1,0 +1,223 @@
+//! Decides whether enough people have signed a bundle.
+//!
+//! A signed bundle has a list of its files with their digests, and beside it one OpenSSH signature of that list for each
+//! key. All are plain files in the bundle's own directory, so that git and a Kubernetes `ConfigMap` can carry them.
+
+mod allowed_signers;
+mod list;
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::{Component, Path, PathBuf};
+
+use ssh_key::{HashAlg, PublicKey, SshSig};
+use time::OffsetDateTime;
+use waybill_rules::text;
+
+use self::allowed_signers::AllowedSigners;
+pub use self::list::{FILE as LIST_FILE, FileList, as_text, covered, digest_of};
+use crate::DestinationVersion;
+use crate::error::BundleFault;
+use crate::files::{self, ReadError, Reads};
+
+/// OpenSSH binds a signature to its purpose with this word, so that a signed commit cannot pass for a signed bundle.
+pub const NAMESPACE: &str = "waybill-bundle";
+/// The most signers that a host can require, and that it records.
+pub const MOST_SIGNERS: u8 = 5;
+const MOST_SIGNATURE_FILES: usize = 50;
+const SIGN: &str = "`waybill partner sign DIR --key KEY`";
+
+/// Who may sign bundles, and how many of them must.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SignaturePolicy {
+    /// The file is read for each bundle, so that an edit needs no restart.
+    pub allowed_signers: PathBuf,
+    pub required: u8,
+}
+
+/// What the verification of a bundle has found.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Signed {
+    /// Their names, as the allowed signers have them.
+    pub signers: Vec<String>,
+    /// When the list of its files was created.
+    pub at: OffsetDateTime,
+}
+
+impl SignaturePolicy {
+    /// Says why no bundle could meet this policy, or why the policy would protect nothing.
+    pub fn fault(&self, partners: &Path) -> Option<String> {
+        let file = self.allowed_signers.display();
+        if is_within(&self.allowed_signers, partners) {
+            return Some(format!(
+                "{file} is in the partners directory, so whoever can edit a bundle could add a signer; move it out"
+            ));
+        }
+        match self.read_signers().map(|signers| signers.people()) {
+            Err(why) => Some(why),
+            Ok(people) if people < self.required.into() => Some(format!(
+                "{} people must sign, but {file} allows only {people}; lines that share a name or a key are one person",
+                self.required
+            )),
+            Ok(_) => None,
+        }
+    }
+
+    fn read_signers(&self) -> Result<AllowedSigners, String> {
+        let file = self.allowed_signers.display();
+        let text = std::fs::File::open(&self.allowed_signers).and_then(text::bounded).and_then(text::from_file);
+        let text = text.map_err(|error| format!("the allowed signers in {file} cannot be read ({error})"))?;
+        AllowedSigners::parse(&text).map_err(|what| format!("{file} {what}"))
+    }
+
+    /// Verifies that enough people have signed exactly the bytes in `reads`, from which these destinations were loaded.
+    pub fn verify<'a>(
+        &self,
+        bundle: &Path,
+        reads: &Reads,
+        destinations: impl IntoIterator<Item = &'a DestinationVersion>,
+        now: OffsetDateTime,
+    ) -> Result<Signed, BundleFault> {
+        let signed = check_trust_files(bundle, destinations).and_then(|()| {
+            let (list, signers) = self.signed_list(bundle, now)?;
+            compare(bundle, &list, reads)?;
+            Ok(Signed { signers, at: list.created })
+        });
+        signed.map_err(|what| BundleFault::OnRecord { what })
+    }
+
+    /// Returns the bundle's list and its signers, if there are enough of them.
+    fn signed_list(&self, bundle: &Path, now: OffsetDateTime) -> Result<(FileList, Vec<String>), String> {
+        let (allowed, required) = (self.read_signers()?, usize::from(self.required));
+        let text = FileList::read_text(bundle).map_err(|error| match error {
+            ReadError::Io(error) if error.kind() == ErrorKind::NotFound => {
+                let who = if required == 1 { "one person".to_owned() } else { format!("{required} people") };
+                format!("it is not signed; have {who} sign it with {SIGN}")
+            }
+            error => format!("{LIST_FILE} cannot be read ({error})"),
+        })?;
+        let Some(list) = FileList::parse(&text) else {
+            return Err(format!("{LIST_FILE} is damaged; have the bundle signed again with {SIGN}"));
+        };
+        if list.is_from_the_future(now) {
+            let at = list::format_time(list.created);
+            return Err(format!("{LIST_FILE} is dated {at}; correct the signer's clock, and have it signed again"));
+        }
+        let (mut signers, mut ignored) = (BTreeSet::new(), String::new());
+        let names = signature_files(bundle).map_err(|error| format!("its directory cannot be read ({error})"))?;
+        for name in names.iter().take(MOST_SIGNATURE_FILES) {
+            match signer_of(&bundle.join(name), &text, &allowed, list.created) {
+                Ok(person) if signers.insert(person) => {}
+                Ok(person) => ignored += &format!("; {name} is a second signature of {person}"),
+                Err(why) => ignored += &format!("; {name} {why}"),
+            }
+        }
+        let signers: Vec<_> = signers.into_iter().take(MOST_SIGNERS.into()).map(str::to_owned).collect();
+        if signers.len() >= required {
+            return Ok((list, signers));
+        }
+        let by = if signers.is_empty() { String::new() } else { format!(", by {}", signers.join(", ")) };
+        let count = signers.len();
+        Err(format!(
+            "it has {count} of {required} required signatures{by}{ignored}; have another person sign it with {SIGN}"
+        ))
+    }
+}
+
+/// The person whose valid signature of the list is in this file, or else why it does not count.
+fn signer_of<'a>(file: &Path, list: &str, allowed: &'a AllowedSigners, at: OffsetDateTime) -> Result<&'a str, String> {
+    let bytes = files::read(file, files::DOCUMENT_BYTES).map_err(|error| format!("cannot be read ({error})"))?;
+    let signature = parse_signature(&bytes).ok_or("is not an SSH signature")?;
+    let key = PublicKey::from(signature.public_key().clone());
+    let person = allowed.person(key.key_data(), at);
+    let person =
+        person.map_err(|why| format!("was made with the key {}, which {why}", key.fingerprint(HashAlg::Sha256)))?;
+    match key.verify(NAMESPACE, list.as_bytes(), &signature) {
+        Ok(()) => Ok(person),
+        Err(_) => Err(format!("has the key of {person}, but is not a valid signature of this {LIST_FILE}")),
+    }
+}
+
+fn parse_signature(bytes: &[u8]) -> Option<SshSig> {
+    SshSig::from_pem(as_text(bytes)?.trim()).ok()
+}
+
+/// Fails if a file that was read is not the listed one, or if a listed file is gone.
+fn compare(bundle: &Path, list: &FileList, reads: &Reads) -> Result<(), String> {
+    let differs = |name: &str, how: &str| {
+        format!("{name} {how} since the bundle was signed; undo that, or have the change signed with {SIGN}")
+    };
+    let mut unread = list.files.clone();
+    for (name, bytes) in covered(bundle, reads) {
+        match list.files.get(&name) {
+            None => return Err(differs(&name, "has been added")),
+            Some(signed) if *signed != digest_of(bytes) => return Err(differs(&name, "has changed")),
+            Some(_) => unread.remove(&name),
+        };
+    }
+    // A host does not read the calendar of a destination that belongs to another environment.
+    for (name, signed) in unread {
+        let path = bundle.join(&name);
+        match files::read(&path, files::limit(&path)) {
+            Ok(bytes) if digest_of(&bytes) == signed => {}
+            Ok(_) => return Err(differs(&name, "has changed")),
+            Err(_) => return Err(differs(&name, "has been removed or become unreadable")),
+        }
+    }
+    Ok(())
+}
+
+/// The files that say which server to trust are read at each connection, long after the signatures were verified. So they
+/// must be out of the reach of whoever can edit a bundle.
+pub fn check_trust_files<'a>(
+    bundle: &Path,
+    destinations: impl IntoIterator<Item = &'a DestinationVersion>,
+) -> Result<(), String> {
+    let mut files = destinations.into_iter().flat_map(|one| &one.trust_files);
+    match files.find(|(_, file)| is_within(&bundle.join(file), &bundle.join(".."))) {
+        None => Ok(()),
+        Some((key, file)) => Err(format!(
+            "`{key}` names {file}, which signatures cannot protect, because it is read at each connection; move it out of \
+             the partners directory, and give its full path"
+        )),
+    }
+}
+
+/// True if the path leads through the directory as it is written, or ends there once its links are followed.
+fn is_within(path: &Path, directory: &Path) -> bool {
+    let resolved = path.canonicalize().and_then(|path| Ok(path.starts_with(directory.canonicalize()?)));
+    without_dots(path).starts_with(without_dots(directory)) || resolved.unwrap_or(false)
+}
+
+fn without_dots(path: &Path) -> PathBuf {
+    let mut plain = PathBuf::new();
+    for part in std::path::absolute(path).as_deref().unwrap_or(path).components() {
+        if part == Component::ParentDir {
+            plain.pop();
+        } else {
+            plain.push(part);
+        }
+    }
+    plain
+}
+
+/// The sorted names of the signatures in a bundle.
+pub fn signature_files(bundle: &Path) -> std::io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in std::fs::read_dir(bundle)? {
+        names.extend(entry?.file_name().into_string().ok().filter(|name| is_signature_file(name)));
+    }
+    names.sort();
+    Ok(names)
+}
+
+fn is_signature_file(name: &str) -> bool {
+    name.starts_with("signed-files.") && Path::new(name).extension().is_some_and(|ending| ending == "sig")
+}
+
+/// The name of the file for this signature, which is the same for all signatures of one key.
+pub fn file_name_for(signature: &[u8]) -> Option<String> {
+    let fingerprint = parse_signature(signature)?.public_key().fingerprint(HashAlg::Sha256);
+    let start = fingerprint.as_bytes().first_chunk()?;
+    Some(format!("signed-files.{:016x}.sig", u64::from_be_bytes(*start)))
+}

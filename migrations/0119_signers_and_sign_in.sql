@@ -1,0 +1,14 @@
+-- A host can require signed bundles, and that people sign in with the company's account.
+
+ALTER TABLE destination_versions ADD COLUMN signed_by text[], ADD COLUMN signed_at timestamptz;
+COMMENT ON COLUMN destination_versions.signed_by IS
+    'Who has signed the newest bundle that had this version. Null unless a host that requires signatures has loaded it.';
+COMMENT ON COLUMN destination_versions.signed_at IS
+    'When that bundle''s list of files was created. Hosts refuse an older bundle of the same partner.';
+
+ALTER TABLE api_tokens ADD COLUMN provider text;
+COMMENT ON COLUMN api_tokens.provider IS 'The issuer of OpenID Connect that confirmed this session, if one did.';
+GRANT INSERT (provider) ON api_tokens TO waybill_api;
+
+-- Its result gets a column.
+DROP FUNCTION use_token;
