@@ -26,7 +26,7 @@ async fn rows_are_found_skipped_and_released_and_a_dry_run_changes_nothing() -> 
     assert_eq!(next_file(&acme, "a").await?, [3, 987_654_321]);
     remote("find id=987654321").says(0, &["id=987654321 for acme", "delivered in the file a.csv"]);
     acme.run("waybill row find 1 --destination acme").says(0, &["skipped", "rosa", "moved"]);
-    acme.run("waybill row find 1 2").says(3, &["NoSuchRow", "each column", "(id)"]);
+    acme.run("waybill row find 1 2").says(3, &["NoSuchRow", "each column", "can be found by id"]);
 
     remote("resend acme 1 987654321 8 --dry-run").says(0, &["DryRun", "2 rows", "“8”"]);
     remote("resend acme 987654321 8 --reason bounced").says(0, &["Marked 1 row"]);

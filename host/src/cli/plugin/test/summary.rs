@@ -95,7 +95,7 @@ fn groups(report: &Report) -> String {
     let mut text = String::new();
     let mut line = |mark: &str, count: usize, name: &str, says: &str| {
         if count > 0 {
-            text += &indented(&format!("{mark:4}{count:5}  {name:13}  {says}"), 26);
+            text += &indented(format!("{mark:4}{count:5}  {name:13}  {says}").trim_end(), 26);
         }
     };
     let checks = || {
@@ -111,7 +111,8 @@ fn groups(report: &Report) -> String {
             names.push(check.name);
         }
     }
-    line("ok", checks().filter(|check| check.passed).count(), "checks", &names.join(", "));
+    // In the last column, the usual names would need a second line, and the report a second screen.
+    line("ok", checks().filter(|check| check.passed).count(), &format!("checks: {}", names.join(", ")), "");
     line("FAIL", checks().filter(|check| !check.passed).count(), "checks", END);
 
     let faults = || report.cases.iter().flat_map(|case| &case.faults);
