@@ -1,7 +1,8 @@
 """An API on loopback whose requests are checked by http-message-signatures, and whose logins by PyJWT.
 
-It trusts the key in `public.pem` for the JWT algorithm that its argument names. It writes its port to `port`, and each
-delivery to a file with the name of its key. It gives no reply to a delivery whose key begins with `lost`.
+It trusts the key in `public.pem` for the JWT algorithm that its first argument names. The second names the service whose
+rules for claims it follows. It writes its port to `port`, and each delivery to a file with the name of its key. It gives no
+reply to a delivery whose key begins with `lost`.
 """
 
 import sys
@@ -18,7 +19,7 @@ from http_message_signatures import (
     algorithms,
 )
 
-ALGORITHM = sys.argv[1]
+ALGORITHM, SERVICE = sys.argv[1:]
 KEY = Path("public.pem").read_bytes()
 VERIFIER = HTTPMessageVerifier(
     signature_algorithm={
@@ -70,12 +71,21 @@ class Api(BaseHTTPRequestHandler):
 
     def issue_token(self, url, form):
         (field,) = form.keys() & FORMS.keys()
-        options = {"require": ["exp", "iat", "sub"]}
-        use_once(
-            jwt.decode(
-                form.pop(field), KEY, [ALGORITHM], options, audience=url, issuer="alder"
-            )["jti"]
+        options = {"require": ["exp", "iat", "scope" if SERVICE == "google" else "sub"]}
+        audience = "https://login.salesforce.com" if SERVICE == "salesforce" else url
+        claims = jwt.decode(
+            form.pop(field),
+            KEY,
+            [ALGORITHM],
+            options,
+            audience=audience,
+            issuer="alder",
         )
+        use_once(claims["jti"])
+        # At Google, a subject is a user to impersonate. At Salesforce, it is the user who logs in.
+        subjects = {"google": None, "salesforce": "exports@example.com"}
+        assert claims.get("sub") == subjects.get(SERVICE, "alder"), claims
+        assert claims["exp"] - claims["iat"] <= (3600 if SERVICE == "google" else 180)
         assert form == FORMS[field] and "Authorization" not in self.headers, form
         self.reply(200, '{"access_token": "issued-token"}')
 

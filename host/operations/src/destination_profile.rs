@@ -221,9 +221,8 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
         parameters: rules.scope.map(Vec::from_iter),
         query_parameters: terms.parameters,
         required_parameters: terms.required_parameters,
-        has_own_destination_plugin: manifest("/destination/file")
-            .as_str()
-            .is_some_and(|file| !file.starts_with("builtin:")),
+        has_own_destination_plugin: manifest("/extends").is_null()
+            && manifest("/destination/file").as_str().is_some_and(|file| !file.starts_with("builtin:")),
         output_mib: manifest("/limits/output_mib").as_u64().unwrap_or_default(),
         takes_files: rules.files != Some(false),
         keeping: Keeping::of(&terms.rules)?,

@@ -62,7 +62,7 @@ pub async fn connectable(
     };
     let refused =
         |fault| OperationError::conflict("Refused", Message::new(format!("hosts refuse the bundle: {fault}")));
-    Ok(loaded.map_err(refused)?.with_signing(destination.clone()))
+    Ok(loaded.map_err(refused)?.with_diagnosed_signing(destination.clone()))
 }
 
 /// Adds those faults to the bundles that no host has accepted as they are.

@@ -56,6 +56,8 @@ pub(crate) struct Prepared {
     pub warnings: Vec<String>,
     pub builder: Option<Arc<dyn BuilderWorld>>,
     pub destination: Option<Arc<dyn DestinationWorld>>,
+    /// The plugin that signs requests, if `destination` is a built-in one.
+    pub signer: Option<Arc<dyn DestinationWorld>>,
     /// The builders that members use, by their files.
     pub member_builders: BTreeMap<String, MemberBuilder>,
     pub readers: Vec<LoadedReader>,

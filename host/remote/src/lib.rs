@@ -70,7 +70,8 @@ pub use transport::capabilities::{Capabilities, Support};
 pub use transport::connector::{AccountFacts, AccountKey, AccountKeyPurpose, Login};
 pub use transport::limits::SessionLimits;
 pub use transport::recipe::{
-    DigestAlgorithm, Recipe, SigningError, SigningMode, SigningPlugin, SigningStep, TextEncoding, UnsignedRequest,
+    DigestAlgorithm, Recipe, SIGNED_TEXTS_FOLLOW, SigningError, SigningMode, SigningPlugin, SigningStep, TextEncoding,
+    UnsignedRequest,
 };
 pub use transport::server_facts::ServerFacts;
 pub use transport::settings::{SettingsError, keys_of};

@@ -58,6 +58,52 @@ pub trait Destination {
     }
 }
 
+/// Signs the requests of the built-in `https` plugin. `[destination]` in the manifest names both, with `builtin` and `file`.
+pub trait Signer {
+    /// The settings that it reads, besides those of the built-in plugin.
+    fn settings() -> Option<Vec<Declaration>> {
+        None
+    }
+
+    /// Judges the settings of a made-up job when the bundle is loaded.
+    fn check(_job: &Job) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// Says how a request is signed. [`crate::signing`] has an example.
+    fn sign(settings: &Settings, request: &Request) -> Result<Headers, Failure>;
+}
+
+/// A [`Signer`] as a destination plugin, which the host asks for nothing but signatures.
+pub struct OnlySigns<S>(PhantomData<S>);
+pub type SignerExport<S> = DestinationExport<OnlySigns<S>>;
+
+fn only_signs() -> Failure {
+    Failure::Invalid("this plugin only signs requests; add builtin = \"https\" under [destination]".to_owned())
+}
+
+impl<S: Signer> Destination for OnlySigns<S> {
+    fn settings() -> Option<Vec<Declaration>> {
+        S::settings()
+    }
+
+    fn check(job: &Job) -> Result<(), Failure> {
+        S::check(job)
+    }
+
+    fn final_name(_: &Job) -> Result<String, Failure> {
+        Err(only_signs())
+    }
+
+    fn deliver(_: &Job, _: &FileFacts, _: &Listing, _: &[String], _: &Reader, _: &Writer) -> Result<Receipt, Failure> {
+        Err(only_signs())
+    }
+
+    fn sign(settings: &Settings, request: &Request) -> Result<Headers, Failure> {
+        S::sign(settings, request)
+    }
+}
+
 impl Reader {
     /// A look at one name.
     pub fn list(&self, name: &str) -> Result<Listing, Failure> {

@@ -154,7 +154,7 @@ pub use bindings::shared::waybill::partner::types::{Failure, FileFacts, Job, Mom
 #[cfg(feature = "builder")]
 pub use builder::Builder;
 #[cfg(feature = "destination")]
-pub use destination::Destination;
+pub use destination::{Destination, Signer};
 #[cfg(feature = "builder")]
 pub use output::Output;
 pub use placeholders::{Calendar, add_days, format_time};
@@ -176,7 +176,7 @@ pub mod export {
     #[cfg(feature = "builder")]
     pub use crate::builder::BuilderExport;
     #[cfg(feature = "destination")]
-    pub use crate::destination::DestinationExport;
+    pub use crate::destination::{DestinationExport, SignerExport};
 }
 
 /// Exports a type that implements [`Builder`] as this crate's plugin. Once a crate.
@@ -194,6 +194,15 @@ macro_rules! export_builder {
 macro_rules! export_destination {
     ($implementation:ident) => {
         $crate::export_world!(destination, DestinationExport, Destination, $implementation);
+    };
+}
+
+/// Exports a type that implements [`Signer`] as this crate's plugin. Once a crate.
+#[cfg(feature = "destination")]
+#[macro_export]
+macro_rules! export_signer {
+    ($implementation:ident) => {
+        $crate::export_world!(destination, SignerExport, Signer, $implementation);
     };
 }
 

@@ -20,7 +20,7 @@ pub(super) fn needed(
     rules: &DestinationRules,
     at: &Position<'_>,
 ) -> Result<BTreeSet<String>, DocumentError> {
-    let of_destination = manifest.destination.builtin().map(|_| ["name", "done_text", "before_text"].as_slice());
+    let of_destination = manifest.sender().builtin().map(|_| ["name", "done_text", "before_text"].as_slice());
     let of_builder = manifest.builder.builtin().map(|_| ["header", "trailer"].as_slice());
     let of_settings = of_destination.into_iter().chain(of_builder).flatten().filter_map(|name| settings.get(*name));
     let of_members = manifest.members().iter().flat_map(Member::templates).map(TextTemplate::as_str);

@@ -3,6 +3,7 @@
 use waybill_rules::api::{ApiTerms, COMMIT};
 
 use super::Manifest;
+use super::component_file::ComponentFile;
 use crate::document::{Document, DocumentError};
 
 /// The terms of a contract that mean something without a folder.
@@ -17,6 +18,12 @@ impl Manifest {
     /// True if no request can be sent without the destination plugin's `sign`.
     pub fn signs_requests(&self) -> bool {
         self.api().is_some_and(|api| api.signing.is_some())
+    }
+
+    /// The plugin that names and sends the files. It is `destination`, unless that only signs requests.
+    #[doc(hidden)]
+    pub fn sender(&self) -> &ComponentFile {
+        self.extends.as_ref().unwrap_or(&self.destination)
     }
 
     /// Tells the routes their names, in which order the host sends the stages, and which of them give answers.
@@ -54,7 +61,8 @@ impl Manifest {
             };
             return Err(document.fault(&["answers", &at.to_string(), key], what));
         }
-        if let Some(api) = self.api.as_deref_mut().filter(|_| self.destination.builtin().is_some()) {
+        let is_builtin = self.sender().builtin().is_some();
+        if let Some(api) = self.api.as_deref_mut().filter(|_| is_builtin) {
             api.steps = api.stage.keys().cloned().collect();
             api.steps.sort_by_key(|name| document.span(&["api", "stage", name, "request"]).map(|span| span.start));
         }
@@ -63,20 +71,22 @@ impl Manifest {
 
     pub(super) fn check_api(&self, document: &Document<'_>) -> Result<(), DocumentError> {
         let plugin = |what: &str| Err(document.fault(&["destination", "builtin"], what));
-        let api = match (self.api(), self.destination.builtin().map(|builtin| builtin.name)) {
+        let api = match (self.api(), self.sender().builtin().map(|builtin| builtin.name)) {
             (None, Some("https")) => return plugin("this plugin needs the route of its request; add [api.commit]"),
             (None, _) => return Ok(()),
             (Some(_), Some("sftp")) => return plugin("this plugin cannot deliver to an API; use \"https\""),
-            (Some(_), Some(_)) if self.signs_requests() => {
-                return plugin("a built-in plugin signs no requests; [api.signing] needs a plugin of your own");
+            (Some(_), Some(_)) if self.signs_requests() && self.extends.is_none() => {
+                return plugin(
+                    "a built-in plugin signs no requests; keep it, and add `file` with a plugin that has `sign`",
+                );
             }
             (Some(api), _) => api,
         };
         api.check()
-            .and_then(|()| api.check_fields(self.destination.builtin().is_some()))
+            .and_then(|()| api.check_fields(self.sender().builtin().is_some()))
             .map_err(|(keys, what)| document.fault(&[vec!["api"], keys].concat(), what))?;
         let is_form = self.options.get("body").is_some_and(|body| body.eq_ignore_ascii_case("multipart"));
-        if is_form && api.commits_last_chunk() && self.destination.builtin().is_some() {
+        if is_form && api.commits_last_chunk() && self.sender().builtin().is_some() {
             let what = "chunks cannot be sent as a form if the last one is the commit; remove `body`";
             return Err(document.fault(&["options", "body"], what));
         }

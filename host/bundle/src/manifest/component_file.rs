@@ -81,6 +81,18 @@ impl WrittenBuilder {
 }
 
 impl WrittenComponent {
+    /// Returns the component under `[destination]`. If that is a file which only signs requests, it also returns the built-in
+    /// plugin that does the rest.
+    pub fn check_destination(
+        mut self,
+        document: &Document<'_>,
+    ) -> Result<(ComponentFile, Option<ComponentFile>), DocumentError> {
+        let is_extended = self.file.is_some() && document.has(&["api", "signing"]);
+        let builtin = self.builtin.take_if(|_| is_extended).map(|name| Self { builtin: Some(name), ..Self::default() });
+        let check = |written: Self| written.check(World::Destination, &["destination"], document);
+        Ok((check(self)?, builtin.map(check).transpose()?))
+    }
+
     pub fn check(self, part: World, table: &[&str], document: &Document<'_>) -> Result<ComponentFile, DocumentError> {
         let fault = |key: &str, what: &str| Err(document.fault(&[table, &[key]].concat(), what));
         let is_plain = |name: &str| !name.contains(['/', '\\']) && !name.starts_with('.');

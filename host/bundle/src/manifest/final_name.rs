@@ -91,7 +91,7 @@ impl Manifest {
         const KEY: &str = "KEY";
         let pattern = &self.names.final_name;
         let template = TextTemplate::parse(&name.replace("{tenant}", &tenant.to_string()), &[]).ok();
-        let Some(template) = template.filter(|_| self.destination.builtin().is_some()) else { return Ok(None) };
+        let Some(template) = template.filter(|_| self.sender().builtin().is_some()) else { return Ok(None) };
         let sample = template.sample(KEY, &[]).ok();
         if sample.is_none_or(|sample| pattern.matches(&sample, Parts { key: KEY, ..Parts::default() })) {
             return Ok(None);

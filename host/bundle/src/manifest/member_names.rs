@@ -186,7 +186,7 @@ impl Manifest {
 
     /// The archive's name as a pattern. Only the built-in destination is known to follow the setting `name`.
     fn archive_sample(&self, settings: &BTreeMap<String, String>) -> String {
-        if self.destination.builtin().is_none() {
+        if self.sender().builtin().is_none() {
             return self.names.final_name.to_string();
         }
         let name = settings.get("name").and_then(|name| TextTemplate::parse(name, &[]).ok());

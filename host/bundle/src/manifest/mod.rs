@@ -32,7 +32,6 @@ use crate::manifest::component_file::{ComponentFile, WrittenBuilder, WrittenComp
 use crate::manifest::limits::{Limits, RANGES};
 use crate::manifest::patterns::{Final, overlap};
 use crate::part::Part;
-use crate::world::World;
 
 pub const FILE: &str = "partner.toml";
 
@@ -57,6 +56,9 @@ pub struct Manifest {
     pub options: BTreeMap<String, String>,
     /// SHA-256 of the file's bytes.
     pub sha256: Sha256,
+    /// The built-in plugin that names and sends the files, if `destination` only signs requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    extends: Option<ComponentFile>,
     #[serde(skip)]
     members: Vec<member::Member>,
     /// The members' own names are the allowed patterns, and `names.final` shows only the folder that they share.
@@ -183,14 +185,16 @@ impl Manifest {
         if let Some(first) = members.iter().find_map(|one| one.data()).filter(|_| !document.has(&["builder"])) {
             builder = first.builder.clone();
         }
-        let destination = written.destination.check(World::Destination, &["destination"], &document)?;
+        let (destination, extends) = written.destination.check_destination(&document)?;
         let answers = written.answers.check(&document)?;
         let has_pattern_per_member =
             written.names.final_name.is_none() && final_name::needs_several_patterns(&members, &written.options);
         let names = NamePatterns {
             final_name: match written.names.final_name {
                 Some(pattern) => pattern,
-                None => final_name::derive(&destination, &members, &written.options, &document)?,
+                None => {
+                    final_name::derive(extends.as_ref().unwrap_or(&destination), &members, &written.options, &document)?
+                }
             },
             temporary: written.names.temporary.unwrap_or_else(default_temporary),
             key: written.names.key,
@@ -206,6 +210,7 @@ impl Manifest {
             api: written.api.map(Box::new),
             reads_all,
             destination,
+            extends,
             contract: written.contract,
             names,
             limits: written.limits,

@@ -192,7 +192,9 @@ fn finished(destination: &Destination, requested_by: String, reached: &Reached) 
         Ok(CheckedServer { facts: serde_json::to_value(facts)?, fingerprint: facts.fingerprint() })
     };
     let (server, result) = match reached {
-        Reached::Nothing { problem, .. } => (None, Err(problem.clone())),
+        Reached::Nothing { problem, .. } => {
+            (None, Err(problem.split(remote::SIGNED_TEXTS_FOLLOW).next().unwrap_or_default().to_owned()))
+        }
         Reached::Server { facts, problem } => (Some(server(facts)?), Err(problem.clone())),
         Reached::Proven { facts, check, .. } => {
             let (proof, seen) = (serde_json::to_value(&check.proof)?, serde_json::to_value(&check.seen)?);

@@ -31,7 +31,18 @@ struct SignExport {
 impl Bundle {
     /// The same destination, whose requests are signed if the manifest has `[api.signing]`.
     pub fn with_signing(&self, destination: Destination) -> Destination {
-        let Some(world) = self.prepared.destination.clone().filter(|_| self.manifest.signs_requests()) else {
+        let mode = if destination.is_rehearsed() { SigningMode::Rehearsal } else { SigningMode::Real };
+        self.signing_in(mode, destination)
+    }
+
+    /// Like [`Self::with_signing`], for a person's command. An error about refused credentials has the signed texts.
+    pub fn with_diagnosed_signing(&self, destination: Destination) -> Destination {
+        self.signing_in(SigningMode::Diagnosis, destination)
+    }
+
+    fn signing_in(&self, mode: SigningMode, destination: Destination) -> Destination {
+        let world = self.prepared.signer.as_ref().or(self.prepared.destination.as_ref());
+        let Some(world) = world.cloned().filter(|_| self.manifest.signs_requests()) else {
             return destination;
         };
         let (limits, settings) = (self.manifest.limits, &destination.settings);
@@ -45,7 +56,6 @@ impl Bundle {
             meter: destination.meter.clone(),
             identity: FileHasher::digest(decisive.as_bytes()).to_string(),
         };
-        let mode = if destination.is_rehearsed() { SigningMode::Rehearsal } else { SigningMode::Real };
         let account = destination.account().with_signing(Arc::new(export), mode);
         destination.with_account(account)
     }

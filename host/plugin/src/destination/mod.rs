@@ -334,7 +334,7 @@ impl Destination {
                 .collect(),
             may_make,
             // A destination plugin that is not built in may create the folder without any setting.
-            must_exist: !may_make && !contract.is_hidden() && manifest.destination.builtin().is_some(),
+            must_exist: !may_make && !contract.is_hidden() && manifest.sender().builtin().is_some(),
         };
         waybill_remote::CheckPlan {
             acknowledgment_folders: manifest.answers_folders(),

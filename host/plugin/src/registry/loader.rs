@@ -12,7 +12,7 @@ use wasmtime::{Engine, Strategy};
 use waybill_bundle::signatures::SignaturePolicy;
 use waybill_bundle::{
     BundleError, BundleFault, BundleIdentity, ComponentBytes, DatabaseFacts, DestinationList, DocumentTexts, Limits,
-    World,
+    World, read_component,
 };
 
 use super::bundle_files::BundleFiles;
@@ -260,23 +260,29 @@ fn load_bundle(
         .filter(|(file, _)| manifest.member_builders().iter().any(|used| used.file == *file))
         .map(|(file, world)| (file, MemberBuilder { world, declarations: Declarations::default() }))
         .collect();
-    let destination = destination
-        .map(|read| {
-            shared.destinations.get_or_link(read.sha256, || {
-                let (compiled, version) = shared.compile(read, World::Destination, name, compiling)?;
-                let prepared = shared
-                    .linker(&compiled, World::Destination, version)
-                    .and_then(|linker| versions::destination(version, linker.instantiate_pre(&compiled)?));
-                prepared.map_err(|error| types_differ(&manifest.destination.file, World::Destination, &error))
-            })
+    let link_destination = |read: ComponentBytes| {
+        let file = read.file.clone();
+        shared.destinations.get_or_link(read.sha256, || {
+            let (compiled, version) = shared.compile(read, World::Destination, name, compiling)?;
+            let prepared = shared
+                .linker(&compiled, World::Destination, version)
+                .and_then(|linker| versions::destination(version, linker.instantiate_pre(&compiled)?));
+            prepared.map_err(|error| types_differ(&file, World::Destination, &error))
         })
-        .transpose()?;
+    };
+    let mut destination = destination.map(link_destination).transpose()?;
     let readers =
         readers.into_iter().map(|read| shared.link_reader(read, name, compiling)).collect::<Result<_, _>>()?;
     if manifest.signs_requests() && destination.as_ref().is_some_and(|world| !world.can_sign()) {
         let what = "cannot sign requests, as [api.signing] needs; build it for interface 0.6.0 or later".to_owned();
         return Err(BundleFault::Component { file: manifest.destination.file, what });
     }
+    let signer = match destination {
+        Some(_) if *manifest.sender() != manifest.destination => {
+            destination.replace(link_destination(read_component(directory, manifest.sender())?)?)
+        }
+        _ => None,
+    };
     let mut bundle = Bundle {
         directory: name.to_owned(),
         partner: manifest.partner.clone(),
@@ -290,6 +296,7 @@ fn load_bundle(
             warnings,
             builder,
             destination,
+            signer,
             member_builders,
             readers,
         }),

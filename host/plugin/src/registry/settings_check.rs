@@ -26,8 +26,12 @@ type SettingFault = (String, String);
 pub(crate) async fn check(mut bundle: Bundle, texts: &DocumentTexts) -> Result<Bundle, BundleFault> {
     reader_check::check(&mut bundle, texts).await?;
     let of_part = async |part| declared(&bundle, plugin(&bundle, part), file(&bundle, part)).await;
-    bundle.prepared_mut().declarations =
-        Declarations { builder: of_part(Part::Builder).await?, destination: of_part(Part::Destination).await? };
+    let (builder, mut destination) = (of_part(Part::Builder).await?, of_part(Part::Destination).await?);
+    if let Some(signer) = signer(&bundle) {
+        let own = declared(&bundle, Some(signer), file(&bundle, Part::Destination)).await?;
+        destination = destination.zip(own).map(|(of_builtin, own)| [of_builtin, own].concat());
+    }
+    bundle.prepared_mut().declarations = Declarations { builder, destination };
     let mut of_members = Vec::new();
     for (file, builder) in &bundle.prepared.member_builders {
         of_members.push(declared(&bundle, Some(builder.world.clone()), file).await?);
@@ -200,7 +204,7 @@ async fn try_settings(bundle: &Bundle, destination: &Destination) -> Result<(), 
     let recipients = bundle.must_encrypt(destination).then_some("recipients");
     if bundle.manifest.members().is_empty() {
         require(destination, declarations.required().chain(recipients))?;
-        for plugin in Part::ALL.into_iter().filter_map(|part| plugin(bundle, part)) {
+        for plugin in Part::ALL.into_iter().filter_map(|part| plugin(bundle, part)).chain(signer(bundle)) {
             try_plugin(bundle, plugin, destination).await?;
         }
         return Ok(());
@@ -214,10 +218,10 @@ async fn try_settings(bundle: &Bundle, destination: &Destination) -> Result<(), 
     }
     let required = declarations.destination.iter().flatten().filter(|one| one.required);
     require(&destination, required.map(|one| one.name.as_str()))?;
-    match plugin(bundle, Part::Destination) {
-        Some(plugin) => try_plugin(bundle, plugin, &destination).await,
-        None => Ok(()),
+    for plugin in plugin(bundle, Part::Destination).into_iter().chain(signer(bundle)) {
+        try_plugin(bundle, plugin, &destination).await?;
     }
+    Ok(())
 }
 
 /// Checks the settings that a member gets at this destination.
@@ -273,6 +277,10 @@ fn plugin(bundle: &Bundle, part: Part) -> Option<Arc<dyn Configurable>> {
         Part::Builder => Some(bundle.prepared.builder.clone()?),
         Part::Destination => Some(bundle.prepared.destination.clone()?),
     }
+}
+
+fn signer(bundle: &Bundle) -> Option<Arc<dyn Configurable>> {
+    Some(bundle.prepared.signer.clone()?)
 }
 
 fn file(bundle: &Bundle, part: Part) -> &str {

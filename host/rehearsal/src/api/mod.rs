@@ -134,15 +134,21 @@ async fn compare_requests(
         );
         return Ok(Check::warning(says));
     }
+    // A file that was saved by 0.5.0 or earlier has no status request.
+    let saved = std::fs::read(path).unwrap_or_default();
+    let with_status = bless || String::from_utf8_lossy(&saved).contains(transcript::STATUS);
     let mut runs = [String::new(), String::new()];
     for text in &mut runs {
         let (partner, attempt) = (partner(runner, terms, file, plain.clone()).await?, Uuid::new_v4());
         deliver(runner, file, &partner, attempt).await?;
-        *text = transcript::of(&partner.log().requests, &partner.file, file.file.sha256(), &attempt.to_string());
+        let log = partner.log();
+        let status = log.status.clone().filter(|_| with_status).map(|request| (transcript::STATUS.to_owned(), request));
+        let requests: Vec<_> = log.requests.iter().cloned().chain(status).collect();
+        *text = transcript::of(&requests, &partner.file, file.file.sha256(), &attempt.to_string());
     }
     let mut sent = transcript::common(&runs[0], &runs[1]);
     // Git or an editor may have changed the ends of its lines.
-    if std::fs::read(path).is_ok_and(|saved| saved.contains(&b'\r')) {
+    if saved.contains(&b'\r') {
         sent = sent.replace('\n', "\r\n");
     }
     golden::compare("requests", "what was sent", path, sent.as_bytes(), bless)

@@ -30,6 +30,8 @@ pub(super) struct Log {
     pub has_struck: bool,
     /// Each request with the name of its route, apart from those for the status.
     pub requests: Vec<(String, Request)>,
+    /// The latest request for the delivery's status.
+    pub status: Option<Request>,
     /// The idempotency key of each request to the commit, whether or not it took effect.
     pub commits: Vec<Option<String>>,
     /// How many commits took effect.
@@ -84,6 +86,7 @@ impl Partner {
             if is_probe(request) {
                 return Some(proving(route, false));
             }
+            log.status = Some(request.clone());
             let mishap = if let Place::Status(mishap) = self.fault.place { Some(mishap) } else { None };
             self.meet(mishap, route, request, &mut log, |log| {
                 log.has_struck |= self.fault.place == Place::KeyTaken;

@@ -1,6 +1,6 @@
 //! The requests of a delivery as the text of a golden file.
 //!
-//! Placeholders stand for the file and for what changes between runs. The host's own questions to the status route are left out.
+//! Placeholders stand for the file and for what changes between runs.
 
 use std::fmt::Write as _;
 
@@ -11,6 +11,8 @@ use waybill_simulated::http::Request;
 
 /// Carries the token of a made-up login.
 pub(super) const TOKEN_HEADER: &str = "waybill-made-up-token";
+/// The heading of the status request. No route can have this name.
+pub(super) const STATUS: &str = "status, asked by the host";
 /// The host sets these on every request.
 const OMITTED_HEADERS: [&str; 5] = ["content-length", "host", "user-agent", SIGNED_TEXTS_HEADER, TOKEN_HEADER];
 const VARIES: &str = "{varies}";

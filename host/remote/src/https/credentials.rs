@@ -352,7 +352,12 @@ impl Issuer {
         let named = secret_fields.iter().chain(&self.terms.secret_headers);
         let fields = named.map(|(name, place)| format!("`{name}` in {}", place.place()));
         let secrets: Vec<_> = secret.iter().map(|secret| format!("the {secret}")).chain(fields).collect();
-        let with = if secrets.is_empty() { "its key in `request_keys`".to_owned() } else { secrets.join(" and ") };
+        if secrets.is_empty() {
+            return format!(
+                "have the partner check {client} with its key in `request_keys`, or correct the claims that the plugin signs, or `oauth_fields` in destinations.toml"
+            );
+        }
+        let with = secrets.join(" and ");
         format!(
             "have the partner check {client} with {with}, or correct `oauth_scope`, `oauth_fields`, `oauth_headers` or `oauth_secret_in_body` in destinations.toml"
         )
@@ -383,7 +388,7 @@ impl Issuer {
             None if reply.says_unavailable() || reply.is_cut => Err(NoReply::Unreachable(answered)),
             None if matches!(reply.status, 400 | 401 | 403) => {
                 let advice = self.advice(issued.get("error").and_then(Value::as_str));
-                Err(NoReply::Misconfigured(format!("{answered}; {advice}")))
+                Err(NoReply::Misconfigured(format!("{answered}; {advice}{}", self.signer.last_texts())))
             }
             None => Err(NoReply::Misconfigured(format!(
                 "{answered} and no token; correct `oauth_url` in destinations.toml"

@@ -29,6 +29,7 @@ use crate::transport::capabilities::Capabilities;
 use crate::transport::limits::SessionLimits;
 use crate::transport::new_file::NewFile;
 use crate::transport::open_session::OpenSession;
+use crate::transport::readable::excerpt;
 use crate::transport::requests::{NameFilter, Transport};
 use crate::transport::server_facts::ServerFacts;
 
@@ -74,7 +75,12 @@ impl Session {
             routes,
             pace: OnceLock::new(),
         };
-        transport.probe().await.map_err(|failure| match failure {
+        let probing = async {
+            transport.probe().await?;
+            // A plugin that repeats its nonce gets only its second request refused.
+            if transport.signer.is_diagnosing() { transport.probe().await } else { Ok(()) }
+        };
+        probing.await.map_err(|failure| match failure {
             NoReply::Misconfigured(why) => ConnectError::Protocol { server, why },
             NoReply::Unreachable(why) | NoReply::Interrupted(why) => ConnectError::Unreachable { server, why },
         })?;
@@ -166,7 +172,9 @@ impl HttpsTransport {
             }
             _ => return Ok(()),
         };
-        Err(NoReply::Misconfigured(answered + advice))
+        let said = excerpt(String::from_utf8_lossy(&reply.body).trim());
+        let said = if said.is_empty() { said } else { format!(" ({said})") };
+        Err(NoReply::Misconfigured(format!("{answered}{said}{advice}{}", self.signer.last_texts())))
     }
 }
 

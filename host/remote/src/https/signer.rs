@@ -4,7 +4,7 @@
 //! read nor replace them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use data_encoding::{BASE64, HEXLOWER};
@@ -25,7 +25,8 @@ use crate::error::ConnectError;
 use crate::transport::api::{ApiReply, Call, escaped, literal};
 use crate::transport::new_file::{Content, NewFile};
 use crate::transport::recipe::{
-    DigestAlgorithm, Recipe, SigningError, SigningMode, SigningPlugin, SigningStep, UnsignedRequest,
+    DigestAlgorithm, Recipe, SIGNED_TEXTS_FOLLOW, SigningError, SigningMode, SigningPlugin, SigningStep,
+    UnsignedRequest,
 };
 use crate::transport::signature::{BodyDigests, Signature};
 
@@ -47,6 +48,8 @@ struct Signing {
     mode: SigningMode,
     keys: BTreeMap<String, Key>,
     identity: String,
+    /// What [`Computed::texts`] had for the latest request. It stays empty unless the mode is `Diagnosis`.
+    last_texts: Mutex<Vec<String>>,
 }
 
 impl Signer {
@@ -62,7 +65,7 @@ impl Signer {
                 .to_owned(),
         })?;
         let (keys, secrets): (_, Vec<_>) = match mode {
-            SigningMode::Real => (
+            SigningMode::Real | SigningMode::Diagnosis => (
                 read_all(&signing.keys)?,
                 signing.keys.values().map(|key| key.secret.read()).collect::<Result<_, _>>()?,
             ),
@@ -73,11 +76,30 @@ impl Signer {
             ),
         };
         let identity = HEXLOWER.encode(&Sha256::digest(format!("{:?}", (signing, secrets))));
-        Ok(Self(Some(Arc::new(Signing { url: url.clone(), terms, plugin, mode, keys, identity }))))
+        Ok(Self(Some(Arc::new(Signing {
+            url: url.clone(),
+            terms,
+            plugin,
+            mode,
+            keys,
+            identity,
+            last_texts: Mutex::default(),
+        }))))
     }
 
     pub(super) const fn is_needed(&self) -> bool {
         self.0.is_some()
+    }
+
+    pub(super) fn is_diagnosing(&self) -> bool {
+        self.0.as_ref().is_some_and(|signing| signing.mode == SigningMode::Diagnosis)
+    }
+
+    /// The end of an error about a refused request: what was signed for it, if a person is asking.
+    pub(super) fn last_texts(&self) -> String {
+        let Some(signing) = &self.0 else { return String::new() };
+        let texts = signing.last_texts.lock().unwrap_or_else(PoisonError::into_inner);
+        if texts.is_empty() { String::new() } else { format!("{SIGNED_TEXTS_FOLLOW}\n  {}", texts.join("\n  ")) }
     }
 
     /// A digest of the plugin, its settings and the keys. It must not be shown.
@@ -154,7 +176,7 @@ impl Signing {
             nonce: Uuid::new_v4().to_string(),
         };
         match self.mode {
-            SigningMode::Real => request,
+            SigningMode::Real | SigningMode::Diagnosis => request,
             SigningMode::Rehearsal => UnsignedRequest {
                 scheme: "https".to_owned(),
                 host: "api.example.com".to_owned(),
@@ -196,7 +218,10 @@ impl Signing {
     ) -> Result<Signature, SigningError> {
         let inputs =
             Inputs { keys: &self.keys, body, is_body_secret: is_login, body_digests: &mut body_digests, abandoned };
-        let Computed { mut outputs, secrets } = compute(recipe, inputs)?;
+        let Computed { mut outputs, secrets, texts } = compute(recipe, inputs)?;
+        if self.mode == SigningMode::Diagnosis {
+            *self.last_texts.lock().unwrap_or_else(PoisonError::into_inner) = texts;
+        }
         if self.mode == SigningMode::Rehearsal && !outputs.is_empty() {
             let (described, texts) = describe(recipe);
             outputs = described;

@@ -8,6 +8,9 @@ const MAX_VALUES: usize = 200;
 const MAX_SIGNATURES: usize = 8;
 const MAX_TEXT_BYTES: usize = 1 << 20;
 
+/// In the text of an error, the signed texts follow these words. They can contain settings, so they must not be stored.
+pub const SIGNED_TEXTS_FOLLOW: &str = "\nThe plugin had these texts processed for the last request:";
+
 /// A destination plugin's export `sign`, with one destination's settings.
 #[async_trait]
 pub trait SigningPlugin: Send + Sync {
@@ -35,6 +38,8 @@ impl Eq for dyn SigningPlugin {}
 pub enum SigningMode {
     #[default]
     Real,
+    /// Like `Real`, for a person's command. If the credentials are refused, the error also has the texts that were signed.
+    Diagnosis,
     /// The keys, the address, the time and the nonce are made up, and each header describes its value.
     Rehearsal,
 }

@@ -112,7 +112,11 @@ async fn every_request_is_signed_anew_and_no_plugin_gets_at_the_key() -> anyhow:
     assert!(!host.log().contains("canary"));
 
     acme.ok("echo wrong >shop.key");
-    acme.run("waybill partner check shop").says(4, &["401", "`request_keys`"]);
+    let signed = ["signed \"new status ", "\\nGET http://127.0.0.1:", "\\ne3b0c44298fc1c14"];
+    let checked =
+        acme.run("waybill partner check shop").says(4, &["401 Unauthorized ((a secret) is wrong)", "`request_keys`"]);
+    checked.says(4, &signed).omits(&["canary"]);
+    acme.run("waybill partner show shop --full").says(0, &["is wrong"]).omits(&signed);
     Ok(())
 }
 
@@ -128,11 +132,35 @@ async fn the_golden_requests_show_what_is_signed() -> anyhow::Result<()> {
             r#"x-signature: {hex(sign(text #1, key "main" derived with ["first", "second"]))}"#,
             "text #1\n> old commit 1772439300 00000000-",
             "> POST https://api.example.com/imports?dry=no\n> {hex(sha256(body))}\n",
+            "### status, asked by the host\nGET /imports/",
         ],
     );
+    acme.edit(MANIFEST, "GET /imports/{key}", "GET /imports/{key}?full");
+    test("").says(4, &["first.requests at byte"]);
+    // A golden file of an earlier release has no status request, and still passes.
+    acme.ok("/usr/bin/sed -i -z 's/\\n### status, asked.*//' partners/shop/tests/golden/*.requests");
+    test("").says(0, &["final name, requests"]);
     acme.edit(MANIFEST, "'old'", "'new'");
     test("").says(4, &["first.requests at byte"]);
     acme.edit(MANIFEST, "'X-Stamp', ", "");
     test("").says(4, &["X-Stamp", "does not list it"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_plugin_can_sign_what_the_built_in_one_sends() -> anyhow::Result<()> {
+    let (acme, _server, api) = signing_partner().await?;
+    acme.edit(MANIFEST, "[destination]", "[destination]\nbuiltin = 'https'");
+    acme.edit(
+        MANIFEST,
+        "[names]\nfinal = 'contacts-{key}.csv'\n[options]",
+        "[options]\nname = 'own-{key}.csv'\nbody = 'form'",
+    );
+    acme.run("waybill config check").says(4, &["use one of: raw, multipart"]);
+    acme.edit(MANIFEST, "'form'", "'multipart'");
+    let _host = acme.serve(&["shop"]).await?;
+    acme.becomes(&acme.create_at("shop", "day"), "Completed").await?;
+    acme.run("waybill job receipt day").says(0, &["own-day.csv"]);
+    assert_eq!(api.lock().unwrap().imports, ["day"]);
     Ok(())
 }

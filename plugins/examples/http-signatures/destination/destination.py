@@ -1,27 +1,20 @@
-"""Sends the file in one request. Every request gets a signature of RFC 9421, and the login a JWT of RFC 7523."""
+"""Every request of the built-in `https` plugin gets a signature of RFC 9421, and the login a JWT of RFC 7523."""
 
 import json
 
-from wit_world.imports.evidence import Listing
-from wit_world.imports.remote import ApiRequest, BodyPiece_File, Reader, Writer
 from wit_world.imports.settings import Declaration, Kind_Choice, Kind_Text
 from wit_world.imports.signing import Digest, Encoding, Request, Sealed
-from wit_world.imports.types import FileFacts, Job, Setting
+from wit_world.imports.types import Job, Setting
 
 
 class WitWorld:
     def declare(self) -> list[Declaration]:
         texts = [Declaration(name, Kind_Text(), True) for name in ("key_id", "jwt_issuer", "jwt_algorithm")]
-        return [*texts, Declaration("jwt_field", Kind_Choice(["client_assertion", "assertion"]), True)]
+        field = Declaration("jwt_field", Kind_Choice(["client_assertion", "assertion"]), True)
+        return [*texts, field, Declaration("jwt_claims", Kind_Text(), False)]
 
-    def final_name(self, job: Job) -> str:
-        return f"orders-{job.delivery_key}.csv"
-
-    def deliver(
-        self, job: Job, file: FileFacts, before: Listing, auxiliary: list[str], look: Reader, send: Writer
-    ) -> None:
-        # The host judges the reply by the manifest.
-        send.commit(ApiRequest([], "text/csv", [BodyPiece_File()]))
+    def check(self, job: Job) -> None:
+        own_claims({setting.name: setting.value for setting in job.settings})
 
     def sign(self, settings: list[Setting], request: Request) -> list[tuple[str, Sealed]]:
         options = {setting.name: setting.value for setting in settings}
@@ -49,9 +42,18 @@ def jwt(options: dict[str, str], request: Request) -> Sealed:
     issuer, now = options["jwt_issuer"], request.unix_seconds
     header = {"typ": "JWT", "alg": options["jwt_algorithm"], "kid": options["key_id"]}
     claims = {"iss": issuer, "sub": issuer, "aud": url(request), "iat": now, "exp": now + 180, "jti": request.nonce}
+    claims = {name: value for name, value in (claims | own_claims(options)).items() if value is not None}
     first, second = (Sealed.text(json.dumps(part)).encode(Encoding.BASE64_URL) for part in (header, claims))
     content = join(first, ".", second)
     return join(content, ".", content.sign("main", []).encode(Encoding.BASE64_URL))
+
+
+def own_claims(options: dict[str, str]) -> dict[str, object]:
+    """The claims that replace the usual ones or add to them. A claim that is null is left out."""
+    try:
+        return {**json.loads(options.get("jwt_claims", "{}"))}
+    except (TypeError, ValueError):
+        raise ValueError('the setting "jwt_claims" must be a JSON object') from None
 
 
 def url(request: Request) -> str:

@@ -23,6 +23,7 @@ const MAX_BODY_READS: usize = 8;
 const MAX_MEMORY_BYTES: u64 = 64 << 20;
 const MAX_OUTPUT_BYTES: u64 = 16 << 10;
 const MAX_JOINED_PARTS: usize = 1024;
+const MAX_SHOWN_CHARACTERS: usize = 2000;
 /// The length of an ECDSA signature in DER varies, up to this.
 const LONGEST_ECDSA_BYTES: u64 = 104;
 
@@ -41,6 +42,8 @@ pub(crate) struct Computed {
     pub outputs: Vec<(String, String)>,
     /// The texts in the outputs that depend on a key, which must be removed from the reply.
     pub secrets: Vec<String>,
+    /// One line for each text that was hashed or signed, for a person to compare with what the partner expects.
+    pub texts: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -56,6 +59,8 @@ struct Value {
     most_bytes: u64,
     is_binary: bool,
     is_secret: bool,
+    /// Its text, with a placeholder for each part that is secret or not text.
+    shown: String,
 }
 
 impl Value {
@@ -78,17 +83,50 @@ struct Computation<'a> {
 
 pub(crate) fn compute(recipe: &Recipe, inputs: Inputs<'_>) -> Result<Computed, SigningError> {
     let mut work = Computation { inputs, values: Vec::new(), secrets: Vec::new(), body_reads: 0, memory_bytes: 0 };
+    let mut texts = Vec::new();
     for step in &recipe.steps {
-        let value = work.step(step)?;
+        let mut value = work.step(step)?;
+        value.shown = work.shown(step, &value).chars().take(MAX_SHOWN_CHARACTERS).collect();
+        texts.extend(work.operand_in_words(step));
         work.values.push(value);
     }
     let outputs = recipe.outputs.iter().map(|(name, value)| Ok((name.clone(), work.output(name, *value)?)));
-    Ok(Computed { outputs: outputs.collect::<Result<_, SigningError>>()?, secrets: work.secrets })
+    Ok(Computed { outputs: outputs.collect::<Result<_, SigningError>>()?, secrets: work.secrets, texts })
 }
 
 impl Computation<'_> {
     fn value(&self, number: usize) -> Result<Value, SigningError> {
         self.values.get(number).cloned().ok_or_else(|| Permanent("it uses a value that it has not made".to_owned()))
+    }
+
+    fn shown(&self, step: &SigningStep, value: &Value) -> String {
+        let shown = |number: &usize| self.values.get(*number).map_or("", |value| value.shown.as_str());
+        match (step, value.parts.as_slice()) {
+            (SigningStep::Join(numbers), _) => numbers.iter().map(shown).collect(),
+            (SigningStep::Body, _) if self.inputs.body.is_empty() => String::new(),
+            (SigningStep::Body, _) => "(the body)".to_owned(),
+            _ if value.is_secret => "(a secret)".to_owned(),
+            (_, [Part::Bytes(bytes)]) if !value.is_binary => {
+                String::from_utf8_lossy(bytes.get(..4 * MAX_SHOWN_CHARACTERS).unwrap_or(bytes)).into_owned()
+            }
+            _ => "(raw bytes)".to_owned(),
+        }
+    }
+
+    /// The claims of a JWT are signed in `base64url`, which nobody can read, so they get a line of their own.
+    fn operand_in_words(&self, step: &SigningStep) -> Option<String> {
+        let operand = |number: &usize| self.values.get(*number);
+        let (action, operand) = match step {
+            SigningStep::Sign { value, .. } => ("signed", operand(value)?),
+            SigningStep::Hash(value, _) => {
+                ("hashed", operand(value).filter(|one| !matches!(one.parts[..], [Part::Body]))?)
+            }
+            SigningStep::Encode(value, TextEncoding::Base64Url) => {
+                ("encoded", operand(value).filter(|one| !one.is_binary)?)
+            }
+            _ => return None,
+        };
+        Some(format!("{action} {:?}", operand.shown))
     }
 
     fn step(&mut self, step: &SigningStep) -> Result<Value, SigningError> {
@@ -99,6 +137,7 @@ impl Computation<'_> {
                 most_bytes: 0,
                 is_binary: true,
                 is_secret: self.inputs.is_body_secret,
+                shown: String::new(),
             }),
             SigningStep::Join(numbers) => self.join(numbers),
             SigningStep::Hash(value, algorithm) => {

@@ -56,15 +56,18 @@ async fn message_signatures_and_both_logins_with_a_jwt_are_verified() -> anyhow:
     const NAME: &str = "http-signatures";
     let (acme, destinations) = installed(NAME).await?;
     let example = acme.read(&destinations)?;
-    for (algorithm, in_jwt, kind) in [
-        ("ecdsa-p256-sha256", "ES256", "EC -pkeyopt ec_paramgen_curve:P-256"),
-        ("rsa-sha256", "RS256", "RSA"),
-        ("rsa-pss-sha512", "PS512", "RSA"),
+    let google = r#"{"scope": "https://www.googleapis.com/auth/devstorage.read_write", "sub": null}"#;
+    let salesforce = r#"{"sub": "exports@example.com", "aud": "https://login.salesforce.com"}"#;
+    for (service, claims, algorithm, in_jwt, kind) in [
+        ("first", "{}", "ecdsa-p256-sha256", "ES256", "EC -pkeyopt ec_paramgen_curve:P-256"),
+        ("google", google, "rsa-sha256", "RS256", "RSA"),
+        ("salesforce", salesforce, "rsa-sha256", "RS256", "RSA"),
+        ("second", "{}", "rsa-pss-sha512", "PS512", "RSA"),
     ] {
         let new_key = format!("/usr/bin/openssl genpkey -algorithm {kind} -out acme.pem");
         acme.ok(&format!("{new_key} && /usr/bin/openssl pkey -in acme.pem -pubout -out public.pem"));
         let api = acme.start(&format!(
-            "exec '{}' -B '{}/tests/examples/signed_api.py' {in_jwt}",
+            "exec '{}' -B '{}/tests/examples/signed_api.py' {in_jwt} {service}",
             extra_tool("target/examples/python/bin/python"),
             repository().display()
         ))?;
@@ -74,6 +77,7 @@ async fn message_signatures_and_both_logins_with_a_jwt_are_verified() -> anyhow:
             acme.path(&destinations),
             local.replace("ecdsa-p256-sha256", algorithm).replace("ES256", in_jwt),
         )?;
+        acme.edit(&destinations, "jwt_field =", &format!("jwt_claims = '{claims}', jwt_field ="));
         if in_jwt == "RS256" {
             acme.edit(&destinations, "oauth_client = \"alder\"", "");
             acme.edit(&destinations, "client_assertion_type", "grant_type");
@@ -83,7 +87,7 @@ async fn message_signatures_and_both_logins_with_a_jwt_are_verified() -> anyhow:
 
         let host = acme.serve(&[NAME]).await?;
         // A signed status request settles the delivery whose reply is lost.
-        for key in [format!("day-{in_jwt}"), format!("lost-{in_jwt}")] {
+        for key in [format!("day-{service}"), format!("lost-{service}")] {
             acme.becomes(&acme.create_at(NAME, &key), "Completed").await.map_err(|error| error.context(api.log()))?;
             assert_eq!(acme.read(&key)?, FILE);
         }
@@ -93,7 +97,9 @@ async fn message_signatures_and_both_logins_with_a_jwt_are_verified() -> anyhow:
         // The refusal quotes the JWT's signature.
         acme.ok(&new_key);
         acme.run("waybill partner check http-signatures")
-            .says(4, &["(InvalidSignatureError: (a secret))", "`request_keys`"]);
+            .says(4, &["(InvalidSignatureError: (a secret))", "`request_keys`", "claims", r#"\"iss\": \"alder\""#]);
     }
+    acme.edit(&destinations, "jwt_claims = '{}'", "jwt_claims = 'sub=me'");
+    acme.run("waybill config check").says(4, &["must be a JSON object"]);
     Ok(())
 }

@@ -1,35 +1,17 @@
-//! Sends the file in one request, and has every request signed with AWS Signature Version 4.
+//! Has every request of the built-in `https` plugin signed with AWS Signature Version 4.
 
 use std::collections::BTreeMap;
 
 use waybill_guest::signing::{Digest, Encoding, Headers, Request, Sealed, Settings};
-use waybill_guest::{
-    ApiRequest, BodyPiece, Declaration, Destination, Failure, FileFacts, Job, Listing, Reader, Receipt, Writer,
-};
+use waybill_guest::{Declaration, Failure, Signer};
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
 struct Aws;
 
-impl Destination for Aws {
+impl Signer for Aws {
     fn settings() -> Option<Vec<Declaration>> {
         Some(["access_key_id", "region", "service"].map(|name| Declaration::text(name).required()).into())
-    }
-
-    fn final_name(job: &Job) -> Result<String, Failure> {
-        Ok(format!("orders-{}.csv", job.delivery_key))
-    }
-
-    fn deliver(
-        _: &Job,
-        _: &FileFacts,
-        _: &Listing,
-        _: &[String],
-        _: &Reader,
-        send: &Writer,
-    ) -> Result<Receipt, Failure> {
-        send.commit(&ApiRequest::default().body("text/csv", vec![BodyPiece::File]))?.require_accepted()?;
-        Ok(Receipt::default())
     }
 
     fn sign(settings: &Settings, request: &Request) -> Result<Headers, Failure> {
@@ -70,7 +52,7 @@ impl Destination for Aws {
     }
 }
 
-waybill_guest::export_destination!(Aws);
+waybill_guest::export_signer!(Aws);
 
 fn sha256(value: &Sealed) -> Sealed {
     value.hash(Digest::Sha256).encode(Encoding::Hex)

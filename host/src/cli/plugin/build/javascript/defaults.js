@@ -10,8 +10,16 @@ export const DEFAULTS = {
   sign: () => [],
 };
 
+/** A plugin that signs the requests of the built-in `https` plugin leaves out both of these. */
+const SENDING = ['finalName', 'deliver'];
+
+function onlySigns() {
+  throw new Error('this plugin only signs requests; add builtin = "https" under [destination]');
+}
+
 /** Returns the plugin's function with this name, or its default. `deliver` may return nothing, or a part of a receipt. */
 export function functionOf(plugin, name) {
+  if (SENDING.includes(name) && !(name in plugin)) return onlySigns;
   if (name !== 'deliver') return name in plugin ? plugin[name] : DEFAULTS[name];
   const receipt = (reported) => ({ auxiliary: [], extra: [], ...reported });
   return (...values) => {
@@ -30,8 +38,9 @@ export function calledIn(wit, part) {
 /** A default must not take the place of a function that the author has misspelt, or has forgotten to export. */
 export function mistakeIn({ entry, source, exports }, called) {
   const missing = called.filter((name) => !exports.includes(name));
+  const isSigner = exports.includes('sign') && SENDING.every((name) => missing.includes(name));
   for (const name of missing) {
-    if (!(name in DEFAULTS)) return `${entry} must export a function \`${name}\`.`;
+    if (!(name in DEFAULTS || isSigner)) return `${entry} must export a function \`${name}\`.`;
     if (new RegExp(`^(async function|function|const|let|var) ${name}\\b`, 'm').test(source)) {
       return `${entry} does not export \`${name}\`, so the host would never call it. Export it, or rename it if it is a helper.`;
     }

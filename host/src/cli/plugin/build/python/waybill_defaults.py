@@ -28,19 +28,31 @@ DEFAULTS: dict[str, Callable[..., Any]] = {
 }
 
 
+def only_signs(*_arguments: object) -> None:
+    raise TypeError('this plugin only signs requests; add builtin = "https" under [destination]')
+
+
+def defaults_for(own: type) -> dict[str, Callable[..., Any]]:
+    """A plugin that signs the requests of the built-in `https` plugin has neither `final_name` nor `deliver`."""
+    abstract: set[str] = getattr(own, "__abstractmethods__", set())
+    written = {name for name in ("sign", "final_name", "deliver") if hasattr(own, name) and name not in abstract}
+    return DEFAULTS | {"final_name": only_signs, "deliver": only_signs} if written == {"sign"} else DEFAULTS
+
+
 def plugin_of(module: ModuleType) -> Any:
     """Returns an instance of the module's class, with every function of the bundle's version of the interface."""
     own = module.WitWorld
+    defaults = defaults_for(own)
     wanted = sorted(importlib.import_module("wit_world").WitWorld.__abstractmethods__)
     # A class that inherits from the bindings has an abstract method for each function that it leaves out.
-    abstract: set[str] = getattr(own, "__abstractmethods__", set()) & DEFAULTS.keys()
+    abstract: set[str] = getattr(own, "__abstractmethods__", set()) & defaults.keys()
     plugin = (type("WitWorld", (own,), dict.fromkeys(abstract)) if abstract else own)()
     functions = {name: function for name in wanted if (function := getattr(plugin, name, None))}
     if missing := [name for name in wanted if name not in functions]:
         refuse_mistakes(module, wanted, missing)
     if deliver := functions.get("deliver"):
         functions["deliver"] = lambda *arguments: deliver(*arguments) or evidence().Receipt(None, None, [], [])
-    return SimpleNamespace(**functions, **{name: DEFAULTS[name] for name in missing})
+    return SimpleNamespace(**functions, **{name: defaults[name] for name in missing})
 
 
 def refuse_mistakes(module: ModuleType, wanted: list[str], missing: list[str]) -> None:
@@ -49,7 +61,7 @@ def refuse_mistakes(module: ModuleType, wanted: list[str], missing: list[str]) -
         code = getattr(vars(module).get(name), "__code__", None)
         if code and code.co_varnames[:1] == ("self",):
             raise TypeError(f"`{name}` is outside the class WitWorld, so the host would never call it. Indent it.")
-        if name not in DEFAULTS:
+        if name not in defaults_for(module.WitWorld):
             raise TypeError(f"The class WitWorld needs a method `{name}`.")
     for name in dir(module.WitWorld):
         is_method = isinstance(getattr(module.WitWorld, name, None), FunctionType | MethodType)
