@@ -173,9 +173,8 @@ deny: ## Checks the licenses and sources of all dependencies, and that no banned
 	@cargo fetch --quiet --locked
 	@programs=$$(tests/setup.sh cargo-deny) && "$$programs/cargo-deny" --offline check bans licenses sources
 
-advisories: ## Downloads the RustSec database, and checks the dependencies of the program, plugins and tests against it.
-	@cargo fetch --quiet --locked
-	@programs=$$(tests/setup.sh cargo-deny) && "$$programs/cargo-deny" --locked --workspace check advisories $(ARGUMENTS)
+advisories: ## Downloads the RustSec database, and checks the dependencies of the program, plugins, tests and examples against it.
+	@tests/advisories.sh $(ARGUMENTS)
 
 clean-services: ## Stops the tests' PostgreSQL and removes its data.
 	@tests/setup.sh clean

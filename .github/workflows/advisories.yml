@@ -1,4 +1,4 @@
-# Checks Cargo.lock against the RustSec database every day. The release workflow also calls this.
+# Checks the Cargo.lock files against the RustSec database every day. The release workflow also calls this.
 name: Advisories
 
 on:
