@@ -84,3 +84,29 @@ fn wrong_types_and_packages_that_cannot_work_are_named() -> anyhow::Result<()> {
     is_refused(&bundle.author("build", &[])?, &reasons);
     Ok(())
 }
+
+/// Like avsc, the package asks for randomness as it loads, so that the plugin is loaded only in its calls.
+#[test]
+#[ignore = "make test-all"]
+fn a_package_that_needs_a_module_of_node_is_refused_with_advice_that_works() -> anyhow::Result<()> {
+    let bundle = BundleDirectory::empty()?;
+    bundle.author("new", &["--language", "javascript"])?;
+    std::fs::create_dir_all(bundle.path().join("builder/node_modules/codec"))?;
+    bundle.write("builder/node_modules/codec/package.json", "{}")?;
+    let seed =
+        "[Math.random(), Date.now(), new Date(), crypto.randomUUID(), crypto.getRandomValues(new Uint32Array(2))]";
+    let package =
+        format!("exports.seed = {seed};\nconst zlib = require('zlib');\nexports.pack = () => zlib.deflateSync;");
+    bundle.write("builder/node_modules/codec/index.js", &package)?;
+    let source = String::from_utf8(bundle.read("builder/builder.js")?)?;
+    bundle.write("builder/builder.js", &format!("import 'codec';\n{source}"))?;
+    let advice = r#""browser": { "zlib": false }"#;
+    is_refused(&bundle.author("build", &[])?, &["The package codec imports zlib", advice, "codec/index.js:2"]);
+
+    bundle.write("builder/package.json", &format!(r#"{{ "type": "module", {advice} }}"#))?;
+    for (command, arguments) in [("build", &[][..]), ("test", &["--fault", "plain"])] {
+        let done = bundle.author(command, arguments)?;
+        assert!(done.status.success(), "{}", said(&done));
+    }
+    Ok(())
+}

@@ -23,7 +23,7 @@ const COMPILER: &str = "node_modules/@bytecodealliance/componentize-js";
 const LOCK: &str = include_str!("../../../../../plugins/javascript/package-lock.json");
 
 /// What the directory of a build starts with.
-const FILES: [(&str, &str); 11] = [
+const FILES: [(&str, &str); 12] = [
     ("async-functions.js", include_str!("javascript/async-functions.js")),
     ("promises.js", include_str!("javascript/promises.js")),
     ("package.json", include_str!("../../../../../plugins/javascript/package.json")),
@@ -34,6 +34,7 @@ const FILES: [(&str, &str); 11] = [
     ("defaults.js", include_str!("javascript/defaults.js")),
     ("exceptions.js", include_str!("javascript/exceptions.js")),
     ("runtime.js", include_str!("javascript/runtime.js")),
+    ("trial.js", include_str!("javascript/trial.js")),
     ("types.js", include_str!("javascript/types.js")),
 ];
 

@@ -38,10 +38,10 @@ function main(exports) {
 }
 
 /** Returns nothing if the component is written, and otherwise why the compiler failed. */
-async function compile({ code, places }) {
+async function compile({ code, places }, start = main(called)) {
   writeFileSync('plugin.js', code);
   writeFileSync('lines.js', `export default ${JSON.stringify(places)};\n`);
-  writeFileSync('main.js', main(called));
+  writeFileSync('main.js', start);
   // Randomness and the clock stay, and the host answers them. Without them the compiler would put constants in their place.
   const options = { sourcePath: 'main.js', witPath: wit, worldName: part, disableFeatures: ['http', 'fetch-event'] };
   let component;
@@ -64,6 +64,18 @@ function explained(message, places) {
   return { reason: lines.filter(Boolean).join('\n'), isTooEarly: exception.includes(TOO_EARLY) };
 }
 
+/**
+ * A plugin that is loaded in each call would otherwise find a missing module only there. So this loads it once, and returns
+ * the failure if that is about such a module. Any other failure may come from the lack of a host, and proves nothing.
+ */
+async function missingModule(plugin) {
+  if (plugin.absent.length === 0) return undefined;
+  // The exception stops the compiler, whose component is not needed.
+  const start = `import './trial.js';\n${main(called)}throw new Error('The modules have loaded.');\n`;
+  const failed = await compile(plugin, start);
+  return plugin.absent.some((message) => failed?.reason.includes(message)) ? failed : undefined;
+}
+
 async function bundled(late) {
   const result = await bundle(request, late);
   return result.problems ? refuse(result.problems.join('\n')) : result;
@@ -84,6 +96,6 @@ writeFileSync('runtime.js', readFileSync('runtime.js', 'utf8').replace('@VERSION
 const componentize = await loadCompiler(request);
 let failed = await compile(plugin);
 // What the top level computes is the same in every job. So a plugin that needs the time or randomness there is loaded in each call.
-if (failed?.isTooEarly) failed = await compile(await bundled(plugin.exports));
+if (failed?.isTooEarly) failed = (await missingModule(plugin)) ?? (await compile(await bundled(plugin.exports)));
 if (failed) refuse(failed.reason, failed.whole);
 writeFileSync('inputs.json', JSON.stringify(plugin.inputs));

@@ -26,6 +26,7 @@ const LATE = '\0late';
 
 /**
  * Returns the bundled `code`, its `exports`, its `places` and its `inputs`, or else the `problems` of the sources.
+ * `absent` has the message of each missing module that is an error only if it is loaded.
  *
  * If the names of the plugin's exports are given as `late`, the bundle loads the plugin only when one of them is called.
  */
@@ -33,6 +34,7 @@ export async function bundle({ sources, entry, tools }, late) {
   const problems = new Set();
   const input = join(sources, entry);
   const inputs = new Set();
+  const absent = [];
   try {
     const build = await rolldown({
       input: late ? LATE : input,
@@ -40,14 +42,18 @@ export async function bundle({ sources, entry, tools }, late) {
       platform: 'browser',
       external: /^(waybill|wasi):/,
       transform: { define: { global: 'globalThis' }, inject: { Buffer: ['node:buffer', 'Buffer'] } },
-      plugins: [recorder(inputs), late && lateEntry(input, late), resolver({ sources, tools }, problems)],
+      plugins: [
+        recorder(inputs),
+        late && lateEntry(input, late),
+        resolver({ sources, input, tools }, problems, absent),
+      ],
       logLevel: 'silent',
     });
     const [chunk] = (await build.generate({ format: 'esm', codeSplitting: false, sourcemap: 'hidden', dir: sources }))
       .output;
     if (problems.size > 0) return { problems: [...problems] };
     const code = withWatchedPromises(withoutPropertyEscapes(chunk.code));
-    return { code, exports: chunk.exports, places: placesOf(chunk), inputs: [...inputs] };
+    return { code, exports: chunk.exports, places: placesOf(chunk), inputs: [...inputs], absent };
   } catch (error) {
     if (!error.errors) throw error;
     return { problems: problems.size > 0 ? [...problems] : error.errors.map((one) => described(one, sources)) };
@@ -77,11 +83,10 @@ function described({ code, id, loc, message }, sources) {
   return `${place}${code === 'PARSE_ERROR' ? 'SyntaxError: ' : ''}${text.trimEnd()}`;
 }
 
-/** A Rolldown plugin that finds modules, and adds to `problems` those that a plugin cannot have. */
-function resolver({ sources, tools }, problems) {
+/** A Rolldown plugin that finds modules, and adds to `problems` or `absent` those that a plugin cannot have. */
+function resolver({ sources, input, tools }, problems, absent) {
   /** For each package, the one that the author imported to get it. */
   const roots = new Map();
-  const absent = [];
   const named = (name) => `The package ${name}${roots.get(name) === name ? '' : `, which ${roots.get(name)} needs,`}`;
   return {
     name: 'waybill',
@@ -91,7 +96,9 @@ function resolver({ sources, tools }, problems) {
       const standIn = STAND_INS.get(wanted.replace(/^node:/, ''));
       const found =
         (await this.resolve(wanted, importer, { kind })) ??
-        (standIn && (await this.resolve(standIn, join(tools, 'package.json'), { kind })));
+        (standIn && (await this.resolve(standIn, join(tools, 'package.json'), { kind }))) ??
+        // `browser` in the plugin's own package.json can replace a module of Node.js for its packages too.
+        (isBuiltin(wanted) && (await this.resolve(wanted, input, { kind })));
       if (found) {
         const name = packageOf(found.id);
         if (name && !roots.has(name)) roots.set(name, roots.get(from) ?? name);
@@ -113,9 +120,9 @@ function resolver({ sources, tools }, problems) {
 function lacking(wanted, inPackage) {
   if (isBuiltin(wanted)) {
     const instead = inPackage
-      ? 'Choose a package that also works in browsers.'
+      ? `If you do not use the feature that needs it, add "browser": { "${wanted}": false } to the plugin's package.json. Otherwise put the path of a replacement module in place of false, or choose another package.`
       : 'Use a package that works in browsers.';
-    return `which only Node.js has. A plugin has no files, network or processes. ${instead}`;
+    return `which only Node.js has. ${instead}`;
   }
   if (/^[./]/.test(wanted)) return 'which does not exist.';
   return `which is not installed. Run \`npm install ${packageOf(`node_modules/${wanted}`)}\` in the plugin's folder.`;
