@@ -1,7 +1,6 @@
 //! A bundle in people's words: what was agreed, what it is made of, and what is wrong with it.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use serde::Serialize;
 use serde_json::Value;
@@ -43,6 +42,19 @@ pub struct Component {
     /// The version of the plugin interface that the component was built for.
     pub version: Option<&'static str>,
     pub imports: Vec<String>,
+}
+
+impl Component {
+    pub fn in_words(&self) -> String {
+        self.lines().iter().map(|(label, value)| labeled(label, value)).collect()
+    }
+
+    fn lines(&self) -> Vec<(&'static str, String)> {
+        let mut lines = vec![(self.world, format!("{}, {} bytes, SHA-256 {}", self.file, self.bytes, self.sha256))];
+        lines.extend(self.version.map(|version| ("", format!("built for waybill:partner {version}"))));
+        lines.push(("", format!("imports {}", imported(&self.imports))));
+        lines
+    }
 }
 
 /// One destination as a host reads it, without any text that might be a secret.
@@ -106,10 +118,7 @@ pub fn describe(examined: &ExaminedBundle) -> Described {
 impl Described {
     pub fn in_words(&self) -> String {
         let mut text = String::new();
-        // Writing to a string cannot fail.
-        let mut line = |label: &str, value: &str| {
-            let _ = writeln!(text, "  {label:11}  {value}");
-        };
+        let mut line = |label: &str, value: &str| text.push_str(&labeled(label, value));
         if let Some(manifest) = &self.manifest {
             let revision = manifest.is_numbered().then(|| format!(", revision {}", manifest.revision));
             line("partner", &format!("{}{}", manifest.partner, revision.unwrap_or_default()));
@@ -133,14 +142,9 @@ impl Described {
             line("fetches", &answers_in_words(answers));
         }
         for component in &self.components {
-            line(
-                component.world,
-                &format!("{}, {} bytes, SHA-256 {}", component.file, component.bytes, component.sha256),
-            );
-            if let Some(version) = component.version {
-                line("", &format!("built for waybill:partner {version}"));
+            for (label, value) in component.lines() {
+                line(label, &value);
             }
-            line("", &format!("imports {}", imported(&component.imports)));
         }
         for DescribedDestination { name, endpoint, parameters, keys } in &self.destinations {
             line("delivers to", &format!("{name}: {endpoint}"));
@@ -159,6 +163,10 @@ impl Described {
         }
         format!("bundle {}\n{text}", self.bundle)
     }
+}
+
+fn labeled(label: &str, value: &str) -> String {
+    format!("  {label:11}  {value}\n")
 }
 
 fn answers_in_words(answers: &AnswerTerms) -> String {

@@ -11,7 +11,7 @@ mod show;
 mod trial;
 
 pub(crate) use described::contract_in_words;
-pub use described::{Described, describe};
+pub use described::{Component, Described, describe};
 pub use find::{find, load};
 pub use list::{PartnerSummary, list};
 pub use preview::{Preview, PreviewOptions, PreviewedFile, preview};

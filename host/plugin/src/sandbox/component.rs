@@ -56,6 +56,14 @@ pub(crate) struct CheckedComponent {
     pub imports: Vec<String>,
 }
 
+/// What the names of a component's imports and exports say about it.
+#[derive(Debug)]
+pub struct ComponentIdentity {
+    pub world: World,
+    pub version: InterfaceVersion,
+    pub imports: Vec<String>,
+}
+
 /// Whether the code of a core module must be validated, which takes most of the time of a check.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Validation {
@@ -98,6 +106,12 @@ pub fn check_component(bytes: Vec<u8>, world: World) -> Result<(), String> {
     admit(&engine, bytes, world, Validation::Needed).map(|_| ())
 }
 
+/// Checks a file as [`check_component`] does, against the world whose functions it exports.
+pub fn identify_component(bytes: Vec<u8>) -> Result<ComponentIdentity, String> {
+    let engine = Engine::new(&engine::config()).map_err(|error| one_line(&error.to_string()))?;
+    guarded(|| check_names(&as_component(&engine, bytes, Validation::Needed)?, None))
+}
+
 /// Checks a component's names against its world. The error continues a sentence that begins with the file's name.
 pub(crate) fn admit(
     engine: &Engine,
@@ -105,27 +119,28 @@ pub(crate) fn admit(
     world: World,
     validation: Validation,
 ) -> Result<CheckedComponent, String> {
-    // The decoders can panic on a truncated module.
-    std::panic::catch_unwind(AssertUnwindSafe(|| admit_unguarded(engine, bytes, world, validation)))
+    guarded(|| {
+        let component = as_component(engine, bytes, validation)?;
+        let ComponentIdentity { version, imports, .. } = check_names(&component, Some(world))?;
+        Ok(CheckedComponent { component, version, imports })
+    })
+}
+
+/// The decoders can panic on a truncated module.
+fn guarded<T>(decode: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    std::panic::catch_unwind(AssertUnwindSafe(decode))
         .unwrap_or_else(|_| Err("is broken and cannot be decoded; build it again".to_owned()))
 }
 
-fn admit_unguarded(
-    engine: &Engine,
-    bytes: Vec<u8>,
-    world: World,
-    validation: Validation,
-) -> Result<CheckedComponent, String> {
+fn as_component(engine: &Engine, bytes: Vec<u8>, validation: Validation) -> Result<Vec<u8>, String> {
     if Engine::detect_precompiled(&bytes).is_some() || bytes.starts_with(b"\x7fELF") {
         return Err("is precompiled; use the original .wasm, because compiled code cannot be checked".to_owned());
     }
-    let component = match bytes.get(..8) {
-        Some(b"\0asm\x01\0\0\0") => encode(engine, &bytes, validation)?,
-        Some(b"\0asm\x0d\0\x01\0") => bytes,
-        _ => return Err("is not WebAssembly: it does not begin like a module or a component".to_owned()),
-    };
-    let (version, imports) = check_names(&component, world)?;
-    Ok(CheckedComponent { component, version, imports })
+    match bytes.get(..8) {
+        Some(b"\0asm\x01\0\0\0") => encode(engine, &bytes, validation),
+        Some(b"\0asm\x0d\0\x01\0") => Ok(bytes),
+        _ => Err("is not WebAssembly: it does not begin like a module or a component".to_owned()),
+    }
 }
 
 fn encode(engine: &Engine, module: &[u8], validation: Validation) -> Result<Vec<u8>, String> {
@@ -171,7 +186,8 @@ pub(crate) fn one_line(text: &str) -> String {
     joined.chars().take(400).collect()
 }
 
-fn check_names(component: &[u8], world: World) -> Result<(InterfaceVersion, Vec<String>), String> {
+/// Without an `expected` world, the exports decide which one applies.
+fn check_names(component: &[u8], expected: Option<World>) -> Result<ComponentIdentity, String> {
     let decoded = wit_component::decode(component).map_err(|error| unreadable(&first_and_root(error.as_ref())))?;
     let DecodedWasm::Component(resolve, id) = decoded else {
         return Err("is a WIT package, not a component: use the built plugin".to_owned());
@@ -184,11 +200,21 @@ fn check_names(component: &[u8], world: World) -> Result<(InterfaceVersion, Vec<
     let exports: Vec<String> = found.exports.keys().map(name_of).collect();
     // The version is checked first, because a plugin for another version fails every other check too.
     let version = version_of(imports.iter().chain(&exports))?;
+    let world = expected.map_or_else(|| world_of(&exports), Ok)?;
     check_not_swapped(&exports, world)?;
     check_imports(&imports, world)?;
     check_exports(&exports, world, version)?;
-    let interfaces = imports.into_iter().filter(|name| name.contains(':')).collect();
-    Ok((version, interfaces))
+    let imports = imports.into_iter().filter(|name| name.contains(':')).collect();
+    Ok(ComponentIdentity { world, version, imports })
+}
+
+/// The world whose functions are all exported. Failing that, one of which some are, so that the missing ones get named.
+fn world_of(exports: &[String]) -> Result<World, String> {
+    let has_all = |world: &World| first_missing(exports, exports_of(*world)).is_none();
+    let has_some = |world: &World| exports.iter().any(|name| exports_of(*world).contains(&name.as_str()));
+    World::ALL.into_iter().find(has_all).or_else(|| World::ALL.into_iter().find(has_some)).ok_or_else(|| {
+        format!("exports no function of a builder, a destination plugin or a reader; build it against {PACKAGE}")
+    })
 }
 
 /// The version that all names of the package carry. If there are none, later checks report what is missing.

@@ -8,6 +8,7 @@ use waybill_operations::partners::describe;
 use waybill_plugin::{PluginSettings, Plugins, examine};
 
 use super::cached::Compiled;
+use super::inspect_component;
 use super::sources::outdated;
 use crate::cli::output::{Ended, Output};
 
@@ -15,7 +16,8 @@ pub(super) const HELP: &str = "Example:\n  waybill plugin inspect partners/north
 destinations.toml is checked and shown too, if there is one; texts that might contain a secret, such as queries \
 and settings, appear as their digests. Without that file, the plugins validate the manifest's options. Which \
 queries and columns the plugins read is up to the plugins and not checked here: use `waybill plugin test` for \
-those.\n\nExit code 0: a host would serve it; 3: no such directory; 4: a host would refuse it.";
+those.\n\nFor a file NAME.wasm, the command shows the kind of plugin, its interface version, imports and checksum, and \
+checks the names of its imports and exports.\n\nExit code 0: a host would serve it; 3: no such directory or .wasm file; 4: a host would refuse it.";
 
 /// Says what an inspection cannot find out.
 const UNKNOWN: &str =
@@ -26,7 +28,7 @@ const UNLESS: &str = "a host would refuse it, unless the settings in destination
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Inspect {
-    /// The bundle: a directory with partner.toml, and its components unless they are built in.
+    /// The bundle: a directory with partner.toml, and its components unless they are built in. Or one plugin's .wasm file.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
     #[command(flatten)]
@@ -36,10 +38,13 @@ pub(in crate::cli) struct Inspect {
 impl Inspect {
     pub async fn run(self, output: Output) -> anyhow::Result<Ended> {
         let directory = self.directory;
+        if directory.is_file() && directory.extension().is_some_and(|extension| extension == "wasm") {
+            return inspect_component::run(&directory, output);
+        }
         if !directory.is_dir() {
             output.answer(&serde_json::json!({ "bundle": directory, "outcome": "NotFound" }), || {
                 format!(
-                    "NotFound: {} is not a directory; specify the one that contains partner.toml",
+                    "NotFound: {} is neither a directory nor a .wasm file; specify the directory that contains partner.toml",
                     directory.display()
                 )
             })?;

@@ -8,6 +8,7 @@
 mod build;
 mod cached;
 mod inspect;
+mod inspect_component;
 mod list;
 mod new;
 mod sdk;
@@ -34,7 +35,7 @@ pub(super) enum PluginCommand {
     /// Test a bundle with simulated servers. Needs no database.
     #[command(after_help = test::HELP)]
     Test(test::Test),
-    /// Describe a bundle, and show what a host would refuse or warn about.
+    /// Describe a bundle or a plugin's file, and show what a host would refuse or warn about.
     #[command(after_help = inspect::HELP)]
     Inspect(inspect::Inspect),
 }

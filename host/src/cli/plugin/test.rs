@@ -37,9 +37,14 @@ DIR contains partner.toml, the components that it names, and one file tests/NAME
 
   key = \"K-1001\"                           # the delivery key
   created_at = 2026-03-02T08:15:00Z        # when the job was created
+  time_zone = \"Europe/Berlin\"              # the destination's time zone
+  serial = 1                               # the delivery's serial number
   final_name = \"inbox/contacts-K-1001.csv\" # the file name that the plugin must return
   golden = \"golden/contacts.csv\"           # the expected content, relative to tests/
+  last = \"golden/last-week.csv\"            # our earlier file, still there under the same name
   calendar.file = \"days-off.txt\"           # as in destinations.toml, and relative to the bundle
+  calendar.days_off = [\"12-25\"]
+  calendar.weekend = [\"saturday\", \"sunday\"]
   repeatable = true                        # false if two builds differ, for example by encryption
   require_every_row = true                 # in any case: a row that is not in the file fails instead of warning
   compute_seconds = 10                     # a call that computes for longer is treated as an endless loop
@@ -72,14 +77,18 @@ DIR contains partner.toml, the components that it names, and one file tests/NAME
   collects_later = true                    # or before the host checks again
   hides = [\"drop\"]                         # folders that it does not show
 
+  [replies.create]                         # for an API: the reply of the route with this name
+  status = 201
+  headers = { location = \"/uploads/17\" }
+  body = '{\"id\": \"17\"}'
+
   [expects]                                # what the host must conclude if nothing goes wrong
   at_once = \"Completed(checksum)\"
   later = \"Unknown(partner_refused)\"
 
 Names and texts of the partner's files and of auxiliary files can contain {key}, {attempt}, {final}, \
 {final.stem}, {final.extension}, {final.name}, {final.name.stem} and {sha256}, the digest of our file. Other \
-braces in a text, such as those of JSON, stay as they are. With `last = \"golden/last-week.csv\"`, an earlier \
-file of ours is still there under the same name.
+braces in a text, such as those of JSON, stay as they are.
 
 A file of rows starts with the columns, followed by one array per row; bytes are base64:
 

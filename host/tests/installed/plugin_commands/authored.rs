@@ -4,8 +4,8 @@
 use std::process::Output;
 
 use serde_json::Value;
-use waybill_tests::BundleDirectory;
 use waybill_tests::bundle_directory::{Tool, fault, list, wrong};
+use waybill_tests::{BundleDirectory, CommandOutput};
 
 use super::npm_packages::{add_probe, check_probe};
 use super::onboarded::delivers;
@@ -325,6 +325,32 @@ fn a_component_that_its_sources_would_not_make_is_warned_of() -> anyhow::Result<
 }
 
 #[test]
+fn a_component_is_inspected_without_a_bundle() -> anyhow::Result<()> {
+    let bundle = BundleDirectory::empty()?;
+    std::fs::create_dir(bundle.path())?;
+    let inspect = |more: &[&str]| bundle.bare().args(["inspect", "acme/any.wasm"]).args(more).output();
+    assert_eq!(inspect(&[])?.status.code(), Some(3));
+    for (guest, world) in [("csv-builder", "builder"), ("sftp-destination", "destination"), ("csv-answers", "answers")]
+    {
+        bundle.component("any", guest)?;
+        let document = answer(&inspect(&["--json"])?)?;
+        assert_eq!((&document["outcome"], &document["component"]["world"]), (&"Sound".into(), &world.into()));
+    }
+    CommandOutput::from(inspect(&[])?).says(0, &["SHA-256", "waybill:partner 0.6.0", "findings@0.6.0", "[answers]"]);
+    let whole = bundle.read("any.wasm")?;
+    for (content, told) in [
+        (&whole[..whole.len() / 2], "it is incomplete"),
+        (b"text", "acme/any.wasm is not WebAssembly"),
+        (b"\0asm\x0d\0\x01\0", "Refused"),
+        (b"\0asm\x01\0\0\0", "exports no function of a builder"),
+    ] {
+        std::fs::write(bundle.path().join("any.wasm"), content)?;
+        CommandOutput::from(inspect(&[])?).says(4, &[told]);
+    }
+    Ok(())
+}
+
+#[test]
 fn what_is_missing_is_told_with_what_to_install() -> anyhow::Result<()> {
     for (language, told) in [("javascript", "npm install --prefix ~/node node@22"), ("python", "python3-venv")] {
         let bundle = BundleDirectory::empty()?;
@@ -391,5 +417,19 @@ fn the_commands_help_shows_an_example() -> anyhow::Result<()> {
         let text = String::from_utf8_lossy(&help.stdout).into_owned();
         assert!(text.contains(&format!("waybill plugin {command} ")) && text.contains("Exit code"), "{text}");
     }
+    Ok(())
+}
+
+/// The error about an unknown key lists all the keys that a case can have.
+#[test]
+fn the_help_of_test_shows_every_key_of_a_case() -> anyhow::Result<()> {
+    let bundle = BundleDirectory::made("names.final = '{key}.csv'", "unknown = 1", "sftp-destination")?;
+    let said = CommandOutput::from(bundle.test(&[])?).said;
+    let keys: Vec<_> = said.rsplit("the known keys are").next().unwrap_or_default().split(',').map(str::trim).collect();
+    assert!(keys.contains(&"golden"), "{said}");
+    let help = String::from_utf8(bundle.test(&["--help"])?.stdout)?;
+    let shown: Vec<_> =
+        help.lines().filter_map(|line| line.trim_start_matches([' ', '[']).split([' ', '.', ']']).next()).collect();
+    assert_eq!(keys.into_iter().filter(|key| !shown.contains(key)).collect::<Vec<_>>(), [""; 0]);
     Ok(())
 }
