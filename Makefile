@@ -154,15 +154,15 @@ lint: clippy ## Formatting, lints and type checks of all languages; nothing is c
 	@promtool check rules deploy/alerts.yml
 	@promtool test rules tests/alerts.yml
 	@target/tools/python/bin/ruff check --quiet --no-cache deploy tests/bench tests/simulation tests/tools tests/servers tests/released tests/examples plugins/python/*.py plugins/examples/{workbook,workbook-answers,http-signatures} host/src/cli/plugin/build/python host/tests/installed/plugin_commands/mistakes.py
-	@target/tools/python/bin/ruff check --quiet --no-cache --line-length 120 host/src/cli/plugin/template/python
+	@target/tools/python/bin/ruff check --quiet --no-cache --line-length 120 host/src/cli/plugin/template/python plugins/libraries host/tests/installed/plugin_commands/library.py
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py tests/tools/sql_sources.py tests/tools/messages.py tests/tools/kubelet.py tests/tools/chart_references.py
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports plugins/examples/workbook/builder plugins/examples/workbook-answers/*.py plugins/examples/http-signatures/destination
-	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports host/src/cli/plugin/{build,template}/python
+	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports host/src/cli/plugin/{build,template}/python plugins/libraries/*.py host/tests/installed/plugin_commands/library.py
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports tests/tools/clients
 	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/bench tests/tools plugins/javascript/*.js host/src/cli/plugin/template/javascript/*.js
 	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/console/assets tests/tools/{browser,flows}.js tests/tools/clients/*.ts
 	@target/tools/node/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 --module es2022 host/console/assets/*.{js,ts}
-	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/src/cli/plugin/{build/javascript/*.js,template/typescript/*.ts} plugins/examples/*/answers/*.ts host/tests/installed/plugin_commands/*.{js,ts}
+	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/src/cli/plugin/{build/javascript/*.js,template/typescript/*.ts} plugins/libraries/*.js plugins/examples/*/answers/*.ts host/tests/installed/plugin_commands/*.{js,ts}
 	@plugins/lint-typescript.sh
 
 rustdoc: ## Builds the documentation of the crates, and fails on a warning such as a broken link.

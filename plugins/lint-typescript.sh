@@ -27,7 +27,11 @@ check() {
     ' "$work/types.mjs" "$tools" "$PWD/wit/$version" "$sources" "$part"
 }
 
-for part in builder destination answers; do
+# A plugin only takes its types from the library. Here the library's own code is checked against them too.
+mkdir "$work/strict"
+sed 's/"allowJs": true/&, "checkJs": true/' "$starts/tsconfig.json" >"$work/strict/tsconfig.json"
+check 0.6.0 builder "$starts/builder.ts" plugins/libraries/waybill.js host/tests/installed/plugin_commands/library.ts "$work/strict/tsconfig.json"
+for part in destination answers; do
     check 0.6.0 "$part" "$starts/$part.ts" "$starts/tsconfig.json"
 done
 cp "$starts/api.ts" "$work/destination.ts"

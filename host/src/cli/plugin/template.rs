@@ -56,6 +56,8 @@ struct Starter {
     answers: &'static str,
     /// The other files of each plugin's folder.
     beside: &'static [(&'static str, &'static str)],
+    /// The name and text of the library that a builder's folder gets. Rust has a crate instead, which `sdk` writes.
+    library: Option<(&'static str, &'static str)>,
     /// The language's section of the README.
     steps: &'static str,
 }
@@ -67,6 +69,7 @@ const RUST: Starter = Starter {
     api: include_str!("template/rust/api.rs.txt"),
     answers: include_str!("template/rust/answers.rs.txt"),
     beside: &[("Cargo.toml", include_str!("template/rust/plugin.toml"))],
+    library: None,
     steps: include_str!("template/rust/steps.md"),
 };
 
@@ -77,6 +80,7 @@ const JAVASCRIPT: Starter = Starter {
     api: include_str!("template/javascript/api.js"),
     answers: include_str!("template/javascript/answers.js"),
     beside: &[("package.json", include_str!("template/javascript/package.json"))],
+    library: Some(("waybill.js", include_str!("../../../../plugins/libraries/waybill.js"))),
     steps: include_str!("template/javascript.md"),
 };
 
@@ -90,6 +94,7 @@ const TYPESCRIPT: Starter = Starter {
         ("package.json", include_str!("template/javascript/package.json")),
         ("tsconfig.json", include_str!("template/typescript/tsconfig.json")),
     ],
+    library: JAVASCRIPT.library,
     steps: JAVASCRIPT.steps,
 };
 
@@ -100,6 +105,7 @@ const PYTHON: Starter = Starter {
     api: include_str!("template/python/api.py"),
     answers: include_str!("template/python/answers.py"),
     beside: &[("requirements.txt", include_str!("template/python/requirements.txt"))],
+    library: Some(("waybill.py", include_str!("../../../../plugins/libraries/waybill.py"))),
     steps: include_str!("template/python.md"),
 };
 
@@ -144,6 +150,7 @@ pub(super) fn files(partner: &str, language: Language, parts: Parts) -> anyhow::
     };
     add("README.md", &readme(language, own));
     add(".gitignore", include_str!("template/gitignore"));
+    add(".github/workflows/bundle.yml", &workflow(language));
     add("tests/rows/contacts.jsonl", include_str!("template/contacts.jsonl"));
     add(&format!("tests/golden/contacts.{extension}"), golden);
     let id = uuid::Uuid::new_v4().to_string();
@@ -168,6 +175,9 @@ pub(super) fn files(partner: &str, language: Language, parts: Parts) -> anyhow::
         for (name, text) in starter.beside {
             add(&format!("{}/{name}", part.name()), &text.replace("@PART@", part.name()));
         }
+    }
+    if let Some((name, text)) = starter.library.filter(|_| own.contains(&World::Builder)) {
+        add(&format!("builder/{name}"), text);
     }
     if language == Language::Rust {
         let members: Vec<String> = own.iter().map(|part| format!("{:?}", part.name())).collect();
@@ -207,6 +217,23 @@ fn manifest(text: &str, own: &[World]) -> String {
     text.replace("@PLUGINS@", &tables.join("\n")).replace("@OPTIONS@", &options)
 }
 
+fn workflow(language: Language) -> String {
+    let build = if language == Language::Rust {
+        [
+            "# This fails unless the sources give the plugins that partner.toml pins. That needs the same Waybill and Rust",
+            "# as on your machine, so commit a rust-toolchain.toml that names your version.",
+            "- run: waybill plugin build . --locked",
+        ]
+    } else {
+        [
+            "# No two builds in this language are identical, so each writes a new checksum into partner.toml.",
+            "# Deploy the files that the last step keeps.",
+            "- run: waybill plugin build .",
+        ]
+    };
+    include_str!("template/workflow.yml").replace("@BUILD@", &build.map(|line| format!("      {line}")).join("\n"))
+}
+
 fn readme(language: Language, own: &[World]) -> String {
     let mut rows = String::new();
     for part in own {
@@ -220,6 +247,9 @@ fn readme(language: Language, own: &[World]) -> String {
             }
         };
         rows += &format!("| `{}` | {what} |\n", source(language, *part));
+        if let Some((name, _)) = language.starter().library.filter(|_| *part == World::Builder) {
+            rows += &format!("| `builder/{name}` | Waybill's library for rows, exact decimals and text output |\n");
+        }
     }
     let folder = if language == Language::Rust { format!("{}/", sdk::FOLDER) } else { String::new() };
     include_str!("template/README.md")

@@ -9,7 +9,7 @@ use waybill_tests::{BundleDirectory, CommandOutput};
 
 use super::npm_packages::{add_probe, check_probe};
 use super::onboarded::delivers;
-use super::python_library;
+use super::{library, python_library};
 
 fn answer(output: &Output) -> anyhow::Result<Value> {
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -25,7 +25,7 @@ async fn begin(language: &str, parts: &[&str]) -> anyhow::Result<()> {
     let made = bundle.author("new", &[&["--language", language, "--json"], both].concat())?;
     let document = answer(&made)?;
     assert_eq!((made.status.code(), document.get("outcome")), (Some(0), Some(&"Created".into())), "{document}");
-    assert!(list(&document, "files").len() <= 8 + 4 * parts.len(), "{document}");
+    assert!(list(&document, "files").len() <= 10 + 4 * parts.len(), "{document}");
 
     if language == "rust" {
         // As in a fresh checkout, and after an upgrade of the program.
@@ -37,6 +37,10 @@ async fn begin(language: &str, parts: &[&str]) -> anyhow::Result<()> {
     }
     if language == "python" {
         python_library::add(&bundle)?;
+    }
+    let has_probes = matches!(language, "typescript" | "python");
+    if has_probes {
+        library::add(&bundle, language)?;
     }
     let mut pinned = String::from_utf8(bundle.read("partner.toml")?)?;
     let built = bundle.author("build", &["--json"])?;
@@ -69,6 +73,10 @@ async fn begin(language: &str, parts: &[&str]) -> anyhow::Result<()> {
     let inspected = answer(&bundle.author("inspect", &["--json"])?)?;
     assert_eq!((inspected.get("outcome"), list(&inspected, "warnings")), (Some(&"Sound".into()), &[][..]));
     reads_columns_by_name(&bundle)?;
+    passes_its_workflow(&bundle, language)?;
+    if has_probes {
+        library::check(&bundle, language)?;
+    }
     can_be_handed_over_again(&bundle)?;
     Box::pin(delivers(&bundle)).await?;
     if language == "python" {
@@ -105,6 +113,21 @@ fn reads_columns_by_name(bundle: &BundleDirectory) -> anyhow::Result<()> {
     bundle.write(ROWS, &swapped)?;
     assert_eq!(wrong(&answer(&bundle.author("test", &["--json", "--fault", "plain"])?)?), [""; 0]);
     bundle.write(ROWS, &rows)
+}
+
+/// Runs the workflow's commands of Waybill. Only a build in Rust is reproducible, and can be `--locked`.
+fn passes_its_workflow(bundle: &BundleDirectory, language: &str) -> anyhow::Result<()> {
+    let workflow = String::from_utf8(bundle.read(".github/workflows/bundle.yml")?)?;
+    let mut commands = Vec::new();
+    for line in workflow.lines().filter_map(|line| line.trim().strip_prefix("- run: waybill plugin ")) {
+        let words: Vec<_> = line.split(' ').collect();
+        let [command, ".", arguments @ ..] = &words[..] else { anyhow::bail!("it is not about the bundle: {line}") };
+        let done = bundle.author(command, arguments)?;
+        assert!(done.status.success(), "{line}: {done:?}");
+        commands.push(line);
+    }
+    assert_eq!(commands, [if language == "rust" { "build . --locked" } else { "build ." }, "test .", "inspect ."]);
+    Ok(())
 }
 
 /// Runs the last commands of the bundle's README, which must never drop a destination.

@@ -6,6 +6,7 @@ mod built;
 mod conventions;
 mod crates;
 mod examples;
+mod library;
 mod matrix;
 mod mistakes;
 mod npm_packages;

@@ -60,9 +60,13 @@ fn wrong_types_and_packages_that_cannot_work_are_named() -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     bundle.author("new", &["--language", "typescript"])?;
     let source = String::from_utf8(bundle.read("builder/builder.ts")?)?;
-    let source = source.replace("next(500)", "next('all')") + "export async function check(_job: number) {}";
+    let source =
+        source.replace("row.text('city')", "row.text('city', null)") + "export async function check(_job: number) {}";
     bundle.write("builder/builder.ts", &source)?;
-    is_refused(&bundle.author("build", &[])?, &["builder.ts(", "'string' is not assignable", "property 'check'"]);
+    is_refused(
+        &bundle.author("build", &[])?,
+        &["builder.ts(", "'string | null' is not assignable", "property 'check'"],
+    );
 
     for (package, file, text) in [
         ("outer", "index.js", "export * from 'inner';"),
