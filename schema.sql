@@ -718,11 +718,13 @@ CREATE TABLE destination_versions (
     typed_parameters text[] DEFAULT '{}'::text[] NOT NULL,
     -- The account and folder to which it delivers. Null if only hosts of 0.3.0 have served it.
     receiver text,
-    -- Who has signed the newest bundle that had this version. Null unless a host that requires signatures has loaded
-    -- it.
+    -- Who has signed the newest bundle that had this version. Null unless a host that requires signatures has put it in
+    -- force.
     signed_by text[],
     -- When that bundle's list of files was created. Hosts refuse an older bundle of the same partner.
-    signed_at timestamp with time zone
+    signed_at timestamp with time zone,
+    -- The digest of that list, which tells apart two lists of the same time.
+    signed_list text
 );
 ALTER TABLE destination_versions ADD CONSTRAINT destination_versions_pkey PRIMARY KEY (destination_id, digest);
 CREATE UNIQUE INDEX uq_destination_versions_in_force ON destination_versions USING btree (destination_id) WHERE (in_force_since IS NOT NULL);

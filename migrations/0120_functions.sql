@@ -855,7 +855,8 @@ CREATE OR REPLACE FUNCTION count_refused_rows(
     of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint, OUT has_doubtful_labels boolean,
     OUT written_off bigint
 )
-LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
 BEGIN
     WITH undecided_or_retried AS (
         SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND withholds_rows(record_id)) AS waiting,
@@ -5475,15 +5476,10 @@ BEGIN ATOMIC
     ON CONFLICT DO NOTHING;
     UPDATE destination_versions SET receiver = version ->> 'receiver'
     WHERE destination_id = (version ->> 'destination_id')::uuid AND digest = version ->> 'digest' AND receiver IS NULL;
-    UPDATE destination_versions AS stored SET signed_by = new.signed_by, signed_at = new.signed_at
-    FROM jsonb_populate_record(NULL::destination_versions, version) AS new
-    WHERE stored.destination_id = new.destination_id AND stored.digest = new.digest
-      AND new.signed_at >= coalesce(stored.signed_at, '-infinity')
-      AND (stored.signed_by, stored.signed_at) IS DISTINCT FROM (new.signed_by, new.signed_at);
     SELECT * FROM destination_versions
     WHERE destination_id = (version ->> 'destination_id')::uuid AND digest = version ->> 'digest';
 END;
-COMMENT ON FUNCTION add_version IS 'Records a version unless it is known, updates its signers, and returns its row.';
+COMMENT ON FUNCTION add_version IS 'Records a version unless it is known, and returns its row.';
 REVOKE ALL ON FUNCTION add_version FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION describe_signers(version jsonb) RETURNS text LANGUAGE sql IMMUTABLE
@@ -5495,10 +5491,7 @@ CREATE OR REPLACE FUNCTION put_version_in_force(own_host text, own_directory tex
                                      OUT changes text, OUT removed text[])
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    earlier_signers CONSTANT text[] := (
-        SELECT signed_by FROM destination_versions
-        WHERE destination_id = (version ->> 'destination_id')::uuid AND digest = version ->> 'digest'
-    );
+    presented CONSTANT destination_versions := jsonb_populate_record(NULL::destination_versions, version);
     signers CONSTANT text := describe_signers(version);
     own destination_versions := add_version(version);
     former destination_versions;
@@ -5515,9 +5508,14 @@ DECLARE
     this_transaction CONSTANT timestamptz := transaction_timestamp();
 BEGIN
     removed := '{}';
+    -- Only a version that takes effect is recorded as signed, so that one which never does cannot lock the others out.
+    UPDATE destination_versions
+    SET signed_by = presented.signed_by, signed_at = presented.signed_at, signed_list = presented.signed_list
+    WHERE destination_id = own.destination_id AND digest = own.digest
+      AND presented.signed_at >= coalesce(signed_at, '-infinity');
     IF own.in_force_since IS NOT NULL THEN
         PERFORM follow_receiver(own, own);
-        IF own.signed_by IS DISTINCT FROM earlier_signers THEN
+        IF presented.signed_by <> coalesce(own.signed_by, '{}') THEN
             PERFORM audit_version(own_host, own.destination_id, 'destination.change', 'the same settings, ' || signers);
         END IF;
         RETURN;

@@ -55,11 +55,13 @@ COMMENT ON FUNCTION tally_named_rows IS
     'them. Only a ledger can show that the job''s file did not have a row.';
 REVOKE ALL ON FUNCTION tally_named_rows FROM PUBLIC;
 
+-- A plan that was made while the tables were small would read all findings again for each refused row.
 CREATE FUNCTION count_refused_rows(
     of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint, OUT has_doubtful_labels boolean,
     OUT written_off bigint
 )
-LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
 BEGIN
     WITH undecided_or_retried AS (
         SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND withholds_rows(record_id)) AS waiting,

@@ -55,7 +55,8 @@ EXEMPT = {
     "It reads the last entry of an index.": "rows_changed_at",
     "It lists the rows of a wholly refused file once.": "record_differences",
     "They are about jobs and batches, and not their rows.": """abandon_skip claim_balance guard_partly_accepted
-        note_dropped_rows note_earlier_files note_latest_creation has_new_ledger reach_back_to""",
+        note_dropped_rows note_earlier_files note_latest_creation has_new_ledger reach_back_to
+        is_numbered_differently""",
 }
 
 Steps = dict[str, Work]

@@ -23,7 +23,7 @@ pub(crate) async fn tenant(pool: &Pool, grants: &Grants, typed: Option<&str>) ->
         let message = Message::new(format!("{error}. "));
         let message = match error {
             TenantError::NoneYet => {
-                message.text("Wait until `waybill serve` reports a bundle as served, which can take minutes for a new plugin. If you have no bundle, add one with `waybill partner add`")
+                message.text("Wait until `waybill serve` reports a bundle as served, which can take minutes for a new plugin. `waybill partner list` says if one is refused. If you have no bundle, add one with `waybill partner add`")
             }
             TenantError::Unknown { .. } | TenantError::Ambiguous { .. } => {
                 message.text("Name one with ").input(Input::Tenant)

@@ -48,11 +48,6 @@ const BLOCKING: [&str; 7] = [
     "serial_held",
 ];
 
-/// How a finding identifies a token. The tenant that owns the token is shown the findings that have this text.
-pub(crate) fn token_label(id: uuid::Uuid) -> String {
-    format!("({:.8})", id.to_string())
-}
-
 pub struct Examination {
     pub health: Health,
     /// The hosts that are running.
@@ -319,7 +314,7 @@ impl Examination {
         });
         let tokens = self.health.expiring_tokens.iter().map(|token| {
             let ends = if token.has_expired { "expired" } else { "expires" };
-            format!("the token {} {} {ends} at {}", token.name, token_label(token.id), token.expires_at)
+            format!("the token {} {} {ends} at {}", token.name, crate::ids::token_label(token.id), token.expires_at)
         });
         vec![
             problem(

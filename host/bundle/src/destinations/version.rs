@@ -77,7 +77,7 @@ pub struct DestinationVersion {
     pub file: String,
     /// Who has signed its bundle. It is set only where signatures are required.
     pub signed: Option<Signed>,
-    /// The key and the value of each `ca_file` and `known_hosts_file`.
+    /// The key and the value of each path that decides where files go, or which server is trusted.
     pub(crate) trust_files: Vec<(String, String)>,
     /// Where the operator has written each setting, for the line of a fault that a plugin finds.
     pub(crate) setting_offsets: BTreeMap<String, usize>,
@@ -155,6 +155,17 @@ impl BundleFacts<'_> {
         };
         Ok(self.derived_revision()?.into_iter().chain([digest]).collect::<Vec<_>>().join("-"))
     }
+}
+
+fn trust_files(entry: &Value) -> Vec<(String, String)> {
+    let keys = ["/ca_file", "/known_hosts_file", "/jump/known_hosts_file", "/path"].into_iter();
+    let own = keys.filter_map(|at| Some((at.rsplit('/').next()?, entry.pointer(at)?.as_str()?)));
+    let queries = entry.get("queries").and_then(Value::as_object).into_iter().flatten();
+    let parameters =
+        queries.filter_map(|(_, query)| query.get("url")?.as_str()).flat_map(|url| url.split(['?', '&', ' ']));
+    let of_sources = parameters.filter_map(|one| one.split_once('='));
+    let of_sources = of_sources.filter(|(key, file)| ["sslrootcert", "ssl-ca"].contains(key) && *file != "system");
+    own.chain(of_sources).map(|(key, file)| (key.to_owned(), file.to_owned())).collect()
 }
 
 const SIGNER: &str = " signer:";
@@ -250,9 +261,7 @@ impl DestinationVersion {
             description,
             reader_digest,
             rows,
-            trust_files: (["/ca_file", "/known_hosts_file", "/jump/known_hosts_file"].into_iter())
-                .filter_map(|at| Some((at.rsplit('/').next()?.to_owned(), entry.pointer(at)?.as_str()?.to_owned())))
-                .collect(),
+            trust_files: trust_files(&entry),
             serial_digits: super::counting::serial_digits(manifest, settings),
             ..Self::default()
         })

@@ -1,5 +1,7 @@
 //! Reads an `allowed_signers` file, in the format that `ssh-keygen(1)` describes, and tells whose key has signed.
 
+use std::ops::Range;
+
 use ssh_key::PublicKey;
 use ssh_key::public::KeyData;
 use time::macros::format_description;
@@ -35,12 +37,13 @@ impl AllowedSigners {
         entries.collect::<Result<_, _>>().map(Self)
     }
 
-    /// The name of the person who may sign with this key at this time, or else why nobody may.
-    pub fn person(&self, key: &KeyData, signed_at: OffsetDateTime) -> Result<&str, String> {
+    /// The name of the person who may sign with this key, or else why nobody may. A signature has no time of its own, so
+    /// the key must have been valid at some time in the `period` since its list was created.
+    pub fn person(&self, key: &KeyData, period: &Range<OffsetDateTime>) -> Result<&str, String> {
         let mut why = "is not among the allowed signers".to_owned();
         for entry in self.0.iter().filter(|entry| entry.key == *key) {
-            let is_current = entry.valid_after.is_none_or(|after| after <= signed_at)
-                && entry.valid_before.is_none_or(|before| signed_at <= before);
+            let is_current = entry.valid_after.is_none_or(|after| after <= period.end)
+                && entry.valid_before.is_none_or(|before| period.start <= before);
             match entry.unusable.or((!is_current).then_some("was not valid when the files were signed")) {
                 Some(what) => why = format!("is on line {} of the allowed signers, which {what}", entry.line),
                 None => return Ok(self.name_of(entry)),
@@ -151,7 +154,9 @@ mod tests {
     }
 
     fn person(text: &str, number: u8) -> Result<String, String> {
-        signers(text)?.person(&key(number), datetime!(2027-01-04 12:00 UTC)).map(str::to_owned)
+        signers(text)?
+            .person(&key(number), &(datetime!(2027-01-04 12:00 UTC)..datetime!(2027-02-01 12:00 UTC)))
+            .map(str::to_owned)
     }
 
     #[test]
@@ -167,6 +172,7 @@ mod tests {
             "ada namespaces=\"git,waybill-bundle\" #1",
             "ada NAMESPACES=\"waybill*\",valid-after=\"20270104\",valid-before=\"202701041201Z\" #1 a comment",
             "ada namespaces=\"git\" #1\nada #1",
+            "ada valid-after=\"20270201\" #1",
         ] {
             assert_eq!(person(line, 1).as_deref(), Ok("ada"), "{line}");
         }
@@ -175,7 +181,7 @@ mod tests {
             ("ada namespaces=\"git\" #1", "namespaces"),
             ("ada namespaces=\"*,!waybill-*\" #1", "namespaces"),
             ("ada valid-before=\"20270104\" #1", "not valid"),
-            ("ada valid-after=\"20270104120001\" #1", "not valid"),
+            ("ada valid-after=\"20270201120001\" #1", "not valid"),
             ("*@example.com #1", "pattern"),
             ("\"Ada Byron\" #1", "space"),
             ("ada cert-authority #1", "authority"),

@@ -14,7 +14,7 @@ use crate::shared_components::PINS;
 pub const FILE: &str = "signed-files.txt";
 const FIRST_LINE: &str = "waybill-bundle 1";
 /// How far the clock of a signer may be ahead. A list from the distant future would make all later ones look older.
-const CLOCK_TOLERANCE: Duration = Duration::DAY;
+const CLOCK_TOLERANCE: Duration = Duration::minutes(10);
 /// A bundle can have a file for each of tens of thousands of destinations.
 const MOST_BYTES: u64 = 16 << 20;
 
@@ -106,7 +106,7 @@ mod tests {
         assert_eq!(FileList::parse(&first.text()), Some(first.clone()));
         assert_eq!(FileList::of(with("a"), Some(first.clone()), NOON + Duration::HOUR), first);
         let created = |now| FileList::of(with("b"), Some(first.clone()), now).created;
-        assert_eq!(created(NOON - Duration::HOUR), NOON + Duration::SECOND);
+        assert_eq!(created(NOON - Duration::MINUTE), NOON + Duration::SECOND);
         assert_eq!(created(NOON + Duration::HOUR), NOON + Duration::HOUR);
         assert_eq!(created(NOON - Duration::WEEK), NOON - Duration::WEEK, "no host has accepted a list of the future");
     }

@@ -8,6 +8,7 @@ mod list;
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
+use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
 
 use ssh_key::{HashAlg, PublicKey, SshSig};
@@ -42,6 +43,8 @@ pub struct Signed {
     pub signers: Vec<String>,
     /// When the list of its files was created.
     pub at: OffsetDateTime,
+    /// The digest of that list.
+    pub list: String,
 }
 
 impl SignaturePolicy {
@@ -81,7 +84,7 @@ impl SignaturePolicy {
         let signed = check_trust_files(bundle, destinations).and_then(|()| {
             let (list, signers) = self.signed_list(bundle, now)?;
             compare(bundle, &list, reads)?;
-            Ok(Signed { signers, at: list.created })
+            Ok(Signed { signers, at: list.created, list: digest_of(list.text().as_bytes()).to_string() })
         });
         signed.map_err(|what| BundleFault::OnRecord { what })
     }
@@ -101,12 +104,14 @@ impl SignaturePolicy {
         };
         if list.is_from_the_future(now) {
             let at = list::format_time(list.created);
-            return Err(format!("{LIST_FILE} is dated {at}; correct the signer's clock, and have it signed again"));
+            return Err(format!(
+                "{LIST_FILE} is dated {at}; correct the signer's clock, delete that file, and have the bundle signed again"
+            ));
         }
         let (mut signers, mut ignored) = (BTreeSet::new(), String::new());
         let names = signature_files(bundle).map_err(|error| format!("its directory cannot be read ({error})"))?;
         for name in names.iter().take(MOST_SIGNATURE_FILES) {
-            match signer_of(&bundle.join(name), &text, &allowed, list.created) {
+            match signer_of(&bundle.join(name), &text, &allowed, list.created..now) {
                 Ok(person) if signers.insert(person) => {}
                 Ok(person) => ignored += &format!("; {name} is a second signature of {person}"),
                 Err(why) => ignored += &format!("; {name} {why}"),
@@ -125,16 +130,23 @@ impl SignaturePolicy {
 }
 
 /// The person whose valid signature of the list is in this file, or else why it does not count.
-fn signer_of<'a>(file: &Path, list: &str, allowed: &'a AllowedSigners, at: OffsetDateTime) -> Result<&'a str, String> {
+fn signer_of<'a>(
+    file: &Path,
+    list: &str,
+    allowed: &'a AllowedSigners,
+    period: Range<OffsetDateTime>,
+) -> Result<&'a str, String> {
     let bytes = files::read(file, files::DOCUMENT_BYTES).map_err(|error| format!("cannot be read ({error})"))?;
     let signature = parse_signature(&bytes).ok_or("is not an SSH signature")?;
     let key = PublicKey::from(signature.public_key().clone());
-    let person = allowed.person(key.key_data(), at);
+    let person = allowed.person(key.key_data(), &period);
     let person =
         person.map_err(|why| format!("was made with the key {}, which {why}", key.fingerprint(HashAlg::Sha256)))?;
     match key.verify(NAMESPACE, list.as_bytes(), &signature) {
         Ok(()) => Ok(person),
-        Err(_) => Err(format!("has the key of {person}, but is not a valid signature of this {LIST_FILE}")),
+        Err(_) => Err(format!(
+            "has the key of {person}, but is not a valid signature of this {LIST_FILE}, so it may be left from an earlier version"
+        )),
     }
 }
 
@@ -167,8 +179,8 @@ fn compare(bundle: &Path, list: &FileList, reads: &Reads) -> Result<(), String> 
     Ok(())
 }
 
-/// The files that say which server to trust are read at each connection, long after the signatures were verified. So they
-/// must be out of the reach of whoever can edit a bundle.
+/// The files that say which server to trust, and a directory that receives files, are opened for each delivery, long after
+/// the signatures were verified. So they must be out of the reach of whoever can edit a bundle.
 pub fn check_trust_files<'a>(
     bundle: &Path,
     destinations: impl IntoIterator<Item = &'a DestinationVersion>,
@@ -177,7 +189,7 @@ pub fn check_trust_files<'a>(
     match files.find(|(_, file)| is_within(&bundle.join(file), &bundle.join(".."))) {
         None => Ok(()),
         Some((key, file)) => Err(format!(
-            "`{key}` names {file}, which signatures cannot protect, because it is read at each connection; move it out of \
+            "`{key}` names {file}, which signatures cannot protect, because it is opened for each delivery; move it out of \
              the partners directory, and give its full path"
         )),
     }

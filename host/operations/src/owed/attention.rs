@@ -129,7 +129,7 @@ fn for_tenant(finding: RecordedFinding, visible: &[DestinationState], tokens: &[
     let (destinations, names): (Vec<_>, Vec<_>) = own.map(|one| (one.id, one.name.as_str())).unzip();
     match finding.check.as_str() {
         "restore" | "database_disk" => Some(finding),
-        "expiry" if tokens.iter().any(|id| finding.finding.contains(&crate::doctor::token_label(*id))) => {
+        "expiry" if tokens.iter().any(|id| finding.finding.contains(&crate::ids::token_label(*id))) => {
             let advice =
                 "Ask an administrator for a new token with the same name. This warning ends once that one is used.";
             Some(RecordedFinding { advice: advice.to_owned(), ..finding })

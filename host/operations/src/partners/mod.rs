@@ -15,7 +15,7 @@ pub use described::{Component, Described, describe};
 pub use find::{find, load};
 pub use list::{PartnerSummary, list};
 pub use preview::{Preview, PreviewOptions, PreviewedFile, preview};
-pub use review::{Baseline, BundleCopy, Change};
+pub use review::{BundleCopy, Change};
 pub use sample::{Sample, sample};
 pub use setup::{DestinationSetup, KeyFacts, KeyPurpose, setup};
 pub use show::{PartnerDetails, show};

@@ -121,7 +121,7 @@ impl PartnerCommand {
             Self::Balance(command) => Box::pin(command.run(backend, output)).await,
             Self::Serial(command) => Box::pin(command.run(backend, output)).await,
             Self::Show(command) => Box::pin(command.run(backend, output)).await,
-            Self::Sign(command) => Box::pin(command.run(backend, output)).await,
+            Self::Sign(command) => command.run(&backend.config, output),
             Self::Statement(command) => command.run(backend, output).await,
             Self::Check(command) => command.run(backend, output).await,
             Self::Retire(command) => command.run(backend, output).await,

@@ -6,14 +6,12 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context as _;
 use serde_json::json;
+use waybill_bundle::MANIFEST_FILE;
 use waybill_bundle::signatures::{self, FileList, LIST_FILE, NAMESPACE};
-use waybill_bundle::{MANIFEST_FILE, files};
-use waybill_operations::partners::{Baseline, BundleCopy, Change};
-use waybill_rules::job::status::Role;
+use waybill_operations::partners::{BundleCopy, Change};
 use waybill_service::config::Config;
 
 use crate::cli::arguments::UsageError;
-use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
@@ -24,7 +22,8 @@ pub(in crate::cli) struct Sign {
     /// Your private SSH key. If the key is in an agent, name its public key.
     #[arg(long, value_name = "FILE", required_unless_present = "dry_run")]
     key: Option<PathBuf>,
-    /// A copy of the active bundle, to compare with [default: the active settings in the configured database].
+    /// A copy of the active bundle, to compare with [default: the signed bundle of the same name in the partners
+    /// directory].
     #[arg(long, value_name = "DIR")]
     in_force: Option<PathBuf>,
     /// Only show what has changed.
@@ -36,17 +35,17 @@ pub(in crate::cli) struct Sign {
 }
 
 impl Sign {
-    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let directory = bundle_directory(&self.bundle, &backend.config)?;
+    pub fn run(self, config: &Config, output: Output) -> anyhow::Result<Ended> {
+        let directory = bundle_directory(&self.bundle, config)?;
         let bundle = BundleCopy::read(&directory)?;
         if let faults @ [_, ..] = bundle.faults() {
             let sentence = format!("nothing was signed, because hosts would refuse the bundle:\n{}", faults.join("\n"));
             output.outcome("Refused", &sentence, json!({ "faults": faults }))?;
             return Ok(Ended::Refused);
         }
-        let (baseline, heading) = self.baseline(&directory, backend).await?;
-        let changes = bundle.changes(&baseline);
-        output.say(&changes_in_words(heading, &changes))?;
+        let (active, heading) = self.active_copy(&directory, config)?;
+        let changes = bundle.changes(active.as_ref());
+        output.say(&changes_in_words(&heading, &changes))?;
         let Some(key) = self.key.as_deref().filter(|_| !self.dry_run) else {
             output.outcome("DryRun", "nothing was signed.", json!({ "changes": changes }))?;
             return Ok(Ended::Done);
@@ -64,31 +63,37 @@ impl Sign {
             replace_list(&directory, &list)?;
         }
         save(&directory, &name, &signature)?;
-        let (is_accepted, remark) = standing(&directory, &backend.config)?;
+        let (is_accepted, remark) = standing(&directory, config)?;
         let sentence = format!("the signature is in {name}. Deploy it and {LIST_FILE} with the bundle.{remark}");
         output.outcome("Signed", &sentence, json!({ "file": name, "changes": changes, "accepted": is_accepted }))?;
         Ok(Ended::Done)
     }
 
-    /// What to compare the bundle with, and the heading that says so.
-    async fn baseline(&self, directory: &Path, backend: &Backend) -> anyhow::Result<(Baseline, &'static str)> {
-        if let Some(copy) = &self.in_force {
-            if !copy.join(MANIFEST_FILE).exists() || copy.canonicalize()? == directory.canonicalize()? {
+    /// The copy to compare the bundle with, and the heading that says so.
+    fn active_copy(&self, directory: &Path, config: &Config) -> anyhow::Result<(Option<BundleCopy>, String)> {
+        let own = directory.canonicalize()?;
+        let is_other =
+            |copy: &Path| copy.join(MANIFEST_FILE).exists() && copy.canonicalize().is_ok_and(|copy| copy != own);
+        let compared = |copy, place: &Path| Ok((Some(copy), format!("Compared with {}", place.display())));
+        if let Some(place) = &self.in_force {
+            if !is_other(place) {
                 let text = format!("--in-force must name another directory, with a copy of the active {MANIFEST_FILE}");
                 return Err(UsageError(text).into());
             }
-            return Ok((
-                Baseline::Copy(Box::new(BundleCopy::read(copy)?)),
-                "Compared with the copy of the active bundle",
-            ));
+            return compared(BundleCopy::read(place)?, place);
         }
-        if !backend.has_database() && !backend.uses_private_database()? {
-            return Ok((Baseline::Nothing, "The whole bundle, as there is no database or --in-force to compare with"));
+        // An unsigned edit of the deployed copy would hide the same edit of this one.
+        let deployed = config.directories.partners.join(own.file_name().unwrap_or_default());
+        if let Some(policy) = config.signature_policy().filter(|_| is_other(&deployed)) {
+            let copy = BundleCopy::read(&deployed)?;
+            if copy.verify(&policy, waybill_telemetry::wall_clock()).is_ok() {
+                return compared(copy, &deployed);
+            }
         }
-        let read =
-            async { anyhow::Ok(waybill_store::in_force::list(&backend.own_pool(Role::Worker).await?, None).await?) };
-        let active = read.await.context("the active settings cannot be read; name a copy of them with --in-force")?;
-        Ok((Baseline::Database(active), "Compared with the active settings"))
+        Ok((
+            None,
+            "This is the whole bundle. To see only what has changed, name the active one with --in-force".to_owned(),
+        ))
     }
 }
 
@@ -103,7 +108,7 @@ fn changes_in_words(heading: &str, changes: &[Change]) -> String {
     if changes.is_empty() {
         return format!("{heading}, nothing has changed.\n");
     }
-    let blocks = changes.iter().map(|one| format!("\n{}\n  {}\n", one.subject, one.lines.join("\n  ")));
+    let blocks = changes.iter().map(|one| format!("\n{}\n  {}\n", one.file, one.lines.join("\n  ")));
     blocks.fold(format!("{heading}:\n"), |text, block| text + &block)
 }
 
@@ -153,10 +158,7 @@ fn save(directory: &Path, name: &str, content: &[u8]) -> anyhow::Result<()> {
 /// Whether the signatures meet the configured policy, if there is one, and a sentence about that.
 fn standing(directory: &Path, config: &Config) -> anyhow::Result<(Option<bool>, String)> {
     let Some(policy) = config.signature_policy() else { return Ok((None, String::new())) };
-    let (examined, reads) = files::recording(|| waybill_plugin::examine(directory, true));
-    let examined = examined?;
-    let versions = examined.destinations.iter().map(waybill_plugin::Destination::version);
-    Ok(match policy.verify(directory, &reads, versions, waybill_telemetry::wall_clock()) {
+    Ok(match BundleCopy::read(directory)?.verify(&policy, waybill_telemetry::wall_clock()) {
         Ok(signed) => (Some(true), format!("\nThe bundle has enough signatures: {}.", signed.signers.join(", "))),
         Err(fault) => (Some(false), format!("\nHosts do not accept the bundle yet: {fault}.")),
     })

@@ -62,6 +62,7 @@ pub struct ServedVersion<'a> {
     pub description: &'a BTreeMap<String, String>,
     pub signed_by: Option<&'a [String]>,
     pub signed_at: Option<Timestamp>,
+    pub signed_list: Option<&'a str>,
     pub schedules: &'a [Schedule],
     pub receiver: String,
     #[serde(skip)]
@@ -154,18 +155,26 @@ pub async fn withdraw(pool: &Pool, host: &ServingHost, destinations: &[Uuid]) ->
     run!(pool, "withdraw_served_versions", query.execute).map(drop)
 }
 
-/// For each of these partners, when the newest bundle that a host has accepted was signed.
-pub async fn last_signed_at(pool: &Pool, partners: &[String]) -> Result<BTreeMap<String, Timestamp>, StoreError> {
-    let query = sqlx::query!(
-        r#"-- store::last_signed_at
-           SELECT partner, max(signed_at) AS "signed_at!"
+/// The newest signed bundle of a partner that has been in force.
+#[derive(Debug)]
+pub struct LastSigned {
+    pub partner: String,
+    pub at: Timestamp,
+    /// The digest of its list of files.
+    pub list: String,
+}
+
+pub async fn last_signed(pool: &Pool, partners: &[String]) -> Result<Vec<LastSigned>, StoreError> {
+    let query = sqlx::query_as!(
+        LastSigned,
+        r#"-- store::last_signed
+           SELECT DISTINCT ON (partner) partner, signed_at AS "at!: _", signed_list AS "list!"
            FROM destinations JOIN destination_versions ON destination_id = id
            WHERE partner = ANY ($1) AND signed_at IS NOT NULL
-           GROUP BY partner"#,
+           ORDER BY partner, signed_at DESC"#,
         partners
     );
-    let rows = run!(pool, "last_signed_at", query.fetch_all)?;
-    Ok(rows.into_iter().map(|row| (row.partner, row.signed_at.into())).collect())
+    run!(pool, "last_signed", query.fetch_all)
 }
 
 /// A destination of which the database has something else than a host's bundle.

@@ -47,7 +47,9 @@ async fn a_change_takes_effect_once_two_people_have_signed_it_and_an_older_copy_
         acme.run(&format!("waybill partner {command} acme")).says(4, &["has changed since"]);
     }
     acme.run("waybill config plan partners").says(4, &["SELECT 3 AS id", "has changed since"]);
-    acme.run("waybill partner sign acme --dry-run").says(0, &["+ queries.rows.sql: SELECT 3 AS id"]).omits(&["host"]);
+    // The deployed copy has lost its signatures, so it must not make the same edit of another copy look unchanged.
+    acme.ok("mkdir proposed; cp -a partners/acme proposed");
+    acme.run("waybill partner sign proposed/acme --dry-run").says(0, &["whole bundle", "SELECT 3 AS id"]);
     acme.run("waybill partner sign acme --dry-run --in-force earlier").says(0, &["- sql =", "Ann"]).omits(&["host"]);
     sign(&acme, "ada").says(0, &["1 of 2"]);
     acme.until("waybill status", "1 of 2 required signatures, by ada@example.com").await?;
@@ -66,11 +68,19 @@ async fn a_change_takes_effect_once_two_people_have_signed_it_and_an_older_copy_
     acme.run("waybill audit --action destination.register --csv").says(0, &[&format!("signed by {both}")]);
     acme.run("waybill audit --action destination.change --csv").says(0, &[&format!("signed by {others}")]);
 
+    // An editor who updates the list but keeps its date must not be able to switch between the two versions.
+    acme.ok("cp -a partners/acme/. proposed/acme; cd proposed/acme; old=$($PROGRAMS/sha256sum destinations.toml)
+             echo \"# it's harmless\" >>destinations.toml; sed -i \"s/$old/$($PROGRAMS/sha256sum destinations.toml)/\" signed-files.txt");
+    acme.ok("for key in ada eve; do waybill partner sign proposed/acme --key $key --yes; done")
+        .says(0, &["+ # it's harmless"])
+        .omits(&["SELECT"]);
+    acme.ok("cp -a proposed/. partners");
+    host.logs("is not newer").await?;
+
     acme.ok("rm -r partners/acme/signed-files.*; cp -a earlier/. partners/acme");
-    host.logs("has replaced it").await?;
     host.stop();
     let host = acme.start("exec waybill serve")?;
-    host.logs("has replaced it").await?;
+    host.logs("is not newer").await?;
     let waiting = acme.create("fourth");
     acme.until("waybill partner show acme", "jobs wait").await?;
     assert_eq!(acme.publishes("fourth"), 0);
@@ -98,7 +108,8 @@ async fn a_host_refuses_a_change_to_any_file_that_it_reads_but_not_to_a_credenti
          echo '{{% for row in rows %}}{{{{ row.id }}}}{{% endfor %}}' >file.j2; echo 2027-12-25 >holidays.txt
          printf \"\\n[files]\\ntemplate = 'file.j2'\\nrecipients = 'bank.asc'\\n\" >>partner.toml
          mv destinations.toml destinations/acme.toml
-         printf \"[shared]\\ncalendar.file = 'holidays.txt'\\n\" >destinations.toml",
+         printf \"[shared]\\ncalendar.file = 'holidays.txt'\\n\" >destinations.toml
+         sed 's/^id = .*/id = \"00000000-0000-4000-8000-000000000002\"/; s/^name = .*/name = \"two\"/' destinations/acme.toml >destinations/two.toml",
         builder.display(),
         destination.display()
     ));
@@ -108,7 +119,7 @@ async fn a_host_refuses_a_change_to_any_file_that_it_reads_but_not_to_a_credenti
     let host = acme.serve(&["acme"]).await?;
     acme.ok("cp -a partners signed");
 
-    let pin = "(cd ../components; sha256sum template.wasm >SHA256SUMS)";
+    let pin = "(cd ../components; $PROGRAMS/sha256sum template.wasm >SHA256SUMS)";
     for (change, refusal) in [
         ("echo '# a comment' >>partner.toml", "partner.toml has changed"),
         ("echo '# a comment' >>destinations.toml", "destinations.toml has changed"),
@@ -130,7 +141,7 @@ async fn a_host_refuses_a_change_to_any_file_that_it_reads_but_not_to_a_credenti
     }
 
     // Git may convert line ends, a ConfigMap mounts files as links, and keys are rotated without signatures.
-    acme.ok("cd partners/acme; sed -i 's/$/\\r/' *.toml *.j2 *.asc *.txt *.sig destinations/*; echo new >next.key
+    acme.ok("PATH=$PATH:$PROGRAMS; cd partners/acme; sed -i 's/$/\\r/' *.toml *.j2 *.asc *.txt *.sig destinations/*; echo new >next.key
              mkdir ..data; for one in *.*; do mv $one ..data; ln -s ..data/$one .; done
              echo '0  another.wasm' >>../components/SHA256SUMS");
     acme.run("waybill config check").says(0, &["no errors"]);
@@ -138,6 +149,9 @@ async fn a_host_refuses_a_change_to_any_file_that_it_reads_but_not_to_a_credenti
     acme.edit("partners/acme/destinations.toml", "[shared]", "[shared]\nknown_hosts_file = 'known_hosts'");
     acme.run("waybill partner sign acme --key ada --yes")
         .says(4, &["known_hosts_file", "out of the partners directory"]);
+    acme.ok("mkdir partners/.out");
+    acme.add("local", "--to partners/.out", &[]);
+    acme.run("waybill partner sign local --dry-run").says(4, &["`path`", "out of the partners directory"]);
     acme.ok("mv allowed_signers partners; sed -i \"s|'allowed_signers'|'partners/allowed_signers'|\" waybill.toml");
     acme.run("waybill config check --no-bundles").says(4, &["is in the partners directory"]);
     Ok(())

@@ -170,6 +170,7 @@ pub(super) fn served_version<'a>(
         description: &version.description,
         signed_by: version.signed.as_ref().map(|signed| signed.signers.as_slice()),
         signed_at: version.signed.as_ref().map(|signed| signed.at.into()),
+        signed_list: version.signed.as_ref().map(|signed| signed.list.as_str()),
         schedules: &destination.rules.schedules,
         expected_files: version.expected_files.as_ref(),
         occasion,

@@ -5,25 +5,30 @@
 use std::sync::Arc;
 
 use waybill_bundle::BundleFault;
-use waybill_bundle::signatures::LIST_FILE;
+use waybill_bundle::signatures::{LIST_FILE, Signed};
 use waybill_plugin::Bundle;
 use waybill_store::{Pool, StoreError, Timestamp, versions};
 
+fn signed(bundle: &Bundle) -> Option<&Signed> {
+    bundle.destinations.first()?.version().signed.as_ref()
+}
+
 /// Returns the position and the fault of the first such bundle.
 pub(super) async fn first_of(pool: &Pool, bundles: &[Arc<Bundle>]) -> Result<Option<(usize, BundleFault)>, StoreError> {
-    let signed_at = |bundle: &Bundle| Some(bundle.destinations.first()?.version().signed.as_ref()?.at);
-    let partners: Vec<_> =
-        bundles.iter().filter(|one| signed_at(one).is_some()).map(|one| one.partner.clone()).collect();
+    let partners: Vec<_> = bundles.iter().filter(|one| signed(one).is_some()).map(|one| one.partner.clone()).collect();
     if partners.is_empty() {
         return Ok(None);
     }
-    let newest = versions::last_signed_at(pool, &partners).await?;
+    let all = versions::last_signed(pool, &partners).await?;
     Ok(bundles.iter().enumerate().find_map(|(index, bundle)| {
-        let (own, newest) = (Timestamp(signed_at(bundle)?), newest.get(&bundle.partner)?);
-        (own.0 < newest.0).then(|| {
+        let (own, last) = (signed(bundle)?, all.iter().find(|last| last.partner == bundle.partner)?);
+        // Another list of the same time is not newer. If it were accepted, the two could replace each other for ever.
+        (own.at <= last.at.0 && own.list != last.list).then(|| {
             let what = format!(
-                "it was signed at {own}, and a copy that was signed at {newest} has replaced it; restore that copy, or, to \
-                 go back on purpose, delete {LIST_FILE} and have the bundle signed again"
+                "it is dated {}, so it is not newer than the signed copy of {} that has been active; restore that copy, \
+                 or, to use these files, delete {LIST_FILE} and have the bundle signed again",
+                Timestamp(own.at),
+                last.at
             );
             (index, BundleFault::OnRecord { what })
         })
