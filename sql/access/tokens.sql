@@ -23,13 +23,13 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION use_token IS
     'Says whose token this is, and notes its use once a minute. Hosts without the API need it to guard their metrics.';
-REVOKE ALL ON FUNCTION use_token FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION use_token TO waybill_api, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION issuers_of(token api_tokens) RETURNS text[] LANGUAGE sql IMMUTABLE
 RETURN coalesce(token.issuers, ARRAY[token.created_by]);
 COMMENT ON FUNCTION issuers_of IS
     'Everyone who may have seen this token, or one with which it was obtained, when it was issued.';
+GRANT EXECUTE ON FUNCTION issuers_of TO PUBLIC;
 
 CREATE FUNCTION finish_audit(entry bigint, result text) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -39,7 +39,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION finish_audit IS
     'Adds the outcome to a request''s entry, once. No login can change an entry otherwise.';
-REVOKE ALL ON FUNCTION finish_audit FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION finish_audit TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE FUNCTION plain_name(spelt text, OUT person text, OUT domain text) LANGUAGE plpgsql STABLE AS $$
@@ -54,8 +53,10 @@ END $$;
 COMMENT ON FUNCTION plain_name IS
     'A person''s name without case, blanks, dots, hyphens, underscores, a leading DOMAIN\ and a +tag, and its mail '
     'domain.';
+GRANT EXECUTE ON FUNCTION plain_name TO PUBLIC;
 
 CREATE FUNCTION is_same_person(one text, other text) RETURNS boolean LANGUAGE sql STABLE
 RETURN (SELECT first.person = second.person AND coalesce(first.domain = second.domain, true)
         FROM plain_name(one) AS first, plain_name(other) AS second);
 COMMENT ON FUNCTION is_same_person IS 'True of two spellings of one name, such as Ada.Byron and ada_byron@example.com.';
+GRANT EXECUTE ON FUNCTION is_same_person TO PUBLIC;

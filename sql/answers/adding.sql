@@ -7,7 +7,6 @@ BEGIN
     PERFORM request_answers(tenant_id, destination_id) FROM answers WHERE id = answer;
 END $$;
 COMMENT ON FUNCTION hand_in_answer IS 'Adds a file, and has a host read it.';
-REVOKE ALL ON FUNCTION hand_in_answer FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION hand_in_answer TO waybill_corrector;
 
 CREATE FUNCTION answered_query(of_job uuid) RETURNS text
@@ -26,7 +25,6 @@ END $$;
 COMMENT ON FUNCTION answered_query IS
     'The query by whose row_key a person names the rows of a job''s file. Of several, it is the one that the partner '
     'quotes.';
-REVOKE ALL ON FUNCTION answered_query FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION answered_query TO waybill_corrector;
 
 CREATE FUNCTION record_answer(
@@ -97,7 +95,6 @@ END $$;
 COMMENT ON FUNCTION record_answer IS
     'Adds a person''s statement of the file''s result and its refused rows, and lets it count. The destination needs '
     'no reader.';
-REVOKE ALL ON FUNCTION record_answer FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_answer TO waybill_corrector;
 
 CREATE FUNCTION insert_added_answer(given answers, stated_of text, OUT result text, OUT answer uuid)
@@ -158,7 +155,6 @@ END $$;
 COMMENT ON FUNCTION insert_added_answer IS
     'Records an answer that a person adds, unless the destination has it already. stated_of is the delivery key of a '
     'statement.';
-REVOKE ALL ON FUNCTION insert_added_answer FROM PUBLIC;
 
 CREATE FUNCTION has_unknown_age(answer answers) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -167,7 +163,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION has_unknown_age IS
     'True if no host has seen the answer arrive. It may have lain in a mailbox while later files left.';
-REVOKE ALL ON FUNCTION has_unknown_age FROM PUBLIC;
 
 CREATE FUNCTION dismiss_replaced_answers(added answers) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -182,7 +177,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION dismiss_replaced_answers IS
     'Dismisses the unreadable answer that this one stands for, and the copies that did not fix it.';
-REVOKE ALL ON FUNCTION dismiss_replaced_answers FROM PUBLIC;
 
 CREATE FUNCTION replace_unreadable_answer() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -192,6 +186,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION replace_unreadable_answer IS
     'An unreadable answer needs a person until what stands for it has been read.';
+GRANT EXECUTE ON FUNCTION replace_unreadable_answer TO PUBLIC;
 
 CREATE TRIGGER replace_unreadable_answer AFTER UPDATE OF outcome ON answers FOR EACH ROW
     WHEN (NEW.stands_for IS NOT NULL AND NEW.outcome = 'read') EXECUTE FUNCTION replace_unreadable_answer();
@@ -205,6 +200,5 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION answers_added_by IS 'The people on whose word some of a job''s answers rest.';
-REVOKE ALL ON FUNCTION answers_added_by FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION answers_added_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

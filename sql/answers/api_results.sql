@@ -43,7 +43,6 @@ END $$;
 COMMENT ON FUNCTION keep_reply_fields IS
     'Records the fields of a reply. If an id among them is another job''s, it records none, and returns the field, the '
     'id and that job, or an empty array if that job is gone.';
-REVOKE ALL ON FUNCTION keep_reply_fields FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION keep_reply_fields TO waybill_worker;
 
 CREATE FUNCTION result_name(job export_jobs, route text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
@@ -52,7 +51,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION result_name IS
     'The name of the answer that a route gives about a job. Its first part chooses the reader.';
-REVOKE ALL ON FUNCTION result_name FROM PUBLIC;
 
 CREATE FUNCTION await_unread_results(destination uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -65,7 +63,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION await_unread_results IS
     'For a round that a person has asked for: makes every result due that is missing or unreadable.';
-REVOKE ALL ON FUNCTION await_unread_results FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION await_unread_results TO waybill_worker;
 
 CREATE FUNCTION next_awaited_result(destination uuid, routes text[], pause interval) RETURNS jsonb
@@ -136,7 +133,6 @@ END $$;
 COMMENT ON FUNCTION next_awaited_result IS
     'The next delivered job that this round asks about, with the routes that have not answered. The pause grows to a '
     'tenth of the wait, and at most to an hour.';
-REVOKE ALL ON FUNCTION next_awaited_result FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION next_awaited_result TO waybill_worker;
 
 CREATE FUNCTION answer_for_result(of_job uuid, route text) RETURNS answers LANGUAGE plpgsql AS $$
@@ -160,7 +156,6 @@ END $$;
 COMMENT ON FUNCTION answer_for_result IS
     'The answer that is to hold what a route says about a job: a new one, or an unreadable one. It is null if the '
     'route has answered already, because no other answer is ever replaced.';
-REVOKE ALL ON FUNCTION answer_for_result FROM PUBLIC;
 
 CREATE FUNCTION add_result(of_job uuid, route text, upload uuid, pages bigint[], why_missing text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -190,7 +185,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION add_result IS
     'Stores what a route has answered about a job, or lets a person know why there is no answer.';
-REVOKE ALL ON FUNCTION add_result FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION add_result TO waybill_worker;
 
 CREATE FUNCTION add_failed_import(of_job uuid, why text) RETURNS void
@@ -209,7 +203,6 @@ END $$;
 COMMENT ON FUNCTION add_failed_import IS
     'Asks a person which rows the partner has kept of an import that the status route reports as failed, unless that '
     'was asked or answered before.';
-REVOKE ALL ON FUNCTION add_failed_import FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION add_failed_import TO waybill_reconciler, waybill_recovery;
 
 CREATE FUNCTION add_refused_result(of_job uuid, route text, with_rules jsonb, words text) RETURNS void
@@ -232,7 +225,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION add_refused_result IS
     'Records that the import of a job has failed and that the partner has kept nothing, as a refusal of its file.';
-REVOKE ALL ON FUNCTION add_refused_result FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION add_refused_result TO waybill_worker;
 
 CREATE FUNCTION words_of_refused_result(of_job uuid) RETURNS text
@@ -247,7 +239,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION words_of_refused_result IS
     'The partner''s words that add_refused_result has stored. What a reader finds may quote a row, and is left out.';
-REVOKE ALL ON FUNCTION words_of_refused_result FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION words_of_refused_result TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -281,7 +272,6 @@ END $$;
 COMMENT ON FUNCTION part_for_own_job IS
     'Finds or creates a part of an API''s answer. It is about the job that was asked for, unless it quotes something '
     'else.';
-REVOKE ALL ON FUNCTION part_for_own_job FROM PUBLIC;
 
 CREATE VIEW unread_results AS
 SELECT answer.id AS answer_id, about_job AS job_id,
@@ -337,6 +327,5 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION commit_replies IS
     'What has become of the API''s replies to the commits of a job, its pieces and its members.';
-REVOKE ALL ON FUNCTION commit_replies FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION commit_replies TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -5,7 +5,6 @@ CREATE FUNCTION places_of_label(wanted uuid) RETURNS SETOF row_labels LANGUAGE s
     SELECT * FROM public.row_labels WHERE label = wanted ORDER BY batch_id + 0 DESC OFFSET 0
 $$;
 COMMENT ON FUNCTION places_of_label IS 'Where a label was given, the latest first.';
-REVOKE ALL ON FUNCTION places_of_label FROM PUBLIC;
 
 CREATE FUNCTION jobs_with_labels(digests uuid[]) RETURNS TABLE (digest uuid, jobs uuid[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
@@ -38,7 +37,6 @@ BEGIN
     GROUP BY label;
 END $$;
 COMMENT ON FUNCTION jobs_with_labels IS 'The jobs whose files had each of these labels.';
-REVOKE ALL ON FUNCTION jobs_with_labels FROM PUBLIC;
 
 CREATE FUNCTION labeled_rows(job export_jobs, part bigint) RETURNS TABLE (digest uuid, keys uuid[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
@@ -87,7 +85,6 @@ END $$;
 COMMENT ON FUNCTION labeled_rows IS
     'The rows that each label of a part stands for in a job''s file. A label that two files of an archive have stands '
     'for none.';
-REVOKE ALL ON FUNCTION labeled_rows FROM PUBLIC;
 
 CREATE FUNCTION labels_fit_another_file(job export_jobs, part bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -110,7 +107,6 @@ END $$;
 COMMENT ON FUNCTION labels_fit_another_file IS
     'True if a replacement was built anew, and a label of this part stood for other rows in an earlier file that the '
     'partner may have seen.';
-REVOKE ALL ON FUNCTION labels_fit_another_file FROM PUBLIC;
 
 CREATE FUNCTION resolve_labels(part answer_parts) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
@@ -175,7 +171,6 @@ END $$;
 COMMENT ON FUNCTION resolve_labels IS
     'Turns the findings of a tied part that name labels into findings about the rows with those labels. It can be '
     'repeated.';
-REVOKE ALL ON FUNCTION resolve_labels FROM PUBLIC;
 
 CREATE FUNCTION rows_with_label(wanted uuid) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -191,5 +186,4 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     )
 $$;
 COMMENT ON FUNCTION rows_with_label IS 'The latest hundred rows that were given a label.';
-REVOKE ALL ON FUNCTION rows_with_label FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION rows_with_label TO waybill_api;

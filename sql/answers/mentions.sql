@@ -27,7 +27,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION jobs_accepted_by_default IS
     'The jobs of which an answer accepts some rows without naming them, at once or by later silence.';
-REVOKE ALL ON FUNCTION jobs_accepted_by_default FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION jobs_accepted_by_default TO waybill_worker;
 
 CREATE FUNCTION rows_behind_words(answer answers, keys uuid[], labels uuid[])
@@ -101,7 +100,6 @@ END $$;
 COMMENT ON FUNCTION rows_behind_words IS
     'For each word, by its place from 1, the rows that have it as their key or label, in the files that an answer '
     'would accept by default.';
-REVOKE ALL ON FUNCTION rows_behind_words FROM PUBLIC;
 
 CREATE FUNCTION rows_with_findings(of_answer uuid, job export_jobs) RETURNS SETOF uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -117,7 +115,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION rows_with_findings IS
     'The digests that an answer''s findings about a job name, together with the keys of the rows behind its labels.';
-REVOKE ALL ON FUNCTION rows_with_findings FROM PUBLIC;
 
 CREATE FUNCTION leave_undecided(answer answers, of_job uuid, keys uuid[], quoted text[]) RETURNS bigint
 LANGUAGE plpgsql AS $$
@@ -150,7 +147,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION leave_undecided IS
     'Records that an answer mentions these rows of a job without a result. Returns how many were not decided before.';
-REVOKE ALL ON FUNCTION leave_undecided FROM PUBLIC;
 
 CREATE FUNCTION note_mentions(
     of_answer uuid, token uuid, words text[], keys uuid[], labels uuid[], are_certain boolean[], searched_bytes bigint,
@@ -220,5 +216,4 @@ END $$;
 COMMENT ON FUNCTION note_mentions IS
     'Leaves the rows undecided that some unreported words of an answer name for certain, and counts them. The words '
     'come from the first searched_bytes of its text.';
-REVOKE ALL ON FUNCTION note_mentions FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_mentions TO waybill_worker;

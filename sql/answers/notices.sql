@@ -20,7 +20,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION notices_in_words IS
     'What everybody may know of an answer''s notices. It is null if there are none.';
-REVOKE ALL ON FUNCTION notices_in_words FROM PUBLIC;
 
 CREATE FUNCTION notices_about(of_job uuid, OUT total bigint, OUT open_answer uuid)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -37,6 +36,5 @@ END $$;
 COMMENT ON FUNCTION notices_about IS
     'Counts the notices about a job''s file and its rows, and names the first answer with one that nobody has '
     'dismissed.';
-REVOKE ALL ON FUNCTION notices_about FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION notices_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -5,6 +5,7 @@ LANGUAGE sql IMMUTABLE
 RETURN (destination).rules ? 'answers'
     OR coalesce(jsonb_typeof((destination).contract -> 'acknowledgment') = 'object', false);
 COMMENT ON FUNCTION is_answered IS 'True if the destination has a reader of answers, or acknowledgments.';
+GRANT EXECUTE ON FUNCTION is_answered TO PUBLIC;
 
 CREATE FUNCTION reference_of(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -21,6 +22,7 @@ END $$;
 COMMENT ON FUNCTION reference_of IS
     'The word that the builder has reported for a job''s file, such as a message id. A kept file has it before it '
     'leaves.';
+GRANT EXECUTE ON FUNCTION reference_of TO PUBLIC;
 
 CREATE FUNCTION add_quotes(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -65,7 +67,6 @@ BEGIN
     ON CONFLICT DO NOTHING;
 END $$;
 COMMENT ON FUNCTION add_quotes IS 'Writes the quotes of a job that has passed cutoff 2.';
-REVOKE ALL ON FUNCTION add_quotes FROM PUBLIC;
 
 CREATE FUNCTION number_was_freed(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -79,7 +80,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION number_was_freed IS
     'True if a person has given the serial number of this refused file to a later one, which answers then mean.';
-REVOKE ALL ON FUNCTION number_was_freed FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION number_was_freed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -93,14 +93,12 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION add_earlier_quotes IS
     'Writes the quotes of a destination''s latest thousand jobs, whose answers may still come.';
-REVOKE ALL ON FUNCTION add_earlier_quotes FROM PUBLIC;
 
 CREATE FUNCTION quote_job(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM add_quotes(changed) FROM destinations WHERE id = changed.destination_id AND is_answered(destinations);
 END $$;
 COMMENT ON FUNCTION quote_job IS 'Writes a job''s quotes at cutoff 2.';
-REVOKE ALL ON FUNCTION quote_job FROM PUBLIC;
 
 CREATE FUNCTION quote_earlier_jobs() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -111,6 +109,7 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION quote_earlier_jobs IS 'Lets answers name the jobs from before the destination had any.';
+GRANT EXECUTE ON FUNCTION quote_earlier_jobs TO PUBLIC;
 
 CREATE TRIGGER quote_earlier_jobs AFTER UPDATE OF rules, contract ON destinations
 FOR EACH ROW
@@ -136,5 +135,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION delivery_quoted_by IS
     'The key of a delivery that one of these words names, or that had one of these rows.';
-REVOKE ALL ON FUNCTION delivery_quoted_by FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION delivery_quoted_by TO waybill_worker;

@@ -7,12 +7,14 @@ CREATE FUNCTION answer_readers_in(rules jsonb) RETURNS SETOF jsonb LANGUAGE sql 
     WHERE rules ? 'answers';
 END;
 COMMENT ON FUNCTION answer_readers_in IS 'The rules of each reader in a destination''s rules, in their order.';
+GRANT EXECUTE ON FUNCTION answer_readers_in TO PUBLIC;
 
 CREATE FUNCTION reader_key(reader jsonb) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN (reader ->> 'reader') || ' ' || (reader ->> 'name') || coalesce(' ' || (reader ->> 'twin'), '');
 COMMENT ON FUNCTION reader_key IS
     'Tells a destination''s readers apart, whatever their order and their settings. It is null for what a person has '
     'stated.';
+GRANT EXECUTE ON FUNCTION reader_key TO PUBLIC;
 
 CREATE FUNCTION readers_in_force(destination uuid)
 RETURNS TABLE (keys text[], period interval, every interval, is_silent boolean, is_alone boolean, must_decide boolean,
@@ -40,6 +42,7 @@ END $$;
 COMMENT ON FUNCTION readers_in_force IS
     'A destination''s readers, each with its present key first. Of those that expect an answer, the one with the '
     'longest period must bring a decision, and a receipt is enough for the others.';
+GRANT EXECUTE ON FUNCTION readers_in_force TO PUBLIC;
 
 CREATE FUNCTION follow_readers() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -109,6 +112,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION follow_readers IS
     'Notes when a reader was added, and has the kept answers read again after a change.';
+GRANT EXECUTE ON FUNCTION follow_readers TO PUBLIC;
 
 CREATE TRIGGER follow_readers AFTER UPDATE OF rules ON destinations FOR EACH ROW
     WHEN (OLD.rules -> 'answers' IS DISTINCT FROM NEW.rules -> 'answers') EXECUTE FUNCTION follow_readers();
@@ -167,7 +171,6 @@ END $$;
 COMMENT ON FUNCTION answer_waits IS
     'Whether each reader still lacks an answer: to one job, or without that to each file whose period ends between '
     'these times.';
-REVOKE ALL ON FUNCTION answer_waits FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION answer_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 

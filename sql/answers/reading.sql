@@ -75,7 +75,6 @@ END $$;
 COMMENT ON FUNCTION claim_answer_folder IS
     'Begins a round at a destination whose rules in force are the caller''s. While no answer is expected, a round is '
     'due once an hour.';
-REVOKE ALL ON FUNCTION claim_answer_folder FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION claim_answer_folder TO waybill_worker;
 
 CREATE FUNCTION pass_over_old_answers(destination uuid, names text[], sizes bigint[], times bigint[])
@@ -124,7 +123,6 @@ END $$;
 COMMENT ON FUNCTION pass_over_old_answers IS
     'At a reader''s first listing, records the files that cannot be about a delivery of ours, so that they are never '
     'fetched. Returns when the first job that was sent was created.';
-REVOKE ALL ON FUNCTION pass_over_old_answers FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION pass_over_old_answers TO waybill_worker;
 
 CREATE FUNCTION request_answers(tenant uuid, destination uuid) RETURNS boolean
@@ -137,7 +135,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION request_answers IS
     'Makes a round due, in which unreadable answers are read again. False if the destination has no reader.';
-REVOKE ALL ON FUNCTION request_answers FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION request_answers TO waybill_api;
 
 CREATE FUNCTION begin_reading(of_answer uuid, token uuid, with_rules jsonb) RETURNS boolean
@@ -160,7 +157,6 @@ END $$;
 COMMENT ON FUNCTION begin_reading IS
     'Begins to read an answer, and ends any other reading of it. One that has been read to its end is read again only '
     'through queue_rereading.';
-REVOKE ALL ON FUNCTION begin_reading FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION begin_reading TO waybill_worker;
 
 CREATE FUNCTION forget_findings(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
@@ -170,7 +166,6 @@ BEGIN
     DELETE FROM public.answer_parts WHERE answer_id = of_answer;
 END $$;
 COMMENT ON FUNCTION forget_findings IS 'Removes the findings of a reading that did not come to its end.';
-REVOKE ALL ON FUNCTION forget_findings FROM PUBLIC;
 
 CREATE FUNCTION store_findings(of_answer uuid, token uuid, findings finding[]) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -275,7 +270,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION store_findings IS
     'Sorts findings with consecutive numbers into the parts of an answer. False if another reading has begun.';
-REVOKE ALL ON FUNCTION store_findings FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION store_findings TO waybill_worker;
 
 CREATE FUNCTION end_report(of_answer uuid, token uuid) RETURNS void
@@ -290,7 +284,6 @@ $$;
 COMMENT ON FUNCTION end_report IS
     'Lets the next report of an archive have parts of its own. In one part, counts would add up, and a refusal would '
     'hide an acceptance.';
-REVOKE ALL ON FUNCTION end_report FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION end_report TO waybill_worker;
 
 CREATE FUNCTION finish_reading(
@@ -344,7 +337,6 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION finish_reading IS 'Ends a reading, so that its findings count. False if another reading has begun.';
-REVOKE ALL ON FUNCTION finish_reading FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION finish_reading TO waybill_worker;
 
 CREATE FUNCTION retire_incomplete_answer(incomplete uuid, whole uuid, reason text) RETURNS void
@@ -359,5 +351,4 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
 $$;
 COMMENT ON FUNCTION retire_incomplete_answer IS
     'Dismisses an unreadable answer that the caller has found to be the beginning of a later one.';
-REVOKE ALL ON FUNCTION retire_incomplete_answer FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION retire_incomplete_answer TO waybill_worker;

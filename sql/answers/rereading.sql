@@ -17,7 +17,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION queue_rereading IS
     'Adds the row that holds a second reading of an answer, if a reader has read it and its content is kept.';
-REVOKE ALL ON FUNCTION queue_rereading FROM PUBLIC;
 
 CREATE FUNCTION discard_rereading(of_answer uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -29,7 +28,6 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION discard_rereading IS 'Removes the row of a second reading, with the findings that it still has.';
-REVOKE ALL ON FUNCTION discard_rereading FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION discard_rereading TO waybill_worker;
 
 CREATE FUNCTION identifiers_in(of_answer uuid) RETURNS TABLE (part answer_parts, identifier uuid)
@@ -51,7 +49,6 @@ END $$;
 COMMENT ON FUNCTION identifiers_in IS
     'Digests by which the parts of two readings can be compared: of the delivery that each quotes, or else of its '
     'rows.';
-REVOKE ALL ON FUNCTION identifiers_in FROM PUBLIC;
 
 CREATE FUNCTION inherit_matches(second answers) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -103,7 +100,6 @@ END $$;
 COMMENT ON FUNCTION inherit_matches IS
     'Where both readings name the same thing, a person''s match stands. So does the earlier choice among jobs, which '
     'depended on what was known then.';
-REVOKE ALL ON FUNCTION inherit_matches FROM PUBLIC;
 
 CREATE FUNCTION differences_of(second answers) RETURNS TABLE (job uuid, digest uuid, named_as text[], change jsonb)
 LANGUAGE plpgsql STABLE SET work_mem = '32MB' AS $$
@@ -163,7 +159,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION differences_of IS
     'Compares a second reading with the first, for each job and for each row that one of them does not accept.';
-REVOKE ALL ON FUNCTION differences_of FROM PUBLIC;
 
 CREATE FUNCTION record_differences(second answers) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -218,7 +213,6 @@ END $$;
 COMMENT ON FUNCTION record_differences IS
     'Stores the differences of a second reading, and takes back the releases of rows that it no longer refuses. True '
     'if there are any.';
-REVOKE ALL ON FUNCTION record_differences FROM PUBLIC;
 
 CREATE FUNCTION replace_parts(second answers) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -269,7 +263,6 @@ BEGIN
     WHERE id = second.rereads;
 END $$;
 COMMENT ON FUNCTION replace_parts IS 'Gives an answer the parts of its second reading.';
-REVOKE ALL ON FUNCTION replace_parts FROM PUBLIC;
 
 -- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION replace_reading(second answers) RETURNS boolean
@@ -321,4 +314,3 @@ END $$;
 COMMENT ON FUNCTION replace_reading IS
     'Ends a second reading. If the reader has failed, the first one keeps counting. True if a person has new '
     'differences to see.';
-REVOKE ALL ON FUNCTION replace_reading FROM PUBLIC;

@@ -54,7 +54,6 @@ END $$;
 COMMENT ON FUNCTION payments_named IS
     'For each record of an answer, what was sent before it under its digest or its key. Rows of one file that share a '
     'label are one payment.';
-REVOKE ALL ON FUNCTION payments_named FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION payments_named TO waybill_worker;
 
 CREATE FUNCTION note_returns(answer answers) RETURNS void LANGUAGE plpgsql AS $$
@@ -75,4 +74,3 @@ END $$;
 COMMENT ON FUNCTION note_returns IS
     'Marks the parts of an answer that return rows, and the batches of those, so that builds look for returns only '
     'there.';
-REVOKE ALL ON FUNCTION note_returns FROM PUBLIC;

@@ -38,7 +38,6 @@ END $$;
 COMMENT ON FUNCTION note_silence IS
     'After a round that has fetched everything, lets silence count for the periods that had ended when it began, '
     'unless an answer is unread, unreadable or untied.';
-REVOKE ALL ON FUNCTION note_silence FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_silence TO waybill_worker;
 
 CREATE FUNCTION silence_about(of_job uuid) RETURNS jsonb
@@ -84,6 +83,5 @@ END $$;
 COMMENT ON FUNCTION silence_about IS
     'How silence stands for the rows of a delivered file that no answer names. It is null unless it is agreed, and '
     'while anything else leaves those rows in doubt.';
-REVOKE ALL ON FUNCTION silence_about FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION silence_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

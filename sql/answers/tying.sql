@@ -43,7 +43,6 @@ END $$;
 COMMENT ON FUNCTION best_fits IS
     'Those of the jobs that had published before the answer was seen. A replacement goes before its failed original, '
     'and a job within the period before an older one, unless the latest of those still awaits its answer.';
-REVOKE ALL ON FUNCTION best_fits FROM PUBLIC;
 
 CREATE FUNCTION jobs_with_rows(digests uuid[], seen_at timestamptz) RETURNS TABLE (digest uuid, jobs uuid[])
 LANGUAGE plpgsql STABLE AS $$
@@ -74,7 +73,6 @@ END $$;
 COMMENT ON FUNCTION jobs_with_rows IS
     'The jobs that had sent each of these rows by this time. Once a row was refused and has left again, only the '
     'later job counts.';
-REVOKE ALL ON FUNCTION jobs_with_rows FROM PUBLIC;
 
 CREATE FUNCTION names_only_other_rows(job export_jobs, part bigint, of_query text) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
@@ -88,7 +86,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION names_only_other_rows IS
     'True if the ledger shows that the job''s file had none of the rows that a part names.';
-REVOKE ALL ON FUNCTION names_only_other_rows FROM PUBLIC;
 
 CREATE FUNCTION doubt_about(answer answers, part answer_parts) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -158,7 +155,6 @@ COMMENT ON FUNCTION doubt_about IS
     'Why a part may not be about the one job that it fits. repeated: the same was said of another job. fits_several: '
     'its labels also fit the file that this one replaces. after_loss: a forgotten job may fit too. other_rows: the '
     'file had none of its rows.';
-REVOKE ALL ON FUNCTION doubt_about FROM PUBLIC;
 
 CREATE FUNCTION part_for(answer answers, word text, kinds text[], jobs_with_rows uuid[]) RETURNS bigint
 LANGUAGE plpgsql AS $$
@@ -215,7 +211,6 @@ END $$;
 COMMENT ON FUNCTION part_for IS
     'Finds or creates the part for a quoted word, or for rows that these jobs have carried. It is tied if exactly one '
     'job fits.';
-REVOKE ALL ON FUNCTION part_for FROM PUBLIC;
 
 CREATE FUNCTION part_as_matched(of_answer uuid, label text, jobs uuid[], matched_by text, why_unmatched text)
 RETURNS bigint
@@ -236,7 +231,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION part_as_matched IS
     'Finds or creates the part for records that the host has matched itself, or has left to a person.';
-REVOKE ALL ON FUNCTION part_as_matched FROM PUBLIC;
 
 CREATE FUNCTION resolve_rows(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 BEGIN
@@ -262,7 +256,6 @@ END $$;
 COMMENT ON FUNCTION resolve_rows IS
     'Finds the rows behind the labels of an answer. A warning about a row that the same part refuses then no longer '
     'accepts it.';
-REVOKE ALL ON FUNCTION resolve_rows FROM PUBLIC;
 
 -- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION settle_answer(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -323,7 +316,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION settle_answer IS
     'Asks for a new verdict on the jobs that an answer is matched to, and notes whether it needs a person.';
-REVOKE ALL ON FUNCTION settle_answer FROM PUBLIC;
 
 CREATE FUNCTION tie_answer(tenant uuid, of_answer uuid, part_number integer, to_job uuid, person text, reason text)
 RETURNS text
@@ -366,7 +358,6 @@ END $$;
 COMMENT ON FUNCTION tie_answer IS
     'A person ties a part that fits no job, or several. Without a number, it is the only such part of the answer. A '
     'tie is never undone.';
-REVOKE ALL ON FUNCTION tie_answer FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION tie_answer TO waybill_api;
 
 CREATE FUNCTION dismiss_answer(tenant uuid, of_answer uuid, person text, reason text) RETURNS text
@@ -388,7 +379,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION dismiss_answer IS
     'A person decides that an answer needs nothing more. Its parts that are tied keep counting.';
-REVOKE ALL ON FUNCTION dismiss_answer FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION dismiss_answer TO waybill_api;
 
 CREATE FUNCTION dismiss_earlier_answers(tenant uuid, of_answer uuid, person text, reason text) RETURNS bigint
@@ -414,5 +404,4 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
 $$;
 COMMENT ON FUNCTION dismiss_earlier_answers IS
     'Dismisses the answers of a destination that were both written and fetched before this one, and counts them.';
-REVOKE ALL ON FUNCTION dismiss_earlier_answers FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION dismiss_earlier_answers TO waybill_api;

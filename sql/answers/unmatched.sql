@@ -25,7 +25,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION count_undecided_mentions IS
     'Of the rows that an answer mentions without a result, those that no other answer and no person has decided.';
-REVOKE ALL ON FUNCTION count_undecided_mentions FROM PUBLIC;
 
 CREATE FUNCTION has_undecided_mentions(of_answer uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -36,7 +35,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION has_undecided_mentions IS
     'True if dismissing an answer would hide a row that the partner may have refused.';
-REVOKE ALL ON FUNCTION has_undecided_mentions FROM PUBLIC;
 
 CREATE FUNCTION unmatched_parts(of_job uuid)
 RETURNS TABLE (part answer_parts, answer_name text, listed_at timestamptz, lists_returns boolean)
@@ -65,7 +63,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION unmatched_parts IS
     'The parts that fit a job but are matched to none, in answers that nobody has dismissed.';
-REVOKE ALL ON FUNCTION unmatched_parts FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION unmatched_parts TO waybill_api;
 
 CREATE FUNCTION count_unmatched(
@@ -81,7 +78,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION count_unmatched IS
     'Counts the unmatched parts that fit a job, for the database roles that may not read the parts themselves.';
-REVOKE ALL ON FUNCTION count_unmatched FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION count_unmatched TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -117,7 +113,6 @@ END $$;
 COMMENT ON FUNCTION unmatched_records IS
     'What the unmatched parts that fit a job do not accept, by the digest of each row''s key. A refusal of the whole '
     'file has no digest.';
-REVOKE ALL ON FUNCTION unmatched_records FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION unmatched_records TO waybill_api;
 
 CREATE FUNCTION unknown_refused_rows(of_job uuid) RETURNS SETOF uuid
@@ -136,6 +131,5 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION unknown_refused_rows IS
     'The digests of the identifiers that a job''s answers refuse, although its file had no such row.';
-REVOKE ALL ON FUNCTION unknown_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION unknown_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -53,7 +53,6 @@ END $$;
 COMMENT ON FUNCTION tally_named_rows IS
     'Counts the rows and groups that these parts name, by the positions of the parts that refuse, accept and receive '
     'them. Only a ledger can show that the job''s file did not have a row.';
-REVOKE ALL ON FUNCTION tally_named_rows FROM PUBLIC;
 
 -- A plan that was made while the tables were small would read all findings again for each refused row.
 CREATE FUNCTION count_refused_rows(
@@ -90,7 +89,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION count_refused_rows IS
     'How the refused rows of a job stand, for the logins that may not read the rows themselves.';
-REVOKE ALL ON FUNCTION count_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION count_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -101,7 +99,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION is_numbered_differently IS
     'True if the labels of a job''s refused rows are in doubt because the setting row_numbers was changed.';
-REVOKE ALL ON FUNCTION is_numbered_differently FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION is_numbered_differently TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
@@ -163,7 +160,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION facts_for_verdicts IS
     'What the answers say of each job that awaits a verdict. Its locks keep that true until the transaction ends.';
-REVOKE ALL ON FUNCTION facts_for_verdicts FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION facts_for_verdicts TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE FUNCTION record_verdict(of_job uuid, verdict jsonb, change text) RETURNS void
@@ -230,7 +226,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION record_verdict IS 'Stores and announces the host''s verdict, but only for a job that awaits one.';
-REVOKE ALL ON FUNCTION record_verdict FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_verdict TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE FUNCTION request_answer_looks() RETURNS void
@@ -254,7 +249,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION request_answer_looks IS
     'Makes a look due for each job whose result has changed, so that the reconciler weighs it.';
-REVOKE ALL ON FUNCTION request_answer_looks FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION request_answer_looks TO waybill_worker;
 
 CREATE FUNCTION is_partly_accepted(changed export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
@@ -272,7 +266,6 @@ END $$;
 COMMENT ON FUNCTION is_partly_accepted IS
     'True if the partner would get its accepted rows again by a replacement, its publish fence, or the outcome '
     'Failed, which returns all rows.';
-REVOKE ALL ON FUNCTION is_partly_accepted FROM PUBLIC;
 
 CREATE FUNCTION guard_partly_accepted() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -283,6 +276,7 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_partly_accepted IS 'Skips the replacement of a partly accepted file.';
+GRANT EXECUTE ON FUNCTION guard_partly_accepted TO PUBLIC;
 
 CREATE TRIGGER guard_partly_accepted_insert BEFORE INSERT ON export_jobs FOR EACH ROW
     WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION guard_partly_accepted();

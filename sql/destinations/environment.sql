@@ -43,4 +43,3 @@ END $$;
 COMMENT ON FUNCTION set_environment IS
     'Names the database''s environment, unless it is in use for another. It returns the one that it has then, and how '
     'many destinations of a copy it disabled.';
-REVOKE ALL ON FUNCTION set_environment FROM PUBLIC;

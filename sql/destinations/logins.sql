@@ -33,7 +33,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION take_login_turn IS
     'Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead.';
-REVOKE ALL ON FUNCTION take_login_turn FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION take_login_turn TO waybill_recovery, waybill_worker;
 
 CREATE FUNCTION end_login_turn(destination uuid, who uuid, presented bytea, refused jsonb, is_unreadable boolean)
@@ -54,7 +53,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION end_login_turn IS
     'Gives the turn back, and records it if the server refused the login or the credential could not be read.';
-REVOKE ALL ON FUNCTION end_login_turn FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION end_login_turn TO waybill_recovery, waybill_worker;
 
 CREATE FUNCTION forget_refused_login() RETURNS trigger
@@ -73,7 +71,6 @@ END $$;
 COMMENT ON FUNCTION forget_refused_login IS
     'Allows a new login when a person resumes the destination, or when another of our sessions turns out to have '
     'caused the refusal.';
-REVOKE ALL ON FUNCTION forget_refused_login FROM PUBLIC;
 
 CREATE TRIGGER forget_refused_login AFTER UPDATE OF attention_since, one_session_until ON destinations
 FOR EACH ROW WHEN (NEW.attention_since IS NULL) EXECUTE FUNCTION forget_refused_login();
@@ -85,5 +82,4 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION same_refusal IS
     'The destinations that wait for the same refused or unreadable credential as this one, which is among them.';
-REVOKE ALL ON FUNCTION same_refusal FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION same_refusal TO waybill_api;

@@ -9,6 +9,7 @@ CREATE FUNCTION protection_of(description jsonb) RETURNS text[] LANGUAGE sql IMM
         CASE WHEN description ->> 'rules.approval' = 'true' THEN 'approval' END
     ], NULL);
 COMMENT ON FUNCTION protection_of IS 'Which of encryption, signing and approval a version has, by its description.';
+GRANT EXECUTE ON FUNCTION protection_of TO PUBLIC;
 
 CREATE FUNCTION protection_gaps(destination uuid) RETURNS TABLE (version_digest text, missing text[])
 LANGUAGE plpgsql STABLE AS $$
@@ -54,6 +55,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION protection_gaps IS
     'For the version of each worker that has not stopped, the protection that is asked for and that it lacks.';
+GRANT EXECUTE ON FUNCTION protection_gaps TO PUBLIC;
 
 CREATE FUNCTION missing_protection(destination uuid) RETURNS text[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -65,6 +67,5 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     ), '{}')
 $$;
 COMMENT ON FUNCTION missing_protection IS 'The protection that jobs wait for, because no running worker provides it.';
-REVOKE ALL ON FUNCTION missing_protection FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION missing_protection TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

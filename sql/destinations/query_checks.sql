@@ -15,7 +15,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
 $$;
 COMMENT ON FUNCTION note_query_check IS
     'Records what the databases have said about the queries of a version, if that is in force.';
-REVOKE ALL ON FUNCTION note_query_check FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_query_check TO waybill_worker;
 
 CREATE FUNCTION query_faults() RETURNS SETOF query_checks LANGUAGE sql STABLE AS $$
@@ -23,3 +22,4 @@ CREATE FUNCTION query_faults() RETURNS SETOF query_checks LANGUAGE sql STABLE AS
     WHERE fault IS NOT NULL AND in_force_since IS NOT NULL
 $$;
 COMMENT ON FUNCTION query_faults IS 'The failed checks of versions that are in force.';
+GRANT EXECUTE ON FUNCTION query_faults TO PUBLIC;

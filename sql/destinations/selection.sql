@@ -10,3 +10,4 @@ CREATE FUNCTION destinations_among(tenants uuid[], wanted uuid[]) RETURNS SETOF 
     SELECT * FROM public.destinations WHERE wanted IS NULL AND tenants IS NULL
 $$;
 COMMENT ON FUNCTION destinations_among IS 'The wanted destinations of these tenants. A null array stands for all.';
+GRANT EXECUTE ON FUNCTION destinations_among TO PUBLIC;

@@ -5,6 +5,7 @@ BEGIN
     RETURN EXISTS (SELECT FROM public.retirements WHERE destination_id = destination);
 END $$;
 COMMENT ON FUNCTION is_retired IS 'True from a destination''s retirement until it is enabled again.';
+GRANT EXECUTE ON FUNCTION is_retired TO PUBLIC;
 
 CREATE FUNCTION guard_retired() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
@@ -15,6 +16,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION guard_retired IS
     'Refuses to queue a job for a retired destination. The files of a set that is being built are no new jobs.';
+GRANT EXECUTE ON FUNCTION guard_retired TO PUBLIC;
 
 CREATE TRIGGER guard_retired_insert BEFORE INSERT ON export_jobs
 FOR EACH ROW WHEN (
@@ -31,6 +33,7 @@ CREATE FUNCTION is_still_served(served served_versions) RETURNS boolean LANGUAGE
                     served.recorded_at > statement_timestamp() - interval '30 seconds');
 COMMENT ON FUNCTION is_still_served IS
     'True if the host has not stopped, and gave a sign of life in the last 30 seconds.';
+GRANT EXECUTE ON FUNCTION is_still_served TO PUBLIC;
 
 CREATE FUNCTION disabled_by_recovery(destination uuid) RETURNS text
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -41,6 +44,5 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION disabled_by_recovery IS
     'Why a recovery has disabled a destination, until a person disables or retires it too.';
-REVOKE ALL ON FUNCTION disabled_by_recovery FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION disabled_by_recovery TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -7,7 +7,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     ON CONFLICT (destination_id, kind) DO UPDATE SET note = excluded.note;
 $$;
 COMMENT ON FUNCTION note_sources IS 'Replaces the notes about a destination''s sources.';
-REVOKE ALL ON FUNCTION note_sources FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_sources TO waybill_worker;
 
 CREATE FUNCTION readers_of_source(of_destination uuid, of_query text)
@@ -33,7 +32,6 @@ $$;
 COMMENT ON FUNCTION readers_of_source IS
     'The queries that have the same url_file or url_env as this one, which is among them. A url is stored as a digest '
     'that no two destinations share.';
-REVOKE ALL ON FUNCTION readers_of_source FROM PUBLIC;
 
 CREATE FUNCTION note_refused_source(of_destination uuid, of_query text, version text, why text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -70,7 +68,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
 $$;
 COMMENT ON FUNCTION note_refused_source IS
     'Stops all destinations that share a source whose login was refused, so that none tries it again.';
-REVOKE ALL ON FUNCTION note_refused_source FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_refused_source TO waybill_worker;
 
 CREATE FUNCTION note_unusable_source(of_destination uuid, of_query text) RETURNS void
@@ -85,5 +82,4 @@ $$;
 COMMENT ON FUNCTION note_unusable_source IS
     'Records that a destination waits for an address that cannot be used, so that all who do are resumed together. '
     'Trying it locks no account, so the other destinations are not stopped.';
-REVOKE ALL ON FUNCTION note_unusable_source FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_unusable_source TO waybill_worker;

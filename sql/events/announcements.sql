@@ -12,7 +12,6 @@ BEGIN
     WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant;
 END $$;
 COMMENT ON FUNCTION announce IS 'Writes an event, and an outbox row for each webhook that gets it.';
-REVOKE ALL ON FUNCTION announce FROM PUBLIC;
 
 CREATE FUNCTION announce_attention() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -23,6 +22,7 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION announce_attention IS 'Announces that a destination waits for a person.';
+GRANT EXECUTE ON FUNCTION announce_attention TO PUBLIC;
 
 CREATE TRIGGER announce_update AFTER UPDATE OF attention_since ON destinations
 FOR EACH ROW WHEN (OLD.attention_since IS NULL AND NEW.attention_since IS NOT NULL)
@@ -63,7 +63,6 @@ BEGIN
     RETURN message;
 END $$;
 COMMENT ON FUNCTION add_to_channel IS 'Puts an event into the outbox for one channel, and returns the id of the entry.';
-REVOKE ALL ON FUNCTION add_to_channel FROM PUBLIC;
 
 CREATE FUNCTION latest_contradiction(job uuid) RETURNS text
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -71,5 +70,4 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION latest_contradiction IS
     'The sentence with which evidence against a job''s outcome was last announced.';
-REVOKE ALL ON FUNCTION latest_contradiction FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION latest_contradiction TO waybill_api, waybill_corrector, waybill_reader, waybill_recovery;

@@ -20,7 +20,6 @@ BEGIN
     RETURN last + numbered;
 END $$;
 COMMENT ON FUNCTION number_events IS 'Gives committed events their positions, and answers with the highest.';
-REVOKE ALL ON FUNCTION number_events FROM PUBLIC;
 
 CREATE FUNCTION advance_events(most integer) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -38,5 +37,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION advance_events IS
     'Numbers the events that have committed, notes how far this timeline has come, and returns that position.';
-REVOKE ALL ON FUNCTION advance_events FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION advance_events TO waybill_api;

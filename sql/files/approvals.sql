@@ -15,6 +15,7 @@ END $$;
 COMMENT ON FUNCTION keeping_rules_of IS
     'The rules of a job''s destination for keeping and approving files, and any need for an approval that the job has '
     'brought along.';
+GRANT EXECUTE ON FUNCTION keeping_rules_of TO PUBLIC;
 
 CREATE FUNCTION needs_second_person(kept kept_files) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -26,6 +27,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION needs_second_person IS
     'True if the destination asked for approvals when the file was built, or does so now.';
+GRANT EXECUTE ON FUNCTION needs_second_person TO PUBLIC;
 
 CREATE FUNCTION authors_of(own export_jobs) RETURNS text[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -44,7 +46,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION authors_of IS
     'Everyone who has created or edited a job of this delivery, and so is no second person.';
-REVOKE ALL ON FUNCTION authors_of FROM PUBLIC;
 
 CREATE FUNCTION checksum_to_approve(own export_jobs) RETURNS bytea LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -64,6 +65,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION checksum_to_approve IS
     'The SHA-256 of a job''s kept file. For a set, it is the SHA-256 of what sha256sum prints for its files in order.';
+GRANT EXECUTE ON FUNCTION checksum_to_approve TO PUBLIC;
 
 CREATE FUNCTION awaits_approval(kept kept_files) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -71,6 +73,7 @@ BEGIN
                                   ELSE kept.waits_because IS NOT NULL AND kept.approved_by IS NULL END;
 END $$;
 COMMENT ON FUNCTION awaits_approval IS 'True if a kept file must not leave before a person has approved it.';
+GRANT EXECUTE ON FUNCTION awaits_approval TO PUBLIC;
 
 CREATE FUNCTION approve_with_token(named uuid, person text, is_identified boolean, checksum bytea, token uuid)
 RETURNS text
@@ -125,7 +128,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION approve_with_token IS
     'Approves a kept file, or all files of a set. Any other result than Approved has changed nothing.';
-REVOKE ALL ON FUNCTION approve_with_token FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION approve_with_token TO waybill_api;
 
 CREATE FUNCTION guard_kept_file(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -159,7 +161,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION guard_kept_file IS
     'Refuses cutoff 2 for a file that is not the approved one, or that would follow a missing file of its set.';
-REVOKE ALL ON FUNCTION guard_kept_file FROM PUBLIC;
 
 CREATE FUNCTION announce_wait_for_approval(named uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -172,4 +173,3 @@ BEGIN
     WHERE job.id = named AND awaits_approval(kept);
 END $$;
 COMMENT ON FUNCTION announce_wait_for_approval IS 'Announces a job if its file needs an approval.';
-REVOKE ALL ON FUNCTION announce_wait_for_approval FROM PUBLIC;

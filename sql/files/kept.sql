@@ -28,7 +28,6 @@ END $$;
 COMMENT ON FUNCTION note_content IS
     'Records what a job''s builder was given, and returns the latest earlier delivery with the same content that has '
     'left or still can.';
-REVOKE ALL ON FUNCTION note_content FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_content TO waybill_worker;
 
 CREATE FUNCTION keep_files(named uuid, attempt uuid, files jsonb, keep_for interval, second_person boolean, why text)
@@ -88,7 +87,6 @@ END $$;
 COMMENT ON FUNCTION keep_files IS
     'Ties stored files to the job that built them, and creates a member for each but the last. After Waits, the job '
     'returns to the queue.';
-REVOKE ALL ON FUNCTION keep_files FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION keep_files TO waybill_worker;
 
 CREATE FUNCTION file_for_replacement(tenant uuid, key text) RETURNS SETOF kept_files
@@ -127,6 +125,7 @@ BEGIN
       );
 END $$;
 COMMENT ON FUNCTION file_for_replacement IS 'The kept file that a replacement of this delivery would send.';
+GRANT EXECUTE ON FUNCTION file_for_replacement TO PUBLIC;
 
 CREATE FUNCTION discard_kept_file(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -158,7 +157,6 @@ END $$;
 COMMENT ON FUNCTION discard_kept_file IS
     'Discards the kept file, and its approval, when an edit changes what the file was built from. The need for an '
     'approval follows the job to another destination.';
-REVOKE ALL ON FUNCTION discard_kept_file FROM PUBLIC;
 
 CREATE FUNCTION kept_until(upload uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -176,6 +174,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION kept_until IS
     'When keep_files lets stored content go, counted from its last sending. Null if it has not been sent.';
+GRANT EXECUTE ON FUNCTION kept_until TO PUBLIC;
 
 CREATE FUNCTION describe_kept_file(named uuid) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -194,6 +193,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION describe_kept_file IS 'A job''s kept file, with its approval.';
+GRANT EXECUTE ON FUNCTION describe_kept_file TO PUBLIC;
 
 CREATE FUNCTION follows_resend(later export_jobs, earlier export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -204,3 +204,4 @@ BEGIN
         AND (public.set_of(later) IS NOT NULL OR public.set_of(earlier) IS NULL OR earlier.member_of IS NOT NULL);
 END $$;
 COMMENT ON FUNCTION follows_resend IS 'True if a later resend has taken the place of an earlier one.';
+GRANT EXECUTE ON FUNCTION follows_resend TO PUBLIC;

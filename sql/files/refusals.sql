@@ -10,7 +10,6 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION is_refused IS 'True if the job has ended because an approver refused its file.';
-REVOKE ALL ON FUNCTION is_refused FROM PUBLIC;
 
 CREATE FUNCTION refuse_file(named uuid, person text, why text) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -31,6 +30,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION refuse_file IS
     'Refuses a kept file, or all files of a set. It returns false, and changes nothing, unless they await an approval.';
+GRANT EXECUTE ON FUNCTION refuse_file TO PUBLIC;
 
 CREATE FUNCTION separate_retry_of(job export_jobs) RETURNS SETOF export_jobs LANGUAGE sql STABLE AS $$
     SELECT *
@@ -43,7 +43,6 @@ $$;
 COMMENT ON FUNCTION separate_retry_of IS
     'Version 0.5.0 rebuilt an unapproved file as a new delivery, under one of these two keys. Building it once more '
     'would send its data twice.';
-REVOKE ALL ON FUNCTION separate_retry_of FROM PUBLIC;
 
 CREATE FUNCTION ended_unapproved(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -59,7 +58,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION ended_unapproved IS
     'True if a job was refused or canceled while it awaited an approval, and its file came from queries.';
-REVOKE ALL ON FUNCTION ended_unapproved FROM PUBLIC;
 
 CREATE FUNCTION can_be_rebuilt(original export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -67,7 +65,6 @@ BEGIN
     RETURN ended_unapproved(original) AND NOT EXISTS (SELECT FROM separate_retry_of(original));
 END $$;
 COMMENT ON FUNCTION can_be_rebuilt IS 'True of a canceled original that a person may replace nevertheless.';
-REVOKE ALL ON FUNCTION can_be_rebuilt FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION can_be_rebuilt TO waybill_api, waybill_corrector;
 
 CREATE FUNCTION must_be_rebuilt(tenant uuid, key text) RETURNS boolean
@@ -81,7 +78,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION must_be_rebuilt IS
     'True if the next job of a delivery must build new files, because the last ones were not approved.';
-REVOKE ALL ON FUNCTION must_be_rebuilt FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION must_be_rebuilt TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -95,7 +91,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION describe_refusal IS 'Who has refused a job''s file, and why. Null if nobody has.';
-REVOKE ALL ON FUNCTION describe_refusal FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION describe_refusal TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -128,7 +123,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION describe_unapproved_file IS
     'What a file of this job''s delivery that was not approved adds to the job''s conditions.';
-REVOKE ALL ON FUNCTION describe_unapproved_file FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION describe_unapproved_file TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
@@ -184,5 +178,4 @@ END $$;
 COMMENT ON FUNCTION compare_with_refused_files IS
     'Compares what a running job has built with the last refused file of its delivery, and with the refused files of '
     'its destination that still need attention.';
-REVOKE ALL ON FUNCTION compare_with_refused_files FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION compare_with_refused_files TO waybill_worker;

@@ -10,6 +10,7 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_upload IS 'No job is accepted without its content.';
+GRANT EXECUTE ON FUNCTION guard_upload TO PUBLIC;
 
 CREATE TRIGGER guard_upload BEFORE INSERT ON deliveries
 FOR EACH ROW WHEN (NEW.upload_id IS NOT NULL)
@@ -24,3 +25,4 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION describe_upload IS 'What a host needs in order to read stored content.';
+GRANT EXECUTE ON FUNCTION describe_upload TO PUBLIC;

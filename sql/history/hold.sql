@@ -7,6 +7,7 @@ END $$;
 COMMENT ON FUNCTION job_is_held IS
     'True from a restore or failover until a person releases the job. Its key may have been delivered in the time '
     'that was lost.';
+GRANT EXECUTE ON FUNCTION job_is_held TO PUBLIC;
 
 CREATE FUNCTION standing_order_is_held(destination uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -17,6 +18,7 @@ END $$;
 COMMENT ON FUNCTION standing_order_is_held IS
     'True if the destination''s standing order is from before a restore or failover. It replaces nothing until a '
     'person gives it again.';
+GRANT EXECUTE ON FUNCTION standing_order_is_held TO PUBLIC;
 
 CREATE FUNCTION hold_job() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
@@ -29,6 +31,7 @@ END $$;
 COMMENT ON FUNCTION hold_job IS
     'Skips every change of a held job, except that it is recorded as delivered or settled by a named person. The '
     'writer sees a statement that met no row.';
+GRANT EXECUTE ON FUNCTION hold_job TO PUBLIC;
 
 -- A purge is not skipped here, because its statement would still delete the job's events.
 -- It asks about the hold itself.
@@ -41,6 +44,7 @@ BEGIN
     RETURN CASE WHEN public.standing_order_is_held(NEW.destination_id) THEN NULL ELSE NEW END;
 END $$;
 COMMENT ON FUNCTION hold_standing_order IS 'Skips the replacement that a held standing order would create.';
+GRANT EXECUTE ON FUNCTION hold_standing_order TO PUBLIC;
 
 CREATE TRIGGER hold_insert BEFORE INSERT ON export_jobs FOR EACH ROW
     WHEN (NEW.standing_order_id IS NOT NULL) EXECUTE FUNCTION hold_standing_order();
@@ -57,6 +61,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION hold_deadline IS
     'Leaves the deadline of a held delivery to be judged after its release: the file may have arrived in time.';
+GRANT EXECUTE ON FUNCTION hold_deadline TO PUBLIC;
 
 CREATE TRIGGER hold_update BEFORE UPDATE OF deadline_missed ON deliveries FOR EACH ROW
     WHEN (NEW.deadline_missed) EXECUTE FUNCTION hold_deadline();
@@ -81,5 +86,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION close_held_job IS
     'A change of state outside allowed_transitions, possible only for a job that a restore affected.';
-REVOKE ALL ON FUNCTION close_held_job FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION close_held_job TO waybill_corrector;

@@ -13,6 +13,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION database_history IS
     'System identifier and timeline of this database. They change when commits may have been lost.';
+GRANT EXECUTE ON FUNCTION database_history TO PUBLIC;
 
 CREATE FUNCTION history_is_known(job uuid, known_system bigint, known_timeline bigint, as_proof boolean)
     RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -63,6 +64,7 @@ COMMENT ON FUNCTION history_is_known IS
     'True if a row was written in this database''s own history, or a person has accepted the loss. For a job, '
     'as_proof asks for an acceptance that says that no publish fence was lost. Without a job, the row is a schedule, '
     'a counter or a standing order, which only a standing acceptance of lossless failovers covers.';
+GRANT EXECUTE ON FUNCTION history_is_known TO PUBLIC;
 
 CREATE FUNCTION installation_is_held() RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -75,6 +77,7 @@ END $$;
 COMMENT ON FUNCTION installation_is_held IS
     'True from a restore or failover until a person accepts it for all jobs. New jobs wait too, because their keys '
     'may have been used and forgotten.';
+GRANT EXECUTE ON FUNCTION installation_is_held TO PUBLIC;
 
 CREATE FUNCTION present_witness(job uuid, attempt uuid, fenced_at timestamptz) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -101,7 +104,6 @@ END $$;
 COMMENT ON FUNCTION present_witness IS
     'Takes a publish fence that a host saw committed. If the database has forgotten it, records that, and a restore '
     'unless all jobs are held already. Answers true if that is new.';
-REVOKE ALL ON FUNCTION present_witness FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION present_witness TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
@@ -131,7 +133,6 @@ RETURN installation_is_held()
 COMMENT ON FUNCTION may_have_forgotten_rules IS
     'True during a hold, and after it until a host has served the destination. A schedule or counter that appears '
     'then may have run in the time that was lost.';
-REVOKE ALL ON FUNCTION may_have_forgotten_rules FROM PUBLIC;
 
 CREATE FUNCTION was_lost_since(moment timestamptz) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -146,6 +147,5 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION was_lost_since IS 'True if a restore or a failover may have lost publishes from after this moment.';
-REVOKE ALL ON FUNCTION was_lost_since FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION was_lost_since TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

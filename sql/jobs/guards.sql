@@ -57,6 +57,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION job_is_consistent IS
     'What holds for every row of export_jobs. Raises check_violation with the name of the broken rule.';
+GRANT EXECUTE ON FUNCTION job_is_consistent TO PUBLIC;
 
 CREATE FUNCTION event_is_consistent(kind text, version integer, worker_id text, observed_by text, detail jsonb)
 RETURNS boolean
@@ -72,6 +73,7 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION event_is_consistent IS 'The kinds of export_attempt_events, and what each must record.';
+GRANT EXECUTE ON FUNCTION event_is_consistent TO PUBLIC;
 
 -- SQLSTATE class WB is ours: WB001 edge, WB002 identity, WB003 facts of an attempt, WB004 terms, WB005 event kind,
 -- WB006 final name held.
@@ -89,6 +91,7 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_export_jobs_insert IS 'Refuses a new job that the login may not create.';
+GRANT EXECUTE ON FUNCTION guard_export_jobs_insert TO PUBLIC;
 
 CREATE TRIGGER guard_insert BEFORE INSERT ON export_jobs
 FOR EACH ROW WHEN (
@@ -184,6 +187,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION guard_export_jobs_update IS
     'Refuses edges that the login may not take, and changes of what never changes.';
+GRANT EXECUTE ON FUNCTION guard_export_jobs_update TO PUBLIC;
 
 CREATE TRIGGER guard_update BEFORE UPDATE ON export_jobs
     FOR EACH ROW WHEN (NEW.delivery_forgotten = OLD.delivery_forgotten AND NEW.purged_at IS NULL
@@ -199,6 +203,7 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_export_attempt_events IS 'Refuses event kinds that the login may not record.';
+GRANT EXECUTE ON FUNCTION guard_export_attempt_events TO PUBLIC;
 
 CREATE TRIGGER guard_insert BEFORE INSERT ON export_attempt_events
 FOR EACH ROW
@@ -222,6 +227,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION guard_purged IS
     'Refuses to change or replace a purged job: its scope, and the evidence for a decision, are gone.';
+GRANT EXECUTE ON FUNCTION guard_purged TO PUBLIC;
 
 CREATE TRIGGER guard_purged_update BEFORE UPDATE ON export_jobs
     FOR EACH ROW WHEN (OLD.purged_at IS NOT NULL) EXECUTE FUNCTION guard_purged();

@@ -34,6 +34,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION exhausted_rates IS
     'The rates of a destination and of its endpoint that leave no room for a claim now.';
+GRANT EXECUTE ON FUNCTION exhausted_rates TO PUBLIC;
 
 CREATE FUNCTION exhausted_sessions(destination uuid, who uuid) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -52,7 +53,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION exhausted_sessions IS
     'The limit of sessions that those before this holder have used up, or null if there is room.';
-REVOKE ALL ON FUNCTION exhausted_sessions FROM PUBLIC;
 
 CREATE FUNCTION admit_claim(destination uuid, attempt uuid, seconds float8) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
@@ -67,6 +67,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION admit_claim IS
     'True if rates and sessions leave room for a claim. Claims at a limited endpoint take turns until they commit.';
+GRANT EXECUTE ON FUNCTION admit_claim TO PUBLIC;
 
 -- These functions are volatile, so each statement after the lock sees what the lock's last holder committed.
 CREATE FUNCTION take_session_slot(destination uuid, who uuid, seconds float8, waits boolean) RETURNS boolean
@@ -90,7 +91,6 @@ END $$;
 COMMENT ON FUNCTION take_session_slot IS
     'Takes or renews a slot. Null: sessions are not limited. False: it is not this holder''s turn; one that waits '
     'keeps its place.';
-REVOKE ALL ON FUNCTION take_session_slot FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION take_session_slot TO waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION pass_session_slot(destination uuid, who uuid, successor uuid, seconds float8) RETURNS boolean
@@ -138,7 +138,6 @@ END $$;
 COMMENT ON FUNCTION pass_session_slot IS
     'Keeps a slot for an idle session, or gives it to the next attempt of the same host. False if the slot has '
     'expired, or if anybody else may need it.';
-REVOKE ALL ON FUNCTION pass_session_slot FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION pass_session_slot TO waybill_worker;
 
 CREATE FUNCTION blame_other_session(
@@ -175,7 +174,6 @@ END $$;
 COMMENT ON FUNCTION blame_other_session IS
     'After a refused login: true if that account had just let another of our attempts in, which limits it to one '
     'session. Null: others are still trying.';
-REVOKE ALL ON FUNCTION blame_other_session FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION blame_other_session TO waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION pause_as_asked(destination uuid, wait interval) RETURNS void
@@ -191,5 +189,4 @@ $$;
 COMMENT ON FUNCTION pause_as_asked IS
     'Pauses a destination whose server has asked us to wait. Afterwards its jobs go one by one for a while, so that '
     'the server can turn away only one of them.';
-REVOKE ALL ON FUNCTION pause_as_asked FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION pause_as_asked TO waybill_worker;

@@ -10,10 +10,10 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION add_wakeup IS
     'Adds a wake-up for a job to the outbox, with the rights of its caller. Nothing else writes one.';
+GRANT EXECUTE ON FUNCTION add_wakeup TO PUBLIC;
 
 CREATE FUNCTION wake_job(job uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM add_wakeup(id, priority, clock_timestamp()) FROM export_jobs WHERE id = job;
 END $$;
 COMMENT ON FUNCTION wake_job IS 'Wakes a job now, with its priority.';
-REVOKE ALL ON FUNCTION wake_job FROM PUBLIC;

@@ -18,6 +18,7 @@ END $$;
 COMMENT ON FUNCTION carriers_of IS
     'The jobs whose files have rows of a batch: the one that built it, the members of its set, replacements and '
     'resends.';
+GRANT EXECUTE ON FUNCTION carriers_of TO PUBLIC;
 
 CREATE FUNCTION rows_carried_by(job export_jobs) RETURNS TABLE (batch_id bigint, positions int4multirange)
 LANGUAGE plpgsql STABLE ROWS 1 AS $$
@@ -35,6 +36,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION rows_carried_by IS
     'The rows in a job''s file: those of its kept file, or those that its last attempt has taken.';
+GRANT EXECUTE ON FUNCTION rows_carried_by TO PUBLIC;
 
 CREATE FUNCTION fate_of_rows(job export_jobs) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -97,7 +99,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION fate_of_rows IS
     'What a job means for the rows in its file: arrived, in_doubt, pending (they can still leave with it) or returned.';
-REVOKE ALL ON FUNCTION fate_of_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION fate_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -134,6 +135,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION standing_of_batch IS
     'The values of held and is_open that follow from the present state of the jobs.';
+GRANT EXECUTE ON FUNCTION standing_of_batch TO PUBLIC;
 
 CREATE FUNCTION entries_of_row(row_digest uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
 BEGIN ATOMIC
@@ -142,6 +144,7 @@ BEGIN ATOMIC
     SELECT * FROM row_entries WHERE key = row_digest AND NOT is_current;
 END;
 COMMENT ON FUNCTION entries_of_row IS 'All entries of one row. Each of the two halves has its own index.';
+GRANT EXECUTE ON FUNCTION entries_of_row TO PUBLIC;
 
 CREATE FUNCTION holders_of_row(row_digest uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
 BEGIN ATOMIC
@@ -149,6 +152,7 @@ BEGIN ATOMIC
     WHERE released_by IS NULL AND entry.position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id);
 END;
 COMMENT ON FUNCTION holders_of_row IS 'The entries of one row that are neither returned nor released.';
+GRANT EXECUTE ON FUNCTION holders_of_row TO PUBLIC;
 
 CREATE FUNCTION obstacle_of_rows_in(job export_jobs) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -172,7 +176,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION obstacle_of_rows_in IS
     'Why the file that a job has built or kept must not leave, by the records in force.';
-REVOKE ALL ON FUNCTION obstacle_of_rows_in FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION obstacle_of_rows_in TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -215,7 +218,6 @@ END $$;
 COMMENT ON FUNCTION obstacle_of_rows IS
     'Why these rows of a batch must not leave: unrecorded, returned, outdated, decided (skipped or released) or '
     'arrived (in another file).';
-REVOKE ALL ON FUNCTION obstacle_of_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION obstacle_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -253,7 +255,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION row_conditions IS 'What the record of rows, and what it rests on, add to a job''s conditions.';
-REVOKE ALL ON FUNCTION row_conditions FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION row_conditions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -272,12 +273,12 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION guard_rows IS
     'Refuses cutoff 2 for a file whose rows the record has not given to it, or has taken from it since.';
-REVOKE ALL ON FUNCTION guard_rows FROM PUBLIC;
 
 CREATE FUNCTION withholds_rows(of_record integer) RETURNS boolean LANGUAGE sql STABLE
     RETURN (SELECT send <> 'all' FROM public.row_records WHERE id = of_record);
 COMMENT ON FUNCTION withholds_rows IS
     'False if every file has all rows of the query, so that a release would change nothing.';
+GRANT EXECUTE ON FUNCTION withholds_rows TO PUBLIC;
 
 CREATE FUNCTION holder_of_row(of_key uuid) RETURNS row_batches LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 BEGIN
@@ -288,4 +289,3 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION holder_of_row IS 'The file or skip because of which a row counts as sent.';
-REVOKE ALL ON FUNCTION holder_of_row FROM PUBLIC;

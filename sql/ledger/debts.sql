@@ -11,7 +11,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION span_of IS
     'The ids that stand for a batch in owed_by. Those of consecutive batches touch, so a long outage makes one range.';
-REVOKE ALL ON FUNCTION span_of FROM PUBLIC;
 
 CREATE FUNCTION sees_all_of(own row_batches, other row_batches) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
     SELECT (own).scope_digest = (other).scope_digest AND coalesce((own).period_end >= (other).period_end, true)
@@ -19,7 +18,6 @@ CREATE FUNCTION sees_all_of(own row_batches, other row_batches) RETURNS boolean 
 $$;
 COMMENT ON FUNCTION sees_all_of IS
     'False if a batch may lack rows of another just because of its scope, its period or the lag of its source.';
-REVOKE ALL ON FUNCTION sees_all_of FROM PUBLIC;
 
 CREATE FUNCTION add_debts(batch row_batches, keys uuid[], digests bigint[], reason text, surplus boolean DEFAULT false)
 RETURNS void
@@ -34,7 +32,6 @@ BEGIN
     UPDATE row_batches SET has_debts = true WHERE id = batch.id AND NOT has_debts AND FOUND;
 END $$;
 COMMENT ON FUNCTION add_debts IS 'Records that a batch has found these rows, unless they are owed already.';
-REVOKE ALL ON FUNCTION add_debts FROM PUBLIC;
 
 CREATE FUNCTION owe_again(batch row_batches, keys uuid[], digests bigint[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -50,7 +47,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION owe_again IS
     'Records that a batch owes rows that it had taken, because they did not arrive or were released.';
-REVOKE ALL ON FUNCTION owe_again FROM PUBLIC;
 
 CREATE FUNCTION follow_debts(of_record integer, keys uuid[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -70,7 +66,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION follow_debts IS
     'Ties each of these debts to the batch that has its row now, in the owed version or a newer one.';
-REVOKE ALL ON FUNCTION follow_debts FROM PUBLIC;
 
 CREATE FUNCTION see_debts(own row_batches, keys uuid[], digests bigint[]) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -92,13 +87,11 @@ BEGIN
         why = CASE WHEN own.kind = 'skip' OR is_withheld(debt, excluded.digest) THEN debt.why ELSE 'due' END;
 END $$;
 COMMENT ON FUNCTION see_debts IS 'Notes that a batch was offered these rows. The offered version takes over a debt.';
-REVOKE ALL ON FUNCTION see_debts FROM PUBLIC;
 
 CREATE FUNCTION is_withheld(debt row_debts, offered bigint) RETURNS boolean LANGUAGE sql IMMUTABLE
     RETURN (debt).why = 'unsure' OR ((debt).why IN ('held', 'late') AND (debt).digest = offered);
 COMMENT ON FUNCTION is_withheld IS
     'True if no build may take an owed row. A held or late row is free once its values have changed.';
-REVOKE ALL ON FUNCTION is_withheld FROM PUBLIC;
 
 CREATE FUNCTION arrived_rows(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -108,7 +101,6 @@ BEGIN
     RETURN (SELECT coalesce(range_agg(positions), '{}') FROM carriers_of(batch) WHERE fate_of_rows(job) = 'arrived');
 END $$;
 COMMENT ON FUNCTION arrived_rows IS 'The positions of a batch that have arrived, or that a person has written off.';
-REVOKE ALL ON FUNCTION arrived_rows FROM PUBLIC;
 
 CREATE FUNCTION paying_batches(of_record integer) RETURNS TABLE (payer bigint, arrived int4multirange)
 LANGUAGE plpgsql STABLE ROWS 1 AS $$
@@ -129,7 +121,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION paying_batches IS
     'The batches in which owed rows have arrived. Those debts are over, also before settle_record has removed them.';
-REVOKE ALL ON FUNCTION paying_batches FROM PUBLIC;
 
 CREATE FUNCTION debts_in(of_record integer) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
     SELECT debt.*
@@ -145,7 +136,6 @@ CREATE FUNCTION debts_in(of_record integer) RETURNS SETOF row_debts LANGUAGE sql
       )
 $$;
 COMMENT ON FUNCTION debts_in IS 'The debts of a record whose rows have not arrived.';
-REVOKE ALL ON FUNCTION debts_in FROM PUBLIC;
 
 CREATE FUNCTION returning_rows(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -161,7 +151,6 @@ END $$;
 COMMENT ON FUNCTION returning_rows IS
     'The positions of a batch that did not arrive, and become debts at the next build. Until then, a replacement can '
     'send the kept file.';
-REVOKE ALL ON FUNCTION returning_rows FROM PUBLIC;
 
 CREATE FUNCTION raise_debts(of_record integer) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -179,7 +168,6 @@ BEGIN
     ON CONFLICT DO NOTHING;
 END $$;
 COMMENT ON FUNCTION raise_debts IS 'Opens a problem for each file whose owed rows do not leave by themselves.';
-REVOKE ALL ON FUNCTION raise_debts FROM PUBLIC;
 
 CREATE FUNCTION batches_of_delivery(tenant uuid, key text) RETURNS SETOF row_batches
 LANGUAGE plpgsql STABLE ROWS 2 AS $$
@@ -191,7 +179,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION batches_of_delivery IS
     'The batches of all attempts and jobs of a delivery key, under once or changes.';
-REVOKE ALL ON FUNCTION batches_of_delivery FROM PUBLIC;
 
 CREATE FUNCTION rows_owed_by(batch row_batches)
 RETURNS TABLE (key uuid, why text, needs_person boolean, is_carried boolean, is_surplus boolean)
@@ -235,7 +222,6 @@ $$;
 COMMENT ON FUNCTION rows_owed_by IS
     'The rows that a batch has found, and that are neither delivered nor in its own waiting file. A key may come '
     'twice.';
-REVOKE ALL ON FUNCTION rows_owed_by FROM PUBLIC;
 
 CREATE FUNCTION batch_has_arrived(batch row_batches) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -255,7 +241,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION batch_has_arrived IS
     'True of a batch that was delivered or skipped, that had nothing to send, or whose rows have all gone to pieces.';
-REVOKE ALL ON FUNCTION batch_has_arrived FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION batch_has_arrived TO waybill_worker;
 
 CREATE FUNCTION is_made_up_for(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -285,7 +270,6 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION is_made_up_for IS 'True if the record knows every row that a batch should have taken.';
-REVOKE ALL ON FUNCTION is_made_up_for FROM PUBLIC;
 
 -- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION debts_of_piece(batch row_batches)
@@ -323,7 +307,6 @@ END $$;
 COMMENT ON FUNCTION debts_of_piece IS
     'The debts of a piece''s batch. It looks them up by their keys, because thousands of other batches may have debts '
     'too.';
-REVOKE ALL ON FUNCTION debts_of_piece FROM PUBLIC;
 
 CREATE FUNCTION pieces_owe_rows(run uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -340,4 +323,3 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION pieces_owe_rows IS
     'True if rows that a piece of the run had must still go into another file, or arrive in it.';
-REVOKE ALL ON FUNCTION pieces_owe_rows FROM PUBLIC;

@@ -12,7 +12,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION unconfirmed_positions IS
     'The rows of a batch that have reached the partner only in unconfirmed files of an incomplete set.';
-REVOKE ALL ON FUNCTION unconfirmed_positions FROM PUBLIC;
 
 -- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION unconfirmed_entries(own export_jobs) RETURNS SETOF row_entries
@@ -33,7 +32,6 @@ BEGIN
     WHERE NOT isempty(positions) AND (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id);
 END $$;
 COMMENT ON FUNCTION unconfirmed_entries IS 'The unconfirmed rows of a job''s set that have no newer version.';
-REVOKE ALL ON FUNCTION unconfirmed_entries FROM PUBLIC;
 
 -- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION set_is_overtaken(own export_jobs) RETURNS boolean
@@ -67,6 +65,5 @@ END $$;
 COMMENT ON FUNCTION set_is_overtaken IS
     'True if completing a job''s set could make the partner import a row that a later file has too, or that is to '
     'be sent again because the set was given up.';
-REVOKE ALL ON FUNCTION set_is_overtaken FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION set_is_overtaken TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -9,7 +9,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION why_rows_wait IS
     'What a person must say about a destination''s records before any of its jobs starts.';
-REVOKE ALL ON FUNCTION why_rows_wait FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION why_rows_wait TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -21,7 +20,6 @@ BEGIN
                 WHEN known.lacks_earlier_files THEN 'earlier_files' END;
 END $$;
 COMMENT ON FUNCTION wait_of_record IS 'Why a record may no longer say which rows the partner has.';
-REVOKE ALL ON FUNCTION wait_of_record FROM PUBLIC;
 
 CREATE FUNCTION receiver_in_force(destination uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -31,4 +29,3 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION receiver_in_force IS 'The account and folder to which a destination delivers now.';
-REVOKE ALL ON FUNCTION receiver_in_force FROM PUBLIC;

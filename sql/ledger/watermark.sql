@@ -29,7 +29,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION watermark IS
     'The time up to which builds have found the rows of this scope; 1970 if there is none.';
-REVOKE ALL ON FUNCTION watermark FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION watermark TO waybill_api, waybill_worker;
 
 CREATE FUNCTION delivered_until(of_record integer, scope bytea) RETURNS timestamptz
@@ -57,7 +56,6 @@ BEGIN
     RETURN least(watermark(of_record, scope), owed_since);
 END $$;
 COMMENT ON FUNCTION delivered_until IS 'The watermark, or an earlier time if the query must reach back for owed rows.';
-REVOKE ALL ON FUNCTION delivered_until FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION delivered_until TO waybill_api, waybill_worker;
 
 CREATE FUNCTION reach_back_to(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
@@ -67,7 +65,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION reach_back_to IS
     'Sets :delivered_until back to before a batch that did not arrive, and whose rows do not become debts.';
-REVOKE ALL ON FUNCTION reach_back_to FROM PUBLIC;
 
 CREATE FUNCTION reach_back_for(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
@@ -83,7 +80,6 @@ BEGIN
     WHERE origin.id = found.batch_id;
 END $$;
 COMMENT ON FUNCTION reach_back_for IS 'Lets a query look for these late rows as far back as the balance did.';
-REVOKE ALL ON FUNCTION reach_back_for FROM PUBLIC;
 
 CREATE FUNCTION keep_rows(of_record integer) RETURNS interval LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -94,14 +90,12 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION keep_rows IS 'How long a ledger keeps its rows. Null if it keeps them forever.';
-REVOKE ALL ON FUNCTION keep_rows FROM PUBLIC;
 
 CREATE FUNCTION clear_of_purge(known row_records) RETURNS timestamptz LANGUAGE sql STABLE
     RETURN (known).purged_until + (statement_timestamp() - (known).purged_until) / 2;
 COMMENT ON FUNCTION clear_of_purge IS
     'With an earlier :delivered_until, a row that the ledger lacks may have been purged. It lies half of the way to '
     'the forgotten rows, because the query subtracts a margin.';
-REVOKE ALL ON FUNCTION clear_of_purge FROM PUBLIC;
 
 CREATE FUNCTION reaches_behind_purge(known row_records, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -112,4 +106,3 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION reaches_behind_purge IS
     'True if a new scope would begin in 1970, where it may meet forgotten rows, and no person has allowed that.';
-REVOKE ALL ON FUNCTION reaches_behind_purge FROM PUBLIC;

@@ -15,7 +15,6 @@ BEGIN
     UPDATE row_batches SET withdrawn_at = clock_timestamp() WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM ended));
 END $$;
 COMMENT ON FUNCTION withdraw_rows IS 'Makes these owed rows withdrawn.';
-REVOKE ALL ON FUNCTION withdraw_rows FROM PUBLIC;
 
 CREATE FUNCTION withdraw_unseen_rows(own row_batches) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
@@ -39,7 +38,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION withdraw_unseen_rows IS
     'Withdraws the rows that only balances have seen, and that this complete build or balance has not found again.';
-REVOKE ALL ON FUNCTION withdraw_unseen_rows FROM PUBLIC;
 
 CREATE FUNCTION end_withdrawals(of_record integer, keys uuid[]) RETURNS uuid[]
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -62,7 +60,6 @@ END $$;
 COMMENT ON FUNCTION end_withdrawals IS
     'Returns those of these rows that were withdrawn and need no decision, or null. The caller must take all of them, '
     'or record them as owed.';
-REVOKE ALL ON FUNCTION end_withdrawals FROM PUBLIC;
 
 -- Most withdrawn rows never return, so without a limit each search would come to read the source's whole history.
 CREATE FUNCTION withdrawn_since(of_record integer, scope bytea) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
@@ -77,4 +74,3 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION withdrawn_since IS
     'The watermark with which the query would find the rows that were withdrawn in the last year.';
-REVOKE ALL ON FUNCTION withdrawn_since FROM PUBLIC;

@@ -21,6 +21,7 @@ BEGIN
          ) AS sent;
 END $$;
 COMMENT ON FUNCTION size_of_turn IS 'The data files and the rows of a delivery, which may be a set.';
+GRANT EXECUTE ON FUNCTION size_of_turn TO PUBLIC;
 
 CREATE FUNCTION next_counts(
     destination uuid, moment timestamptz, number bigint, OUT of_date date, OUT first_file bigint,
@@ -72,6 +73,5 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION next_counts IS 'The counts for a job of this moment that is about to get this serial number.';
-REVOKE ALL ON FUNCTION next_counts FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION next_counts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

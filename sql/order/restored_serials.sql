@@ -14,6 +14,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION serial_is_held IS 'True after a restore, until a person has stated the last number.';
+GRANT EXECUTE ON FUNCTION serial_is_held TO PUBLIC;
 
 CREATE FUNCTION serial_day_in_doubt(destination uuid) RETURNS date LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -50,6 +51,7 @@ END $$;
 COMMENT ON FUNCTION serial_day_in_doubt IS
     'Today, or the date of the next job, if a restore may have lost numbers of its period and nobody has stated the '
     'last.';
+GRANT EXECUTE ON FUNCTION serial_day_in_doubt TO PUBLIC;
 
 CREATE FUNCTION numbered_deliveries(destination uuid)
 RETURNS TABLE(job uuid, delivery_key text, serial bigint, is_open boolean, is_fixed boolean, in_doubt boolean)
@@ -76,6 +78,7 @@ COMMENT ON FUNCTION numbered_deliveries IS
     'The deliveries that have a serial number, each by its original job. is_open: it may still be sent. is_fixed: it '
     'cannot get another number, because a file with this one is being built or was cleared for delivery. in_doubt: it '
     'got the number before a restore, so another file may have had it since.';
+GRANT EXECUTE ON FUNCTION numbered_deliveries TO PUBLIC;
 
 CREATE FUNCTION number_was_refused(original uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -92,7 +95,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION number_was_refused IS
     'True if a delivery has ended, and the partner has refused each of its files that they may have received.';
-REVOKE ALL ON FUNCTION number_was_refused FROM PUBLIC;
 
 CREATE FUNCTION state_last_serial(
     destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean
@@ -188,5 +190,4 @@ END $$;
 COMMENT ON FUNCTION state_last_serial IS
     'Records a person''s word on the last number that was used, in the period of a day if the counter has `reset`. It '
     'returns the deliveries that are in the way, or else those that lose their numbers.';
-REVOKE ALL ON FUNCTION state_last_serial FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION state_last_serial TO waybill_api;

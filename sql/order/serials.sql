@@ -10,6 +10,7 @@ RETURN (
 );
 COMMENT ON FUNCTION time_in_names IS
     'The time that {date} and {time} show in the names of a job. The claim gives plugins the same.';
+GRANT EXECUTE ON FUNCTION time_in_names TO PUBLIC;
 
 CREATE FUNCTION serial_day(rules jsonb, moment timestamptz) RETURNS date
 LANGUAGE sql STABLE
@@ -17,6 +18,7 @@ RETURN CASE
     WHEN rules -> 'counting' ? 'reset' THEN (moment AT TIME ZONE coalesce(rules ->> 'time_zone', 'UTC'))::date
 END;
 COMMENT ON FUNCTION serial_day IS 'The date of a moment at a destination. Null unless its counter has `reset`.';
+GRANT EXECUTE ON FUNCTION serial_day TO PUBLIC;
 
 CREATE FUNCTION serial_period(rules jsonb, day date) RETURNS date[] LANGUAGE sql STABLE
 RETURN (SELECT array_agg(one::date ORDER BY one)
@@ -26,6 +28,7 @@ RETURN (SELECT array_agg(one::date ORDER BY one)
         WHERE reset = rules #>> '{counting,reset}');
 COMMENT ON FUNCTION serial_period IS
     'The days that share their numbers with this one. Null unless the counter has `reset`.';
+GRANT EXECUTE ON FUNCTION serial_period TO PUBLIC;
 
 CREATE FUNCTION serial_limit(rules jsonb, manifest jsonb) RETURNS bigint
 LANGUAGE sql IMMUTABLE
@@ -38,6 +41,7 @@ RETURN least(
 );
 COMMENT ON FUNCTION serial_limit IS
     'The highest number that `last` and the digits of {serial:N} allow, if either is set.';
+GRANT EXECUTE ON FUNCTION serial_limit TO PUBLIC;
 
 CREATE FUNCTION highest_serial(destination uuid, days date[], OUT in_round integer, OUT number bigint)
 LANGUAGE sql STABLE AS $$
@@ -56,6 +60,7 @@ LANGUAGE sql STABLE AS $$
     ORDER BY 1 DESC, 2 DESC LIMIT 1
 $$;
 COMMENT ON FUNCTION highest_serial IS 'The last number that a period has used, or nulls.';
+GRANT EXECUTE ON FUNCTION highest_serial TO PUBLIC;
 
 CREATE FUNCTION next_serial(destination uuid, of_day date, OUT in_round integer, OUT number bigint, OUT previous bigint)
 LANGUAGE plpgsql STABLE AS $$
@@ -99,6 +104,7 @@ END $$;
 COMMENT ON FUNCTION next_serial IS
     'The number for the next job of a day, which is null if its period has none left. of_day is what serial_day '
     'returns.';
+GRANT EXECUTE ON FUNCTION next_serial TO PUBLIC;
 
 CREATE FUNCTION give_back_serial(turn turns) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -139,7 +145,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION give_back_serial IS
     'Lets the next job have a turn''s number, unless a file with it may have arrived.';
-REVOKE ALL ON FUNCTION give_back_serial FROM PUBLIC;
 
 CREATE FUNCTION follow_counting() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -194,6 +199,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION follow_counting IS
     'Carries a counter over when it gains or loses `reset`, so that its next number follows its last.';
+GRANT EXECUTE ON FUNCTION follow_counting TO PUBLIC;
 
 CREATE TRIGGER follow_counting AFTER INSERT OR UPDATE OF rules ON destinations
 FOR EACH ROW

@@ -15,6 +15,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION turn_holder IS
     'The newest job of the key whose turn it is, unless that key is delivered or released.';
+GRANT EXECUTE ON FUNCTION turn_holder TO PUBLIC;
 
 CREATE FUNCTION job_ahead(job export_jobs) RETURNS uuid
 LANGUAGE plpgsql STABLE AS $$
@@ -43,6 +44,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION job_ahead IS 'The job that a queued one waits for, where order is kept.';
+GRANT EXECUTE ON FUNCTION job_ahead TO PUBLIC;
 
 -- Volatile, so that what follows the lock sees what its last holder committed.
 CREATE FUNCTION admit_in_order(job export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
@@ -52,6 +54,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION admit_in_order IS
     'True if it is this job''s turn. Claims of its destination wait until the caller commits.';
+GRANT EXECUTE ON FUNCTION admit_in_order TO PUBLIC;
 
 CREATE FUNCTION take_turn(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -101,7 +104,6 @@ BEGIN
         day_serial = excluded.day_serial, rows_before = excluded.rows_before;
 END $$;
 COMMENT ON FUNCTION take_turn IS 'Gives the key of a claimed job its turn and its number, unless it has them.';
-REVOKE ALL ON FUNCTION take_turn FROM PUBLIC;
 
 CREATE FUNCTION keep_order(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -138,7 +140,6 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION keep_order IS 'A claim takes a turn and a number; an end wakes the next job.';
-REVOKE ALL ON FUNCTION keep_order FROM PUBLIC;
 
 CREATE FUNCTION wake_next(destination uuid) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -166,7 +167,6 @@ BEGIN
     WHERE EXISTS (SELECT FROM export_jobs WHERE member_of = oldest.original);
 END $$;
 COMMENT ON FUNCTION wake_next IS 'Wakes the job that may be next.';
-REVOKE ALL ON FUNCTION wake_next FROM PUBLIC;
 
 CREATE FUNCTION release_turn(job uuid, who text, OUT released boolean, OUT number bigint, OUT given_back boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -198,5 +198,4 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION release_turn IS 'Lets later jobs pass a key that has ended without being delivered.';
-REVOKE ALL ON FUNCTION release_turn FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_turn TO waybill_api;

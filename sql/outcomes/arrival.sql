@@ -33,6 +33,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION arrival_of IS
     'Whether a job shows that its delivery has never, possibly or certainly arrived, and the first reason for that.';
+GRANT EXECUTE ON FUNCTION arrival_of TO PUBLIC;
 
 CREATE FUNCTION arrival_of_delivery(tenant uuid, key text) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -47,6 +48,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION arrival_of_delivery IS 'The strongest answer of arrival_of among the jobs of a delivery key.';
+GRANT EXECUTE ON FUNCTION arrival_of_delivery TO PUBLIC;
 
 CREATE FUNCTION may_have_arrived(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -54,6 +56,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION may_have_arrived IS
     'True if this very job may have published. Files and answers are weighed against these jobs, and no others.';
+GRANT EXECUTE ON FUNCTION may_have_arrived TO PUBLIC;
 
 CREATE FUNCTION partner_has_refused(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -74,7 +77,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION partner_has_refused IS
     'True if the partner has refused the whole file of a job, and has said nothing else that speaks against that.';
-REVOKE ALL ON FUNCTION partner_has_refused FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION partner_has_refused TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -131,6 +133,7 @@ COMMENT ON FUNCTION open_attempts IS
     'Attempts of a delivery key that may still bring its file to the partner: they have not ended, or they passed the '
     'publish fence (or may have, in a database that lost commits) and neither a refusal nor the removal of their '
     'temporary file is confirmed.';
+GRANT EXECUTE ON FUNCTION open_attempts TO PUBLIC;
 
 CREATE FUNCTION spent_attempts(job uuid, attempt_count integer) RETURNS integer LANGUAGE sql STABLE
 BEGIN ATOMIC
@@ -140,3 +143,4 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION spent_attempts IS
     'The claims of a job that count against max_attempts: all but those that a host gave back for a reason of its own.';
+GRANT EXECUTE ON FUNCTION spent_attempts TO PUBLIC;

@@ -19,6 +19,7 @@ COMMENT ON FUNCTION evidence_is_unambiguous IS
     'True if evidence of this kind cannot be about another job of the delivery key. Evidence that names the attempt '
     '(attempt) never can. A checksum (content) can if another job may have arrived with the same content, and a '
     'listing (listing) can if any other job may have arrived.';
+GRANT EXECUTE ON FUNCTION evidence_is_unambiguous TO PUBLIC;
 
 CREATE FUNCTION place_look() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
@@ -26,6 +27,7 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION place_look IS 'Copies the job''s destination into a new look.';
+GRANT EXECUTE ON FUNCTION place_look TO PUBLIC;
 
 CREATE TRIGGER place BEFORE INSERT ON looks FOR EACH ROW EXECUTE FUNCTION place_look();
 

@@ -19,6 +19,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION job_ahead_for_name IS 'The oldest job that waits for this name, if it is older than the given job.';
+GRANT EXECUTE ON FUNCTION job_ahead_for_name TO PUBLIC;
 
 CREATE FUNCTION wait_for_name(job uuid, attempt uuid, final_name text, seen jsonb, delay double precision) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -33,7 +34,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
         checked_at = excluded.checked_at, next_check_at = excluded.next_check_at
 $$;
 COMMENT ON FUNCTION wait_for_name IS 'Puts a job into the line for a name, while this attempt owns it.';
-REVOKE ALL ON FUNCTION wait_for_name FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION wait_for_name TO waybill_worker;
 
 CREATE FUNCTION prolong_name_wait(job uuid, delay double precision) RETURNS void
@@ -44,7 +44,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     WHERE job_id = job
 $$;
 COMMENT ON FUNCTION prolong_name_wait IS 'Records that the file is still there, and when to ask again.';
-REVOKE ALL ON FUNCTION prolong_name_wait FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION prolong_name_wait TO waybill_worker;
 
 CREATE FUNCTION end_name_wait(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -64,7 +63,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION end_name_wait IS
     'Takes a job out of the line for its name, and wakes the next. An edit may give the job another name.';
-REVOKE ALL ON FUNCTION end_name_wait FROM PUBLIC;
 
 CREATE FUNCTION name_wait_conditions(job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -90,6 +88,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION name_wait_conditions IS
     'What the wait for a name adds to a queued job''s conditions. The job of a set waits with its members.';
+GRANT EXECUTE ON FUNCTION name_wait_conditions TO PUBLIC;
 
 -- The file of a resend is as old as that of the first delivery.
 CREATE FUNCTION first_due(job export_jobs) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
@@ -102,3 +101,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION first_due IS
     'When the original of this job''s key could start. Of two deliveries, the one with the later time is the newer.';
+GRANT EXECUTE ON FUNCTION first_due TO PUBLIC;

@@ -3,17 +3,20 @@
 CREATE FUNCTION name_spaces_overlap(one text, other text) RETURNS boolean LANGUAGE sql IMMUTABLE
     RETURN one = other OR one = split_part(other, '@', -1) OR other = split_part(one, '@', -1);
 COMMENT ON FUNCTION name_spaces_overlap IS 'True if one path under these two endpoints may be one file.';
+GRANT EXECUTE ON FUNCTION name_spaces_overlap TO PUBLIC;
 
 CREATE FUNCTION name_digest(directory text, folded_name text) RETURNS text LANGUAGE sql STABLE
     RETURN '/' || encode(sha256(convert_to(directory || '/' || folded_name, 'UTF8')), 'hex');
 COMMENT ON FUNCTION name_digest IS
     'What stands for the name of a purged piece, beside an empty directory. No real name has a slash in its last part.';
+GRANT EXECUTE ON FUNCTION name_digest TO PUBLIC;
 
 CREATE FUNCTION name_is_busy(held final_names) RETURNS boolean LANGUAGE sql STABLE
     RETURN EXISTS (SELECT FROM export_jobs AS holder
                    WHERE holder.tenant_id = held.tenant_id AND holder.delivery_key = held.delivery_key
                      AND holder.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown'));
 COMMENT ON FUNCTION name_is_busy IS 'True while a job of the key that holds this name is not settled.';
+GRANT EXECUTE ON FUNCTION name_is_busy TO PUBLIC;
 
 CREATE FUNCTION name_is_handed_on(held final_names) RETURNS boolean LANGUAGE sql STABLE
     RETURN EXISTS (SELECT FROM export_jobs AS holder
@@ -21,6 +24,7 @@ CREATE FUNCTION name_is_handed_on(held final_names) RETURNS boolean LANGUAGE sql
                    WHERE holder.id = held.job_id AND destination.contract @> '{"names_reused": true}');
 COMMENT ON FUNCTION name_is_handed_on IS
     'True if the contract of its holder lets another key use this name afterwards.';
+GRANT EXECUTE ON FUNCTION name_is_handed_on TO PUBLIC;
 
 CREATE FUNCTION guard_final_names() RETURNS trigger
 LANGUAGE plpgsql AS $$
@@ -54,6 +58,7 @@ END $$;
 COMMENT ON FUNCTION guard_final_names IS
     'Hands a final name to another delivery key only where both contracts say that names are reused, and every job of '
     'its holder is settled.';
+GRANT EXECUTE ON FUNCTION guard_final_names TO PUBLIC;
 
 CREATE TRIGGER guard_update BEFORE UPDATE ON final_names FOR EACH ROW EXECUTE FUNCTION guard_final_names();
 
@@ -70,6 +75,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION record_final_name_use IS
     'Keeps a final name''s earlier users, which the update of its holder overwrites.';
+GRANT EXECUTE ON FUNCTION record_final_name_use TO PUBLIC;
 
 CREATE TRIGGER record_use AFTER INSERT OR UPDATE ON final_names FOR EACH ROW EXECUTE FUNCTION record_final_name_use();
 
@@ -112,3 +118,4 @@ $$;
 COMMENT ON FUNCTION blocking_file IS
     'The file under a reused name that made a job fail as FinalNameOccupied, and who has adopted it since. overtaken: '
     'a later job has been delivered under that name.';
+GRANT EXECUTE ON FUNCTION blocking_file TO PUBLIC;

@@ -43,7 +43,6 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION judge_deadlines IS 'Announces each missed deadline once, and returns those jobs.';
-REVOKE ALL ON FUNCTION judge_deadlines FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION judge_deadlines TO waybill_recovery;
 
 CREATE FUNCTION follow_expected_files(destination uuid, wanted jsonb) RETURNS void
@@ -62,7 +61,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION follow_expected_files IS
     'Records what the version in force expects. Changed times apply from now on.';
-REVOKE ALL ON FUNCTION follow_expected_files FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION follow_expected_files TO waybill_worker;
 
 CREATE FUNCTION expected_delivery(destination uuid, later_than timestamptz, until timestamptz, due timestamptz)
@@ -108,7 +106,7 @@ $$;
 COMMENT ON FUNCTION expected_delivery IS
     'The key of the delivery that counts as an expected file: the first that starts in this time, or has the due time '
     'as its deadline, and was not canceled.';
-GRANT EXECUTE ON FUNCTION expected_delivery TO waybill_api, waybill_reader, waybill_recovery;
+GRANT EXECUTE ON FUNCTION expected_delivery TO PUBLIC;
 
 CREATE FUNCTION give_deadline(destination uuid, key text, due timestamptz) RETURNS void
 LANGUAGE sql AS $$
@@ -118,7 +116,6 @@ LANGUAGE sql AS $$
 $$;
 COMMENT ON FUNCTION give_deadline IS
     'Makes the due time of an expected file the deadline of its delivery, unless that has an earlier one.';
-REVOKE ALL ON FUNCTION give_deadline FROM PUBLIC;
 
 CREATE FUNCTION match_expected_files() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -154,7 +151,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION match_expected_files IS
     'Ties each expected file that is coming or missing to the job that has been created for it.';
-REVOKE ALL ON FUNCTION match_expected_files FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION match_expected_files TO waybill_recovery;
 
 CREATE FUNCTION advance_expected_file(
@@ -191,5 +187,4 @@ END $$;
 COMMENT ON FUNCTION advance_expected_file IS
     'Moves on to the next expected file, once for all hosts. If the file that was due has no job, that opens a '
     'problem, except at a disabled destination.';
-REVOKE ALL ON FUNCTION advance_expected_file FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION advance_expected_file TO waybill_recovery;

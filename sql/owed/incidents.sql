@@ -5,7 +5,6 @@ LANGUAGE sql AS $$
     SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('waybill incidents', 0))
 $$;
 COMMENT ON FUNCTION lock_incidents IS 'Lets one host at a time change incidents, until its transaction ends.';
-REVOKE ALL ON FUNCTION lock_incidents FROM PUBLIC;
 
 CREATE FUNCTION incident_files(incident bigint, has_ended boolean) RETURNS jsonb
 LANGUAGE sql STABLE AS $$
@@ -42,7 +41,6 @@ LANGUAGE sql STABLE AS $$
     WHERE problem.incidents @> ARRAY[incident] AND (has_ended OR problem.closed_at IS NULL)
 $$;
 COMMENT ON FUNCTION incident_files IS 'Counts the problems of an incident for its event, and names the first ten.';
-REVOKE ALL ON FUNCTION incident_files FROM PUBLIC;
 
 CREATE FUNCTION incident_approvals(incident bigint) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -94,7 +92,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION incident_approvals IS
     'Counts the jobs of an incident that still await an approval, and describes the first ten.';
-REVOKE ALL ON FUNCTION incident_approvals FROM PUBLIC;
 
 CREATE FUNCTION record_findings(all_found jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -162,7 +159,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION record_findings IS
     'Makes these the findings on record. Each new one joins an incident of its check that is not announced yet.';
-REVOKE ALL ON FUNCTION record_findings FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_findings TO waybill_recovery;
 
 CREATE FUNCTION announce_problem(problem uuid, seen_state text, seen_job uuid, reason text, of_cause text)
@@ -226,7 +222,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION announce_problem IS
     'Announces a problem, if it is still as the watcher saw it, and adds it to the incident of its cause.';
-REVOKE ALL ON FUNCTION announce_problem FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION announce_problem TO waybill_recovery;
 
 CREATE FUNCTION message_type(event_type text, incident jsonb) RETURNS text
@@ -239,7 +234,6 @@ LANGUAGE sql IMMUTABLE AS $$
 $$;
 COMMENT ON FUNCTION message_type IS
     'The type to which a channel of mail or chat must subscribe to get this event. It is null if none gets it.';
-REVOKE ALL ON FUNCTION message_type FROM PUBLIC;
 
 CREATE FUNCTION announce_incident(what text, incident incidents, told jsonb) RETURNS bigint
 LANGUAGE plpgsql AS $$
@@ -263,7 +257,6 @@ END $$;
 COMMENT ON FUNCTION announce_incident IS
     'Writes the event of an incident. Mail and chat get a joint incident in place of its parts, and webhooks get only '
     'the parts.';
-REVOKE ALL ON FUNCTION announce_incident FROM PUBLIC;
 
 CREATE FUNCTION announce_incidents(quiet interval, longest interval) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -363,7 +356,6 @@ END $$;
 COMMENT ON FUNCTION announce_incidents IS
     'Announces the incidents that have ended, those whose problems have not grown for the quiet time, and all that '
     'are older than the longest time. An event about the installation has the nil id as its tenant and destination.';
-REVOKE ALL ON FUNCTION announce_incidents FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION announce_incidents TO waybill_recovery;
 
 CREATE FUNCTION tell_open_incidents() RETURNS trigger
@@ -387,6 +379,7 @@ END $$;
 COMMENT ON FUNCTION tell_open_incidents IS
     'Tells a new channel of the incidents that are open. Further failures from their causes make no message, so it '
     'would never hear of them.';
+GRANT EXECUTE ON FUNCTION tell_open_incidents TO PUBLIC;
 
 CREATE TRIGGER tell_open_incidents AFTER INSERT OR UPDATE ON webhooks FOR EACH ROW
 WHEN (NEW.kind = 'notify' AND NEW.types <> '{}') EXECUTE FUNCTION tell_open_incidents();
@@ -408,5 +401,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION send_test_message IS
     'Puts a test message for a channel of mail or chat into the outbox. It returns null if there is no such channel.';
-REVOKE ALL ON FUNCTION send_test_message FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION send_test_message TO waybill_api;

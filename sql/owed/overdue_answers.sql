@@ -8,7 +8,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION answer_due_at IS
     'When the first answer that a job still lacks is due. It is null if it lacks none.';
-REVOKE ALL ON FUNCTION answer_due_at FROM PUBLIC;
 
 CREATE FUNCTION mark_overdue_answers() RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -39,7 +38,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION mark_overdue_answers IS
     'Brings the marks of one destination forward by up to a week. It returns false if all are less than a day old.';
-REVOKE ALL ON FUNCTION mark_overdue_answers FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mark_overdue_answers TO waybill_recovery;
 
 CREATE FUNCTION long_unanswered_files(destination uuid) RETURNS text[] LANGUAGE plpgsql STABLE AS $$
@@ -62,4 +60,3 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION long_unanswered_files IS
     'The keys of the four newest files whose answer is more than a week overdue.';
-REVOKE ALL ON FUNCTION long_unanswered_files FROM PUBLIC;

@@ -9,7 +9,6 @@ LANGUAGE sql AS $$
     WHERE closed.why IS NOT NULL
 $$;
 COMMENT ON FUNCTION announce_closed_problem IS 'Announces the end of a problem, if its beginning was announced.';
-REVOKE ALL ON FUNCTION announce_closed_problem FROM PUBLIC;
 
 CREATE FUNCTION close_problems() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -48,7 +47,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION close_problems IS
     'Closes the problems whose file is no longer owed. One that was never announced leaves no row.';
-REVOKE ALL ON FUNCTION close_problems FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION close_problems TO waybill_recovery;
 
 CREATE FUNCTION dismiss_problem(
@@ -111,5 +109,4 @@ END $$;
 COMMENT ON FUNCTION dismiss_problem IS
     'Records a person''s word that nobody needs to act on a problem, which is named by its own id or by that of its '
     'job. It changes no job.';
-REVOKE ALL ON FUNCTION dismiss_problem FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION dismiss_problem TO waybill_api;

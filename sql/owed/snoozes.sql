@@ -60,5 +60,4 @@ $$;
 COMMENT ON FUNCTION store_snoozes_by_identity IS
     'Converts the snoozes that releases up to 0.5.0 stored under the wording of a finding. A migration cannot do that, '
     'because only a host knows the wording.';
-REVOKE ALL ON FUNCTION store_snoozes_by_identity FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION store_snoozes_by_identity TO waybill_recovery;

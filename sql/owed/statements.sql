@@ -4,6 +4,7 @@ CREATE FUNCTION time_of_leaving(job export_jobs) RETURNS timestamptz LANGUAGE sq
     RETURN coalesce((job).publish_intended_at, (job).delivery_authorized_at, (job).created_at);
 COMMENT ON FUNCTION time_of_leaving IS
     'When a job''s file left. If a restore has forgotten that, it is when the job was created.';
+GRANT EXECUTE ON FUNCTION time_of_leaving TO PUBLIC;
 
 -- PostgreSQL inlines this into its caller, so one plan serves all lines of a statement. See sums_of for its settings.
 CREATE FUNCTION totals_of(senders export_jobs[]) RETURNS TABLE (totals jsonb) LANGUAGE sql STABLE AS $$
@@ -54,7 +55,6 @@ $$;
 COMMENT ON FUNCTION totals_of IS
     'The names, rows, sums and approvers of some files of one delivery, which are given in their order. Sums of which '
     'a purge may have removed a part are left out.';
-REVOKE ALL ON FUNCTION totals_of FROM PUBLIC;
 
 CREATE FUNCTION totals_of_job(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off
 SET plan_cache_mode = force_generic_plan AS $$
@@ -67,7 +67,6 @@ BEGIN
     RETURN (SELECT totals FROM totals_of(senders));
 END $$;
 COMMENT ON FUNCTION totals_of_job IS 'The totals of a job''s file, or of its whole set if it is the set''s own job.';
-REVOKE ALL ON FUNCTION totals_of_job FROM PUBLIC;
 
 CREATE FUNCTION compare_with_last(named uuid, most integer) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
@@ -97,7 +96,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION compare_with_last IS
     'The totals of a job''s file or set, and those of the latest deliveries of its destination.';
-REVOKE ALL ON FUNCTION compare_with_last FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION compare_with_last TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -133,7 +131,6 @@ BEGIN
       AND key.first = one.id;
 END $$;
 COMMENT ON FUNCTION files_that_left IS 'The files that have reached a destination in this time, or may have.';
-REVOKE ALL ON FUNCTION files_that_left FROM PUBLIC;
 
 CREATE FUNCTION line_of_run(run uuid, pieces bigint) RETURNS jsonb LANGUAGE plpgsql STABLE STRICT AS $$
 BEGIN
@@ -147,7 +144,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION line_of_run IS 'What a statement says of a run in the place of its pieces'' names.';
-REVOKE ALL ON FUNCTION line_of_run FROM PUBLIC;
 
 CREATE FUNCTION statement_of(destination uuid, since timestamptz, before timestamptz, most integer, by_run boolean)
 RETURNS jsonb
@@ -229,5 +225,4 @@ END $$;
 COMMENT ON FUNCTION statement_of IS
     'The deliveries of a destination in this time, with their totals. Null if it has delivered more than the most '
     'that are asked for.';
-REVOKE ALL ON FUNCTION statement_of FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION statement_of TO waybill_api, waybill_reader;

@@ -20,7 +20,6 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION obstacle_to_pieces IS 'Locks the job of a run, and says why this attempt must create no piece.';
-REVOKE ALL ON FUNCTION obstacle_to_pieces FROM PUBLIC;
 
 CREATE FUNCTION plan_pieces(named uuid, attempt uuid, keys text[]) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -64,7 +63,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION plan_pieces IS
     'Records that a build has made the pieces with these keys, before any of them is created.';
-REVOKE ALL ON FUNCTION plan_pieces FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION plan_pieces TO waybill_worker;
 
 CREATE FUNCTION divide_batch(whole bigint, parts bigint[], starts integer[], until integer) RETURNS void
@@ -101,7 +99,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION divide_batch IS
     'Moves consecutive rows of a batch to other batches, each of which begins at one of these positions.';
-REVOKE ALL ON FUNCTION divide_batch FROM PUBLIC;
 
 -- The tables grow while a run calls this, so a plan must not rest on their being small.
 CREATE FUNCTION add_pieces(named uuid, attempt uuid, pieces jsonb, keep_for interval) RETURNS text
@@ -201,5 +198,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION add_pieces IS
     'Creates the jobs of some consecutive pieces, and gives each its stored file, its number and its rows.';
-REVOKE ALL ON FUNCTION add_pieces FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION add_pieces TO waybill_worker;

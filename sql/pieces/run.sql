@@ -36,7 +36,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION undelivered_pieces IS
     'The pieces of a run that have not arrived, with the standing of each and the time at which it ended.';
-REVOKE ALL ON FUNCTION undelivered_pieces FROM PUBLIC;
 
 CREATE FUNCTION next_step_of_run(own export_jobs, delivery deliveries, missing bigint) RETURNS text
 LANGUAGE plpgsql STABLE AS $$
@@ -119,7 +118,6 @@ END $$;
 COMMENT ON FUNCTION next_step_of_run IS
     'What a queued run does once none of its pieces is under way: build, wait, complete, or end without being '
     'complete.';
-REVOKE ALL ON FUNCTION next_step_of_run FROM PUBLIC;
 
 CREATE FUNCTION troubled_pieces(run export_jobs, most integer)
 RETURNS TABLE (job uuid, delivery_key text, name text, state text)
@@ -151,7 +149,6 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION troubled_pieces IS 'The first pieces of a run that need a person.';
-REVOKE ALL ON FUNCTION troubled_pieces FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION troubled_pieces TO waybill_api, waybill_corrector, waybill_reader;
 
 CREATE FUNCTION describe_pieces(own export_jobs) RETURNS jsonb
@@ -199,7 +196,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION describe_pieces IS
     'How far the pieces of a run have come, and what the run does next. Null for any other job.';
-REVOKE ALL ON FUNCTION describe_pieces FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION describe_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -254,7 +250,6 @@ END $$;
 COMMENT ON FUNCTION state_with_pieces IS
     'The state of a delivery on a line that also stands for its pieces. Their problems are their own, so '
     'delivery_state leaves them out.';
-REVOKE ALL ON FUNCTION state_with_pieces FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION state_with_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -270,5 +265,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION complete_run IS
     'Moves a run from Queued to Completed if all its pieces have arrived. No login may take that edge by itself.';
-REVOKE ALL ON FUNCTION complete_run FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION complete_run TO waybill_worker;

@@ -8,6 +8,7 @@ RETURN CASE
     ELSE replace(words, value, '***')
 END;
 COMMENT ON FUNCTION without_value IS 'A name with three stars in the place of a piece''s value.';
+GRANT EXECUTE ON FUNCTION without_value TO PUBLIC;
 
 CREATE FUNCTION piece_masks(ids uuid[], except_tenants uuid[]) RETURNS TABLE (clear text, masked text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
@@ -45,6 +46,5 @@ END $$;
 COMMENT ON FUNCTION piece_masks IS
     'The values of the pieces that these ids of jobs or answers stand for, and the names that contain them, each with '
     'its masked form.';
-REVOKE ALL ON FUNCTION piece_masks FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION piece_masks TO waybill_api, waybill_dispatcher, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -45,6 +45,7 @@ END $$;
 COMMENT ON FUNCTION newer_delivery IS
     'The latest job of a newer delivery under the same file name as this job''s, if its file may have arrived or is '
     'on its way.';
+GRANT EXECUTE ON FUNCTION newer_delivery TO PUBLIC;
 
 CREATE FUNCTION is_overtaken(replacement export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -70,6 +71,7 @@ END $$;
 COMMENT ON FUNCTION is_overtaken IS
     'True if this replacement must not be published, because a newer file may have arrived under its name. Policy '
     'asks before the claim, and the publish fence asks again while the job holds the name.';
+GRANT EXECUTE ON FUNCTION is_overtaken TO PUBLIC;
 
 CREATE FUNCTION guard_replacement() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -120,6 +122,7 @@ END $$;
 COMMENT ON FUNCTION guard_replacement IS
     'Skips a replacement whose turn was released, whose content is gone or whose set has ended. Any other gets the '
     'kept file, if there is one.';
+GRANT EXECUTE ON FUNCTION guard_replacement TO PUBLIC;
 
 CREATE TRIGGER guard_replacement BEFORE INSERT ON export_jobs
     FOR EACH ROW WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION guard_replacement();

@@ -109,5 +109,4 @@ END $$;
 COMMENT ON FUNCTION create_resend IS
     'Creates a new delivery of a delivered job''s kept file, or of all files of its set. Any other outcome than '
     'Created names the job that is in the way.';
-REVOKE ALL ON FUNCTION create_resend FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION create_resend TO waybill_api;

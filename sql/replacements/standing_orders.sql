@@ -12,7 +12,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION was_canceled IS
     'True if a cancellation is recorded for any job of this job''s key, whatever the answer to it was.';
-REVOKE ALL ON FUNCTION was_canceled FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION was_canceled TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -111,7 +110,6 @@ COMMENT ON FUNCTION standing_order_outlook IS
     'What the standing order in force does about a failed job that is the latest of its key. The verdict due means '
     'that the next sweep replaces it; held and waits_for_newer mean that the order may still do so; every other '
     'verdict names why it never will. No row: there is no order, or no such job.';
-REVOKE ALL ON FUNCTION standing_order_outlook FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION standing_order_outlook TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -125,6 +123,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION awaits_standing_order IS
     'The standing order that will replace this job or may still do so, and otherwise null.';
+GRANT EXECUTE ON FUNCTION awaits_standing_order TO PUBLIC;
 
 CREATE FUNCTION carry_out_standing_orders(most integer) RETURNS TABLE (job uuid, replaces uuid, standing_order bigint)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -183,7 +182,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION carry_out_standing_orders IS
     'Creates the replacements that standing orders ask for. A host''s logins can create no other job.';
-REVOKE ALL ON FUNCTION carry_out_standing_orders FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION carry_out_standing_orders TO waybill_recovery;
 
 CREATE FUNCTION is_unsent(failed export_jobs) RETURNS boolean
@@ -210,3 +208,4 @@ END $$;
 COMMENT ON FUNCTION is_unsent IS
     'True if this is the latest job of its key and has failed, no file of the key may have arrived, and the partner '
     'has said nothing about it.';
+GRANT EXECUTE ON FUNCTION is_unsent TO PUBLIC;

@@ -101,6 +101,7 @@ BEGIN
     RETURN QUERY SELECT * FROM public.open_concerns AS concern WHERE concern.destination_id = ANY (chosen);
 END $$;
 COMMENT ON FUNCTION concerns_at IS 'The open concerns of a few destinations, found by index.';
+GRANT EXECUTE ON FUNCTION concerns_at TO PUBLIC;
 
 CREATE FUNCTION concerns_among(tenants uuid[], wanted uuid[])
 RETURNS TABLE (kind text, destination_id uuid, job_id uuid, subject text, why text, answer_id uuid)
@@ -121,6 +122,7 @@ BEGIN
     SELECT * FROM concern WHERE coalesce(concern.destination_id = ANY (chosen), true);
 END $$;
 COMMENT ON FUNCTION concerns_among IS 'The open concerns of these destinations. A null array stands for all.';
+GRANT EXECUTE ON FUNCTION concerns_among TO PUBLIC;
 
 CREATE FUNCTION installation_health() RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -260,7 +262,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION installation_health IS
     'Counts of what is under way or stuck. It reads nothing that has ended well.';
-REVOKE ALL ON FUNCTION installation_health FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION installation_health TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
 
 CREATE VIEW awaited_statements AS

@@ -118,3 +118,4 @@ COMMENT ON FUNCTION files_due IS
     'The deliveries, missing expected files and runs without a job that were due in this time, at all destinations of '
     'the tenants or at the wanted ones. A scheduled delivery is due at its run, another at its deadline, and one '
     'without a deadline when it may start.';
+GRANT EXECUTE ON FUNCTION files_due TO PUBLIC;

@@ -58,7 +58,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION rows_awaiting_file IS
     'For each query and scope with owed rows that the next file should take: since when they wait.';
-REVOKE ALL ON FUNCTION rows_awaiting_file FROM PUBLIC;
 
 -- Each fact from which condition_facts and the schedules can show a violation needs an alternative here.
 CREATE FUNCTION destinations_with_conditions(tenants uuid[], wanted uuid[]) RETURNS uuid[]
@@ -77,7 +76,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION destinations_with_conditions IS
     'Those of these destinations at which a condition can be violated. The facts about the others need not be read.';
-REVOKE ALL ON FUNCTION destinations_with_conditions FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION destinations_with_conditions
     TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
 
@@ -184,7 +182,6 @@ BEGIN
     ORDER BY name, id;
 END $$;
 COMMENT ON FUNCTION condition_facts IS 'The facts about each of these destinations. A null array stands for all.';
-REVOKE ALL ON FUNCTION condition_facts FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION condition_facts
     TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
 
@@ -209,6 +206,5 @@ BEGIN
     FROM unnest(wanted) AS one;
 END $$;
 COMMENT ON FUNCTION obstacles_at IS 'What makes the jobs of these destinations wait, even if they are enabled.';
-REVOKE ALL ON FUNCTION obstacles_at FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION obstacles_at TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

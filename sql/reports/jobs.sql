@@ -63,6 +63,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION job_conditions IS 'What applies to a job besides the terms in its row.';
+GRANT EXECUTE ON FUNCTION job_conditions TO PUBLIC;
 
 CREATE FUNCTION claim_obstacles(job export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -95,7 +96,6 @@ END $$;
 COMMENT ON FUNCTION claim_obstacles IS
     'What would keep any host from claiming a queued job that policy allows. It takes no lock, so it serves only to '
     'tell people.';
-REVOKE ALL ON FUNCTION claim_obstacles FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION claim_obstacles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -173,3 +173,4 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION kept_file_conditions IS 'What a kept file, a resend and a set add to a job''s conditions.';
+GRANT EXECUTE ON FUNCTION kept_file_conditions TO PUBLIC;

@@ -15,7 +15,6 @@ BEGIN
     WHERE job.id = named AND job.resends IS NULL AND own.rows_taken > 0;
 END $$;
 COMMENT ON FUNCTION journal_row_parts IS 'Divides the rows of a job''s file into parts of at most 16,384.';
-REVOKE ALL ON FUNCTION journal_row_parts FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journal_row_parts TO waybill_worker;
 
 CREATE FUNCTION packed_rows(batch bigint, chunk integer, positions int4multirange) RETURNS text
@@ -33,7 +32,6 @@ END $$;
 COMMENT ON FUNCTION packed_rows IS
     'Some entries of a batch, in Base64. A row takes 28 bytes: the digests of its key and its values, and its '
     'position.';
-REVOKE ALL ON FUNCTION packed_rows FROM PUBLIC;
 
 CREATE FUNCTION journal_rows(named uuid, batch bigint, chunk integer) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -63,7 +61,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION journal_rows IS 'One part of a file''s rows, as JSON. A label takes 32 bytes.';
-REVOKE ALL ON FUNCTION journal_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journal_rows TO waybill_worker;
 
 CREATE FUNCTION journaled_rows(content jsonb) RETURNS TABLE (key uuid, digest bigint, place integer)
@@ -78,7 +75,6 @@ BEGIN
     FROM generate_series(1, length(packed), 28) AS start;
 END $$;
 COMMENT ON FUNCTION journaled_rows IS 'Reads what journal_rows has written.';
-REVOKE ALL ON FUNCTION journaled_rows FROM PUBLIC;
 
 CREATE FUNCTION journal_job(job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -156,7 +152,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION journal_job IS
     'A job with the rows of other tables that belong to it, but without the content of its file.';
-REVOKE ALL ON FUNCTION journal_job FROM PUBLIC;
 
 CREATE FUNCTION journal_batches(job export_jobs) RETURNS jsonb[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -181,7 +176,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION journal_batches IS 'The batches whose rows are in a job''s file.';
-REVOKE ALL ON FUNCTION journal_batches FROM PUBLIC;
 
 -- A plan that was made while there were few jobs would read and sort all of the destination's.
 CREATE FUNCTION earlier_delivery(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_sort = off AS $$
@@ -206,7 +200,6 @@ END $$;
 COMMENT ON FUNCTION earlier_delivery IS
     'A recent delivery to the same destination. If a restore forgets it and no journal has it, then a journal is '
     'missing.';
-REVOKE ALL ON FUNCTION earlier_delivery FROM PUBLIC;
 
 CREATE FUNCTION journal_entry(named uuid, fence jsonb) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
@@ -248,5 +241,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION journal_entry IS
     'What a host writes to its journal at the publish fence. fence is the detail of that event.';
-REVOKE ALL ON FUNCTION journal_entry FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journal_entry TO waybill_worker;

@@ -4,6 +4,7 @@
 CREATE FUNCTION last_acceptance() RETURNS timestamptz LANGUAGE sql STABLE
     RETURN (SELECT coalesce(max(recorded_at), '-infinity') FROM accepted_losses WHERE job_id IS NULL);
 COMMENT ON FUNCTION last_acceptance IS 'A person has accepted whatever was lost before this time.';
+GRANT EXECUTE ON FUNCTION last_acceptance TO PUBLIC;
 
 CREATE FUNCTION present_journal(journal uuid, its_place text, its_end text) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -26,7 +27,6 @@ END $$;
 COMMENT ON FUNCTION present_journal IS
     'Notes that a journal exists. If the journal must be handed in, it returns the database_history for which that is '
     'done.';
-REVOKE ALL ON FUNCTION present_journal FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION present_journal TO waybill_corrector, waybill_worker;
 
 CREATE FUNCTION forgotten_attempts(jobs uuid[], attempts uuid[], fences timestamptz[]) RETURNS uuid[]
@@ -54,7 +54,6 @@ $$;
 COMMENT ON FUNCTION forgotten_attempts IS
     'Those of these publishes of which the backup lacks the fence or the outcome, and those of these requests that it '
     'lacks.';
-REVOKE ALL ON FUNCTION forgotten_attempts FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION forgotten_attempts TO waybill_corrector, waybill_worker;
 
 CREATE FUNCTION hand_in_lines(journal uuid, lines text[]) RETURNS void
@@ -80,7 +79,6 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION hand_in_lines IS 'Stores lines of a journal in recovery mode.';
-REVOKE ALL ON FUNCTION hand_in_lines FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION hand_in_lines TO waybill_corrector, waybill_worker;
 
 CREATE FUNCTION finish_handover(journal uuid, history text, its_end text, gap boolean) RETURNS void
@@ -88,7 +86,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     UPDATE journals SET handed_in_under = history, handed_in_up_to = its_end, has_gap = gap WHERE id = journal
 $$;
 COMMENT ON FUNCTION finish_handover IS 'Records that a journal was read to its end.';
-REVOKE ALL ON FUNCTION finish_handover FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION finish_handover TO waybill_corrector, waybill_worker;
 
 CREATE FUNCTION journaled_deliveries() RETURNS TABLE (
@@ -125,7 +122,6 @@ $$;
 COMMENT ON FUNCTION journaled_deliveries IS
     'What the journals say was published in the time that the latest restore has lost. People''s statements are '
     'compared with it.';
-REVOKE ALL ON FUNCTION journaled_deliveries FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journaled_deliveries TO waybill_corrector;
 
 CREATE FUNCTION answers_about_forgotten_files(destination uuid) RETURNS SETOF text LANGUAGE sql STABLE AS $$
@@ -135,7 +131,6 @@ CREATE FUNCTION answers_about_forgotten_files(destination uuid) RETURNS SETOF te
 $$;
 COMMENT ON FUNCTION answers_about_forgotten_files IS
     'The answers that were fetched since the latest restore, and fit no delivery.';
-REVOKE ALL ON FUNCTION answers_about_forgotten_files FROM PUBLIC;
 
 CREATE FUNCTION unrecorded_deliveries(destination uuid) RETURNS jsonb[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -187,5 +182,4 @@ $$;
 COMMENT ON FUNCTION unrecorded_deliveries IS
     'Some deliveries that a person, an answer or a journal shows to have arrived in the time that a restore has lost, '
     'and whose rows nobody has skipped since.';
-REVOKE ALL ON FUNCTION unrecorded_deliveries FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION unrecorded_deliveries TO waybill_api;

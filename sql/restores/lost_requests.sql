@@ -5,6 +5,7 @@ CREATE FUNCTION request_line_id(entry bigint, recorded timestamptz) RETURNS uuid
     RETURN encode(int8send(entry) || timestamptz_send(recorded), 'hex')::uuid;
 COMMENT ON FUNCTION request_line_id IS
     'Names an entry of the audit in every journal. Its id alone is given out again after a restore.';
+GRANT EXECUTE ON FUNCTION request_line_id TO PUBLIC;
 
 CREATE FUNCTION journal_requests(journal uuid, OUT last_id bigint, OUT requests jsonb)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -110,7 +111,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION journal_requests IS
     'The next lines that a journal takes from the audit, and the last entry that was considered.';
-REVOKE ALL ON FUNCTION journal_requests FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journal_requests TO waybill_worker;
 
 CREATE FUNCTION note_copied_requests(journal uuid, last_id bigint) RETURNS void
@@ -118,7 +118,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     UPDATE journals SET audit_copied_to = least(last_id, (SELECT max(id) FROM audit)) WHERE id = journal
 $$;
 COMMENT ON FUNCTION note_copied_requests IS 'Records that a journal has what journal_requests gave it.';
-REVOKE ALL ON FUNCTION note_copied_requests FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_copied_requests TO waybill_worker;
 
 CREATE FUNCTION lost_requests()
@@ -214,7 +213,6 @@ $$;
 COMMENT ON FUNCTION lost_requests IS
     'The requests of the lost time that still matter once the deliveries have returned. holds_back: without it, '
     'something could leave that should not.';
-REVOKE ALL ON FUNCTION lost_requests FROM PUBLIC;
 
 CREATE FUNCTION return_ended_runs() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -235,7 +233,6 @@ END $$;
 COMMENT ON FUNCTION return_ended_runs IS
     'Puts the scheduled jobs on record that a person has ended in the lost time. Their schedules would otherwise '
     'create them again.';
-REVOKE ALL ON FUNCTION return_ended_runs FROM PUBLIC;
 
 CREATE FUNCTION return_refusing_answers() RETURNS void LANGUAGE sql AS $$
     INSERT INTO answers (
@@ -268,7 +265,6 @@ $$;
 COMMENT ON FUNCTION return_refusing_answers IS
     'Lets each lost answer with bad news need a person, until it is fetched again. The partner may have removed it. '
     'So does each one that a person had added.';
-REVOKE ALL ON FUNCTION return_refusing_answers FROM PUBLIC;
 
 CREATE FUNCTION return_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
     WITH lost AS (SELECT * FROM lost_requests()),
@@ -343,4 +339,3 @@ $$;
 COMMENT ON FUNCTION return_requests IS
     'Lists the lost requests, notes them in the audit, and disables the destinations at which one of them held '
     'something back.';
-REVOKE ALL ON FUNCTION return_requests FROM PUBLIC;

@@ -11,7 +11,6 @@ CREATE FUNCTION end_of_backup() RETURNS timestamptz LANGUAGE sql STABLE AS $$
 $$;
 COMMENT ON FUNCTION end_of_backup IS
     'The time of the last publish that the restored database knows by itself. The backup is no older.';
-REVOKE ALL ON FUNCTION end_of_backup FROM PUBLIC;
 
 CREATE FUNCTION journals_since(backup timestamptz)
 RETURNS TABLE (place text, state text, seen_at timestamptz, publishes bigint)
@@ -44,7 +43,6 @@ LANGUAGE sql STABLE AS $$
 $$;
 COMMENT ON FUNCTION journals_since IS
     'The hosts that may have published since the backup, and the status of their journals.';
-REVOKE ALL ON FUNCTION journals_since FROM PUBLIC;
 
 CREATE FUNCTION unjournaled_publishes() RETURNS SETOF jsonb LANGUAGE sql STABLE AS $$
     SELECT DISTINCT called
@@ -71,7 +69,6 @@ CREATE FUNCTION unjournaled_publishes() RETURNS SETOF jsonb LANGUAGE sql STABLE 
 $$;
 COMMENT ON FUNCTION unjournaled_publishes IS
     'The publishes that a witness or another entry shows, and that neither the backup nor a journal has.';
-REVOKE ALL ON FUNCTION unjournaled_publishes FROM PUBLIC;
 
 -- The tables grow during this call, so a plan must not rest on their being small.
 CREATE FUNCTION return_deliveries() RETURNS jsonb LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -129,7 +126,6 @@ END $$;
 COMMENT ON FUNCTION return_deliveries IS
     'Restores the publishes and write-offs that were handed in, and returns the obstacle for each attempt that cannot '
     'be restored.';
-REVOKE ALL ON FUNCTION return_deliveries FROM PUBLIC;
 
 CREATE FUNCTION trust_records(of_destinations uuid[]) RETURNS void LANGUAGE sql AS $$
     UPDATE row_records
@@ -139,7 +135,6 @@ CREATE FUNCTION trust_records(of_destinations uuid[]) RETURNS void LANGUAGE sql 
     SELECT wake_job(id) FROM export_jobs WHERE destination_id = ANY (of_destinations) AND status = 'Queued';
 $$;
 COMMENT ON FUNCTION trust_records IS 'Ends the wait of the ledgers that are completely restored.';
-REVOKE ALL ON FUNCTION trust_records FROM PUBLIC;
 
 CREATE FUNCTION waited_before_restore(known_system bigint, known_timeline bigint) RETURNS boolean
 LANGUAGE sql STABLE AS $$
@@ -150,7 +145,6 @@ $$;
 COMMENT ON FUNCTION waited_before_restore IS
     'True of a schedule, counter or ledger that still lacked its statement about an earlier restore when the backup '
     'was made.';
-REVOKE ALL ON FUNCTION waited_before_restore FROM PUBLIC;
 
 CREATE FUNCTION end_hold_by_journals(person text, reason text) RETURNS uuid[] LANGUAGE plpgsql AS $$
 DECLARE
@@ -203,7 +197,6 @@ END $$;
 COMMENT ON FUNCTION end_hold_by_journals IS
     'Accepts the loss, and resumes schedules, counters and ledgers. It returns the destinations whose answers are read '
     'first.';
-REVOKE ALL ON FUNCTION end_hold_by_journals FROM PUBLIC;
 
 CREATE FUNCTION confirm_answered_records() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -232,7 +225,6 @@ END $$;
 COMMENT ON FUNCTION confirm_answered_records IS
     'After a recovery, resumes a ledger once the partner''s answers are read, unless one is about a file that no '
     'journal had.';
-REVOKE ALL ON FUNCTION confirm_answered_records FROM PUBLIC;
 
 CREATE FUNCTION lock_for_recovery() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -248,7 +240,6 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION lock_for_recovery IS 'Keeps all other writers away from jobs and rows until the transaction ends.';
-REVOKE ALL ON FUNCTION lock_for_recovery FROM PUBLIC;
 
 CREATE FUNCTION return_journaled() RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -271,7 +262,6 @@ END $$;
 COMMENT ON FUNCTION return_journaled IS
     'Restores the publishes that were handed in, and counts them. Their keys, numbers, runs and rows then bind a '
     'person''s statements.';
-REVOKE ALL ON FUNCTION return_journaled FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION return_journaled TO waybill_corrector;
 
 CREATE FUNCTION recover_from_journals(
@@ -365,7 +355,6 @@ END $$;
 COMMENT ON FUNCTION recover_from_journals IS
     'Restores the forgotten deliveries, ends recovery mode if nothing speaks against that, and describes both. A '
     'caller who only wants the plan rolls back. listings has the files in the partners'' folders.';
-REVOKE ALL ON FUNCTION recover_from_journals FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION recover_from_journals TO waybill_corrector;
 
 CREATE FUNCTION wake_released() RETURNS trigger
@@ -380,6 +369,7 @@ END $$;
 COMMENT ON FUNCTION wake_released IS
     'Wakes the jobs that an acceptance releases. A broker outside the database may have used up their wake-ups in the '
     'time that was lost.';
+GRANT EXECUTE ON FUNCTION wake_released TO PUBLIC;
 
 -- Deferred, so that a dry run, which is rolled back, does none of this work.
 CREATE CONSTRAINT TRIGGER wake_released AFTER INSERT ON accepted_losses DEFERRABLE INITIALLY DEFERRED

@@ -62,7 +62,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION return_turn IS
     'Gives a delivery its turn and its serial number again, and moves the counter past that number.';
-REVOKE ALL ON FUNCTION return_turn FROM PUBLIC;
 
 CREATE FUNCTION return_period(job export_jobs, bound scheduled_jobs, written jsonb) RETURNS uuid LANGUAGE plpgsql AS $$
 DECLARE
@@ -130,7 +129,6 @@ END $$;
 COMMENT ON FUNCTION return_period IS
     'Moves a schedule past a returned job, leaves the time before that job open if no file covers it, and returns the '
     'chain.';
-REVOKE ALL ON FUNCTION return_period FROM PUBLIC;
 
 CREATE FUNCTION return_files(job export_jobs, written jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -185,7 +183,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION return_files IS
     'Records again what a job''s file was called, how it was kept and approved, and how an answer can quote it.';
-REVOKE ALL ON FUNCTION return_files FROM PUBLIC;
 
 CREATE FUNCTION return_job(written jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -283,7 +280,6 @@ END $$;
 COMMENT ON FUNCTION return_job IS
     'Records what journal_job has written, unless the database knows more. A job that was being delivered gets an '
     'unknown outcome.';
-REVOKE ALL ON FUNCTION return_job FROM PUBLIC;
 
 CREATE FUNCTION return_delivery(line journal_lines) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -363,4 +359,3 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION return_delivery IS
     'Puts one publish of a journal on record, with the outcome that its host concluded, if the journal has that.';
-REVOKE ALL ON FUNCTION return_delivery FROM PUBLIC;

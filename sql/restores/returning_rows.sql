@@ -89,7 +89,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION return_entries IS
     'Gives a batch one part of its rows again, whichever batch has them in the backup.';
-REVOKE ALL ON FUNCTION return_entries FROM PUBLIC;
 
 CREATE FUNCTION return_ledger(destination uuid, written jsonb) RETURNS row_records LANGUAGE plpgsql AS $$
 DECLARE
@@ -119,7 +118,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION return_ledger IS
     'Finds the ledger that a journal describes, and gives it the state that it had then. Null if there is none.';
-REVOKE ALL ON FUNCTION return_ledger FROM PUBLIC;
 
 CREATE FUNCTION return_batch(job export_jobs, written jsonb) RETURNS integer LANGUAGE plpgsql AS $$
 DECLARE
@@ -208,7 +206,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION return_batch IS
     'Puts one of journal_batches on record. It returns the id of the record, unless that record still lacks something.';
-REVOKE ALL ON FUNCTION return_batch FROM PUBLIC;
 
 CREATE FUNCTION return_rows(job export_jobs, batches jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -223,4 +220,3 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION return_rows IS
     'Puts the rows of a returned job on record. True if every record in force then has all that it had at the publish.';
-REVOKE ALL ON FUNCTION return_rows FROM PUBLIC;

@@ -41,4 +41,3 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION return_rest_of_set IS
     'Gives all files of a set its returned approval, and records those before a returned file as delivered.';
-REVOKE ALL ON FUNCTION return_rest_of_set FROM PUBLIC;

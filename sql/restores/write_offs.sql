@@ -12,7 +12,6 @@ CREATE FUNCTION journal_write_off(noted jsonb) RETURNS jsonb LANGUAGE sql STABLE
     WHERE batch.id = (noted ->> 'batch')::bigint
 $$;
 COMMENT ON FUNCTION journal_write_off IS 'What a journal keeps of an entry that note_write_off has made.';
-REVOKE ALL ON FUNCTION journal_write_off FROM PUBLIC;
 
 CREATE FUNCTION write_offs_await_journal(OUT is_awaited boolean, OUT has_worker boolean)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -27,7 +26,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION write_offs_await_journal IS
     'Whether a write-off is in no journal yet, and whether a host is running that will copy it.';
-REVOKE ALL ON FUNCTION write_offs_await_journal FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION write_offs_await_journal TO waybill_api, waybill_worker;
 
 CREATE FUNCTION return_write_off(line journal_lines) RETURNS void LANGUAGE plpgsql AS $$
@@ -63,7 +61,6 @@ END $$;
 COMMENT ON FUNCTION return_write_off IS
     'Records the rows of a lost write-off as skipped, or undoes that as a person did, unless its ledger no longer '
     'exists.';
-REVOKE ALL ON FUNCTION return_write_off FROM PUBLIC;
 
 CREATE FUNCTION return_unfinished_releases() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -89,4 +86,3 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION return_unfinished_releases IS
     'Makes the remaining rows of a partly sent release owed again. Repeating the request would send the others twice.';
-REVOKE ALL ON FUNCTION return_unfinished_releases FROM PUBLIC;

@@ -27,7 +27,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION answer_is_needed IS
     'True if this is the content or the text of an answer that is within its time, or that still needs a person.';
-REVOKE ALL ON FUNCTION answer_is_needed FROM PUBLIC;
 
 -- A plan that was made while the tables were small would read one of them again for each answer.
 CREATE FUNCTION erase_answer_words() RETURNS trigger
@@ -48,6 +47,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION erase_answer_words IS
     'Removes the rows'' keys and the reasons together with an answer''s content. The results stay.';
+GRANT EXECUTE ON FUNCTION erase_answer_words TO PUBLIC;
 
 CREATE TRIGGER erase_answer_words AFTER UPDATE OF removed_at ON uploads FOR EACH ROW
     WHEN (OLD.removed_at IS NULL AND NEW.removed_at IS NOT NULL) EXECUTE FUNCTION erase_answer_words();

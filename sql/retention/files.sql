@@ -17,7 +17,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION kept_file_is_needed IS
     'True while the delivery or the set of a kept file is under way, or needs a person.';
-REVOKE ALL ON FUNCTION kept_file_is_needed FROM PUBLIC;
 
 CREATE FUNCTION remove_kept_files(named uuid) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -78,7 +77,6 @@ END $$;
 COMMENT ON FUNCTION remove_kept_files IS
     'Gives up the kept files of a delivery before their time, with its uploaded file. The next sweep erases their '
     'content.';
-REVOKE ALL ON FUNCTION remove_kept_files FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION remove_kept_files TO waybill_api;
 
 CREATE FUNCTION upload_is_needed(upload uuid, keep interval) RETURNS boolean
@@ -99,7 +97,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION upload_is_needed IS
     'True while the job that came with this file, or a replacement, may still need it.';
-REVOKE ALL ON FUNCTION upload_is_needed FROM PUBLIC;
 
 CREATE FUNCTION erase_upload(upload uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -111,7 +108,6 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION erase_upload IS 'Removes the content of a retired upload.';
-REVOKE ALL ON FUNCTION erase_upload FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION erase_upload TO waybill_recovery;
 
 CREATE FUNCTION retire_uploads(keep interval, with_bucket boolean) RETURNS SETOF uploads
@@ -152,5 +148,4 @@ BEGIN
     RETURN QUERY SELECT * FROM uploads WHERE id = ANY (due) AND removed_at IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION retire_uploads IS 'Marks and returns the uploads that nothing can need any more.';
-REVOKE ALL ON FUNCTION retire_uploads FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION retire_uploads TO waybill_recovery;

@@ -12,7 +12,6 @@ CREATE FUNCTION files_without_value(files jsonb, job uuid, piece_value text) RET
     FROM jsonb_array_elements(files) WITH ORDINALITY AS listed (entry, place)
 $$;
 COMMENT ON FUNCTION files_without_value IS 'The files that an incident lists, with the value of one piece masked.';
-REVOKE ALL ON FUNCTION files_without_value FROM PUBLIC;
 
 CREATE FUNCTION purge_piece_value(piece deliveries) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -50,4 +49,3 @@ BEGIN
     UPDATE deliveries SET piece_value = NULL WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
 END $$;
 COMMENT ON FUNCTION purge_piece_value IS 'Removes a piece''s value from the rows that outlast its history.';
-REVOKE ALL ON FUNCTION purge_piece_value FROM PUBLIC;

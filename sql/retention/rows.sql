@@ -18,7 +18,6 @@ BEGIN
     ON CONFLICT (key) DO UPDATE SET read_at = excluded.read_at;
 END $$;
 COMMENT ON FUNCTION note_rereads IS 'Records that a build has read these rows within its usual lookback.';
-REVOKE ALL ON FUNCTION note_rereads FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_rereads TO waybill_worker;
 
 -- This counts back from the last builds, and not from now, because a pause says nothing about what the query returns.
@@ -35,7 +34,6 @@ CREATE FUNCTION keys_needed_since(of_record integer) RETURNS timestamptz LANGUAG
 $$;
 COMMENT ON FUNCTION keys_needed_since IS
     'A row that was last read before this time is no longer returned by the query, with any parameters in use.';
-REVOKE ALL ON FUNCTION keys_needed_since FROM PUBLIC;
 
 CREATE FUNCTION may_purge_rows(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -65,7 +63,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION may_purge_rows IS
     'True if a batch is settled and older than keep_rows, and no file with its rows is kept.';
-REVOKE ALL ON FUNCTION may_purge_rows FROM PUBLIC;
 
 -- A plan that was made for a few large batches would read the whole ledger again for each batch.
 CREATE FUNCTION rows_to_purge(of_record integer) RETURNS TABLE (batch bigint, chunk integer, read_before timestamptz)
@@ -97,7 +94,6 @@ END $$;
 COMMENT ON FUNCTION rows_to_purge IS
     'The entries that a purge examines, oldest first, in chunks of at most 16,384. It stops at the first batch that '
     'must stay. A key is removed only if it was last read before read_before.';
-REVOKE ALL ON FUNCTION rows_to_purge FROM PUBLIC;
 
 CREATE FUNCTION purge_rows(
     named bigint, chunk integer, read_before timestamptz, is_dry_run boolean, OUT removed bigint, OUT kept bigint
@@ -150,7 +146,6 @@ END $$;
 COMMENT ON FUNCTION purge_rows IS
     'Purges or counts one chunk that rows_to_purge has named. Amounts and labels go even where the key is kept. The '
     'counts are null if the batch must stay after all.';
-REVOKE ALL ON FUNCTION purge_rows FROM PUBLIC;
 
 CREATE FUNCTION is_needed_for_returns(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -171,4 +166,3 @@ END $$;
 COMMENT ON FUNCTION is_needed_for_returns IS
     'True for twice the time in which a row of this batch can come back, and while a person has to decide on one that '
     'did.';
-REVOKE ALL ON FUNCTION is_needed_for_returns FROM PUBLIC;

@@ -51,7 +51,6 @@ END $$;
 COMMENT ON FUNCTION note_bad_rows IS
     'Records the rows on which the builder fails. With leaves_out, the batch goes on without them. False if the batch '
     'takes no more.';
-REVOKE ALL ON FUNCTION note_bad_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_bad_rows TO waybill_worker;
 
 CREATE FUNCTION note_dropped_rows(named bigint, dropped integer) RETURNS void
@@ -62,5 +61,4 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
 $$;
 COMMENT ON FUNCTION note_dropped_rows IS
     'Records that the builder has reported fewer rows than it got. The file is sent, and then needs attention.';
-REVOKE ALL ON FUNCTION note_dropped_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_dropped_rows TO waybill_worker;

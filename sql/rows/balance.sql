@@ -24,7 +24,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION begin_balance IS
     'Begins the balance of one query with one scope. Null while the record waits for a person.';
-REVOKE ALL ON FUNCTION begin_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION begin_balance TO waybill_worker;
 
 CREATE FUNCTION begin_search(named bigint) RETURNS TABLE (batch bigint, back_to timestamptz)
@@ -50,7 +49,6 @@ $$;
 COMMENT ON FUNCTION begin_search IS
     'Continues a balance beyond its horizon, if owed or withdrawn rows lie further back. The search considers no other '
     'rows, so it can also go past a purge.';
-REVOKE ALL ON FUNCTION begin_search FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION begin_search TO waybill_worker;
 
 CREATE FUNCTION sought_rows(keys uuid[]) RETURNS uuid[]
@@ -60,7 +58,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     )
 $$;
 COMMENT ON FUNCTION sought_rows IS 'Those of these rows that are owed or withdrawn.';
-REVOKE ALL ON FUNCTION sought_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION sought_rows TO waybill_worker;
 
 CREATE FUNCTION balance_rows(
@@ -226,7 +223,6 @@ COMMENT ON FUNCTION balance_rows IS
     'Counts rows by how they stand, and records those as owed that no file has. is_ordinary says that the next run '
     'would return them. found_places are the owed and the refused rows, and reused_places the new '
     'rows under old keys.';
-REVOKE ALL ON FUNCTION balance_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION balance_rows TO waybill_worker;
 
 CREATE FUNCTION report_old_rows(named bigint, keys uuid[], digests bigint[]) RETURNS uuid[]
@@ -278,7 +274,6 @@ END $$;
 COMMENT ON FUNCTION report_old_rows IS
     'Takes rows that a build has met beyond the usual lookback. It returns those that are neither sent nor owed, and '
     'records them as a balance would.';
-REVOKE ALL ON FUNCTION report_old_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION report_old_rows TO waybill_worker;
 
 CREATE FUNCTION name_rows(named bigint, names jsonb) RETURNS void
@@ -293,7 +288,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION name_rows IS
     'Stores the keys that a balance has found: of owed rows, and of refused rows that the partner names by a label.';
-REVOKE ALL ON FUNCTION name_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION name_rows TO waybill_worker;
 
 CREATE FUNCTION finish_balance(named bigint) RETURNS bigint
@@ -315,7 +309,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION finish_balance IS 'Ends a balance that has read all its rows, and returns how many are withdrawn.';
-REVOKE ALL ON FUNCTION finish_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION finish_balance TO waybill_worker;
 
 CREATE FUNCTION claim_balance(served uuid[], query_digests text[]) RETURNS uuid
@@ -354,7 +347,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION claim_balance IS
     'Chooses one of these destinations whose daily balance is due, or whose queries have changed since the last.';
-REVOKE ALL ON FUNCTION claim_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION claim_balance TO waybill_worker;
 
 CREATE FUNCTION record_balance(
@@ -383,5 +375,4 @@ BEGIN
         sentence = said, has_failed = failed, why_incomplete = not_run, figures = counted;
 END $$;
 COMMENT ON FUNCTION record_balance IS 'Keeps the result of a destination''s balance.';
-REVOKE ALL ON FUNCTION record_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_balance TO waybill_worker;

@@ -6,7 +6,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     UPDATE row_batches SET latest_creation = greatest(latest_creation, created) WHERE id = named
 $$;
 COMMENT ON FUNCTION note_latest_creation IS 'Records the latest creation time among some rows that a batch has taken.';
-REVOKE ALL ON FUNCTION note_latest_creation FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_latest_creation TO waybill_worker;
 
 -- A batch's own times have the clock and the time zone of the source. Where none was recorded, the time of its build
@@ -18,7 +17,6 @@ CREATE FUNCTION creation_limit(batch row_batches) RETURNS text LANGUAGE sql STAB
     )
 $$;
 COMMENT ON FUNCTION creation_limit IS 'A row that was created after this time cannot be one that the batch has taken.';
-REVOKE ALL ON FUNCTION creation_limit FROM PUBLIC;
 
 CREATE FUNCTION note_changed_rows(of_record integer, compared uuid[], unpriced uuid[], keys uuid[], digests bigint[])
 RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -41,7 +39,6 @@ END $$;
 COMMENT ON FUNCTION note_changed_rows IS
     'Records which of the rows that a balance has compared need a person. A change that is already known keeps its '
     'time, so that a snooze still covers it.';
-REVOKE ALL ON FUNCTION note_changed_rows FROM PUBLIC;
 
 CREATE FUNCTION rows_changed_at(destination uuid) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -53,5 +50,4 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION rows_changed_at IS 'When a balance last found a change that needs a person. Null if there is none.';
-REVOKE ALL ON FUNCTION rows_changed_at FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION rows_changed_at TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;

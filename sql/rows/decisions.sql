@@ -20,7 +20,6 @@ $$;
 COMMENT ON FUNCTION note_write_off IS
     'Records a write-off or skip, or the release that may undo one, in the audit, in parts of at most 16,384 rows. '
     'From there, hosts copy it to their journals.';
-REVOKE ALL ON FUNCTION note_write_off FROM PUBLIC;
 
 CREATE FUNCTION write_off(of_record integer, keys uuid[], person text, words_of_person text) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -47,7 +46,6 @@ BEGIN
     PERFORM note_write_off(skip, int4multirange(int4range(0, cardinality(keys))), person, words_of_person);
 END $$;
 COMMENT ON FUNCTION write_off IS 'Ends these debts with a skip, so that their rows go into no file.';
-REVOKE ALL ON FUNCTION write_off FROM PUBLIC;
 
 CREATE FUNCTION hold_rows_of(named uuid, holds boolean) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -62,7 +60,6 @@ END $$;
 COMMENT ON FUNCTION hold_rows_of IS
     'Says whether the rows of a delivery are held when they return. No build can then take them between its end and a '
     'person''s decision.';
-REVOKE ALL ON FUNCTION hold_rows_of FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION hold_rows_of TO waybill_api;
 
 CREATE FUNCTION decide_rows_of(
@@ -102,7 +99,6 @@ END $$;
 COMMENT ON FUNCTION decide_rows_of IS
     'Makes the rows that a delivery owes owed, held or written_off. With only_stuck, it writes off only those that '
     'need a person. A selection limits it to those rows.';
-REVOKE ALL ON FUNCTION decide_rows_of FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
 
 CREATE FUNCTION make_due(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -113,7 +109,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION make_due IS
     'Lets late and held rows go into the next file, whose query then reaches back as far as the balance did.';
-REVOKE ALL ON FUNCTION make_due FROM PUBLIC;
 
 CREATE FUNCTION withdraw_missing_rows(named uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -133,7 +128,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION withdraw_missing_rows IS
     'Withdraws some rows that a delivery owes and its query no longer returns. True if the call must be repeated.';
-REVOKE ALL ON FUNCTION withdraw_missing_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION withdraw_missing_rows TO waybill_api;
 
 CREATE FUNCTION owed_among(keys uuid[], is_due boolean) RETURNS uuid[]
@@ -152,5 +146,4 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION owed_among IS
     'Those of these rows that a build may reach back for, or else those that wait for a person to send them.';
-REVOKE ALL ON FUNCTION owed_among FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION owed_among TO waybill_api, waybill_worker;

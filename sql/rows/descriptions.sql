@@ -5,7 +5,6 @@ CREATE FUNCTION sample_of_rows(keys uuid[]) RETURNS TABLE (batch_id bigint, chun
          LATERAL (SELECT * FROM row_entries WHERE key = keys[place] AND is_current LIMIT 1) AS entry
 $$;
 COMMENT ON FUNCTION sample_of_rows IS 'Looks up every 128th key, and says where the record has those that it knows.';
-REVOKE ALL ON FUNCTION sample_of_rows FROM PUBLIC;
 
 CREATE FUNCTION successor_of_batch(batch row_batches) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -36,7 +35,6 @@ END $$;
 COMMENT ON FUNCTION successor_of_batch IS
     'A job that asked the same query with the same scope after this batch had returned its rows, and delivered all '
     'that were due.';
-REVOKE ALL ON FUNCTION successor_of_batch FROM PUBLIC;
 
 -- For a small file, planning the statement takes longer than running it, so it keeps one plan.
 CREATE FUNCTION describe_rows_of(named uuid) RETURNS jsonb
@@ -129,7 +127,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION describe_rows_of IS
     'What the record says about the rows of a job: how many it took, what has become of them, and which arrived twice.';
-REVOKE ALL ON FUNCTION describe_rows_of FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION describe_rows_of TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -202,4 +199,3 @@ END $$;
 COMMENT ON FUNCTION rows_that_arrived_twice IS
     'The rows of a delivered file that a delivered file of another delivery has too, with their numbers in both '
     'files, from 1.';
-REVOKE ALL ON FUNCTION rows_that_arrived_twice FROM PUBLIC;

@@ -19,7 +19,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION has_new_ledger IS
     'True if a destination has never sent a file, and nobody has skipped rows for it or vouched for its ledger.';
-REVOKE ALL ON FUNCTION has_new_ledger FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION has_new_ledger TO waybill_worker;
 
 CREATE FUNCTION note_earlier_files(destination uuid, folder text, folded_names text[]) RETURNS boolean
@@ -40,5 +39,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION note_earlier_files IS
     'Makes the jobs of a new ledger wait for a person, unless this installation has sent all of these files itself.';
-REVOKE ALL ON FUNCTION note_earlier_files FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_earlier_files TO waybill_worker;

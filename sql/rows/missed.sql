@@ -16,7 +16,6 @@ CREATE FUNCTION missed_rows(of_record integer, sends boolean) RETURNS SETOF row_
       )
 $$;
 COMMENT ON FUNCTION missed_rows IS 'The rows that a decision after a balance would send, or else write off.';
-REVOKE ALL ON FUNCTION missed_rows FROM PUBLIC;
 
 CREATE FUNCTION count_missed_rows(destination uuid, sends boolean)
 RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
@@ -30,7 +29,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION count_missed_rows IS
     'Counts and sums those rows for a plan. Absent rows can be sent only if the query returns them again.';
-REVOKE ALL ON FUNCTION count_missed_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION count_missed_rows TO waybill_api;
 
 CREATE FUNCTION decide_balanced_rows(of_record integer, sends boolean, person text, words_of_person text)
@@ -54,5 +52,4 @@ BEGIN
     RETURN cardinality(keys);
 END $$;
 COMMENT ON FUNCTION decide_balanced_rows IS 'Sends or writes off some of those rows. It is called until it returns 0.';
-REVOKE ALL ON FUNCTION decide_balanced_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION decide_balanced_rows TO waybill_api;

@@ -19,7 +19,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION has_sent_rows IS
     'False while a ledger has no row that was sent or is being sent, so that no change can make it wrong.';
-REVOKE ALL ON FUNCTION has_sent_rows FROM PUBLIC;
 
 CREATE FUNCTION former_record(known row_records, source text) RETURNS integer LANGUAGE sql STABLE
     RETURN (SELECT max(id) FROM row_records
@@ -27,7 +26,6 @@ CREATE FUNCTION former_record(known row_records, source text) RETURNS integer LA
               AND receiver = receiver_in_force(destination_id) AND (source IS NULL OR source = ANY (sources)));
 COMMENT ON FUNCTION former_record IS
     'The ledger that a query had when it last delivered to the present receiver, from this source if one is named.';
-REVOKE ALL ON FUNCTION former_record FROM PUBLIC;
 
 CREATE FUNCTION record_returned_to(known row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -38,7 +36,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION record_returned_to IS
     'The former ledger that continues after either answer, because the change goes back to its receiver or source.';
-REVOKE ALL ON FUNCTION record_returned_to FROM PUBLIC;
 
 CREATE FUNCTION follow_receiver(own destination_versions, former destination_versions) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -118,7 +115,6 @@ END $$;
 COMMENT ON FUNCTION follow_receiver IS
     'Gives new ledgers the receiver in force, withdraws approvals for another one, and notices a destination that '
     'takes the place of another.';
-REVOKE ALL ON FUNCTION follow_receiver FROM PUBLIC;
 
 CREATE FUNCTION question_about_source(known row_records, source text, spelling text) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -132,7 +128,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION question_about_source IS
     'What a person must answer before a ledger takes rows from this source, with keys of this spelling.';
-REVOKE ALL ON FUNCTION question_about_source FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION question_about_source TO waybill_worker;
 
 CREATE FUNCTION open_rows(named bigint, source text, spelling text, complete_until timestamptz, is_behind boolean)
@@ -175,7 +170,6 @@ END $$;
 COMMENT ON FUNCTION open_rows IS
     'Checks where the rows of a batch come from, before it is offered any. Behind: the source may have older versions '
     'than an earlier file.';
-REVOKE ALL ON FUNCTION open_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION open_rows TO waybill_worker;
 
 CREATE FUNCTION begin_record_anew(known row_records, why text) RETURNS void LANGUAGE plpgsql AS $$
@@ -202,7 +196,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION begin_record_anew IS
     'Retires a ledger because it is about another receiver, other rows or other keys. Its rows can still be found.';
-REVOKE ALL ON FUNCTION begin_record_anew FROM PUBLIC;
 
 CREATE FUNCTION take_over_record(known row_records) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -231,7 +224,6 @@ END $$;
 COMMENT ON FUNCTION take_over_record IS
     'Gives a new destination the ledger of the one whose place it takes. If their keys differ, a person must skip the '
     'rows that were sent.';
-REVOKE ALL ON FUNCTION take_over_record FROM PUBLIC;
 
 CREATE FUNCTION answer_question(destination uuid, asked text, is_yes boolean, person text, why text) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -287,7 +279,6 @@ END $$;
 COMMENT ON FUNCTION answer_question IS
     'Records a person''s answer. Yes always means that what was sent before still counts. False if that question is '
     'not the open one.';
-REVOKE ALL ON FUNCTION answer_question FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION answer_question TO waybill_api;
 
 CREATE FUNCTION recorded_answer(destination uuid) RETURNS boolean
@@ -298,7 +289,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION recorded_answer IS
     'The last answer about a destination''s ledgers. Null while its jobs wait again.';
-REVOKE ALL ON FUNCTION recorded_answer FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION recorded_answer TO waybill_api;
 
 CREATE FUNCTION what_has_changed(destination uuid) RETURNS jsonb
@@ -322,7 +312,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     LIMIT 1
 $$;
 COMMENT ON FUNCTION what_has_changed IS 'The facts behind the open question of a destination.';
-REVOKE ALL ON FUNCTION what_has_changed FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION what_has_changed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -370,7 +359,6 @@ $$;
 COMMENT ON FUNCTION same_question IS
     'The ledgers of other destinations that ask this one''s question about the same query and source, or will with '
     'their next build.';
-REVOKE ALL ON FUNCTION same_question FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION same_question TO waybill_api;
 
 CREATE FUNCTION share_question(destination uuid, with_other uuid) RETURNS void
@@ -380,5 +368,4 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
 $$;
 COMMENT ON FUNCTION share_question IS
     'Lets one of those destinations ask the question now, so that it can be answered.';
-REVOKE ALL ON FUNCTION share_question FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION share_question TO waybill_api;

@@ -77,6 +77,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION follow_row_rules IS
     'Gives each query with a row_key its record, and retires the records of the others.';
+GRANT EXECUTE ON FUNCTION follow_row_rules TO PUBLIC;
 
 CREATE TRIGGER begin_row_rules AFTER INSERT ON destinations
 FOR EACH ROW WHEN (NEW.rules ? 'rows')
@@ -114,7 +115,6 @@ CREATE FUNCTION written_off_rows(of_record integer) RETURNS bigint LANGUAGE sql 
 $$;
 COMMENT ON FUNCTION written_off_rows IS
     'How many rows of a ledger people have skipped or written off, including refused ones.';
-REVOKE ALL ON FUNCTION written_off_rows FROM PUBLIC;
 
 CREATE FUNCTION forgotten_write_offs(destination uuid) RETURNS bigint LANGUAGE sql STABLE AS $$
     SELECT coalesce(sum(written_off_rows(id)), 0)
@@ -124,14 +124,12 @@ CREATE FUNCTION forgotten_write_offs(destination uuid) RETURNS bigint LANGUAGE s
       AND coalesce(receiver = receiver_in_force(destination), true)
 $$;
 COMMENT ON FUNCTION forgotten_write_offs IS 'The same for the former ledgers of a destination''s receiver.';
-REVOKE ALL ON FUNCTION forgotten_write_offs FROM PUBLIC;
 
 CREATE FUNCTION doubt_ledger(of_record integer) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     UPDATE row_records SET lacks_earlier_files = true WHERE id = of_record
 $$;
 COMMENT ON FUNCTION doubt_ledger IS 'Makes jobs wait until a person has confirmed the ledger.';
-REVOKE ALL ON FUNCTION doubt_ledger FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION doubt_ledger TO waybill_worker;
 
 CREATE FUNCTION confirm_rows(destination uuid) RETURNS boolean
@@ -172,5 +170,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION confirm_rows IS
     'Records a person''s word that the records of a destination lack no row that has left. False during a hold.';
-REVOKE ALL ON FUNCTION confirm_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION confirm_rows TO waybill_api;

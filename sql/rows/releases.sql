@@ -69,7 +69,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION release_rows IS
     'Lets rows be sent again, by a person''s decision, and returns how many counted as already sent.';
-REVOKE ALL ON FUNCTION release_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_rows TO waybill_api;
 
 CREATE FUNCTION release_refused_rows(
@@ -117,7 +116,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION release_refused_rows IS
     'Marks the refused rows of this job, or the selected ones, for resending. If person is null, it only counts them.';
-REVOKE ALL ON FUNCTION release_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_refused_rows TO waybill_api;
 
 CREATE FUNCTION withdraw_releases(job export_jobs, keys uuid[], accepted_times timestamptz[]) RETURNS void
@@ -144,7 +142,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION withdraw_releases IS
     'Takes back the releases of these rows from before each of these times, unless a build has taken the row.';
-REVOKE ALL ON FUNCTION withdraw_releases FROM PUBLIC;
 
 CREATE FUNCTION release_unconfirmed_rows(named uuid, person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -164,5 +161,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION release_unconfirmed_rows IS
     'Marks some unconfirmed rows of a set that was given up for resending. It is called until it returns 0.';
-REVOKE ALL ON FUNCTION release_unconfirmed_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_unconfirmed_rows TO waybill_api;

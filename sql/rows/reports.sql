@@ -55,7 +55,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION owed_rows_of IS 'How many rows a job''s delivery owes, by the reason.';
-REVOKE ALL ON FUNCTION owed_rows_of FROM PUBLIC;
 
 CREATE FUNCTION amounts_between(batch bigint, first integer, until integer)
 RETURNS TABLE (currency text, decimals integer, rows integer, amount numeric) LANGUAGE sql STABLE AS $$
@@ -75,7 +74,6 @@ $$;
 COMMENT ON FUNCTION amounts_between IS
     'Terms that add up to the amounts at a range of positions: the stored sums of the whole chunks in it, and the '
     'single amounts before and after them.';
-REVOKE ALL ON FUNCTION amounts_between FROM PUBLIC;
 
 -- PostgreSQL inlines this into its caller, which must set enable_seqscan to off. Otherwise a plan that was made while
 -- the tables were small would read one of them again for each row.
@@ -213,7 +211,6 @@ $$;
 COMMENT ON FUNCTION sums_of IS
     'The exact sums of the rows in these jobs'' files, and of those that the partner has accepted and refused, unless '
     'their answers about a file disagree.';
-REVOKE ALL ON FUNCTION sums_of FROM PUBLIC;
 
 CREATE FUNCTION owed_at(destination uuid) RETURNS TABLE (query text, batch bigint, why text, words text[], cause text)
 LANGUAGE sql STABLE AS $$
@@ -249,7 +246,6 @@ LANGUAGE sql STABLE AS $$
     WHERE destination_id = destination AND retired_at IS NULL
 $$;
 COMMENT ON FUNCTION owed_at IS 'The rows that a destination owes, each with the batch that found it.';
-REVOKE ALL ON FUNCTION owed_at FROM PUBLIC;
 
 CREATE FUNCTION list_owed_rows(destination uuid, most integer) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -279,7 +275,6 @@ $$;
 COMMENT ON FUNCTION list_owed_rows IS
     'The first owed rows of a destination, beginning with those that need a person. Rows whose keys are not stored '
     'are counted by file.';
-REVOKE ALL ON FUNCTION list_owed_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION list_owed_rows TO waybill_api;
 
 CREATE FUNCTION describe_record_of(destination uuid) RETURNS jsonb
@@ -307,7 +302,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION describe_record_of IS
     'What a destination owes, how far it has delivered, and what its last balance found.';
-REVOKE ALL ON FUNCTION describe_record_of FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION describe_record_of TO waybill_api, waybill_reader, waybill_worker;
 
 CREATE FUNCTION look_up_rows(keys uuid[]) RETURNS jsonb
@@ -329,7 +323,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     LEFT JOIN LATERAL (SELECT why FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1) AS debt ON true
 $$;
 COMMENT ON FUNCTION look_up_rows IS 'The status of each of these rows, in their order.';
-REVOKE ALL ON FUNCTION look_up_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION look_up_rows TO waybill_api;
 
 CREATE FUNCTION row_findings() RETURNS TABLE (kind text, destination uuid, subject text, why text)
@@ -367,7 +360,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION row_findings IS
     'What the doctor says about rows and sources, apart from what needs a person, which is in open_concerns.';
-REVOKE ALL ON FUNCTION row_findings FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION row_findings TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -382,5 +374,4 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     )
 $$;
 COMMENT ON FUNCTION unknown_rows IS 'Those of these rows that are neither in the ledger, nor owed or withdrawn.';
-REVOKE ALL ON FUNCTION unknown_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION unknown_rows TO waybill_api, waybill_worker;

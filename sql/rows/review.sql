@@ -25,7 +25,6 @@ END $$;
 COMMENT ON FUNCTION raise_refusals IS
     'Opens the problem of a refusal again, once the newer version that had taken the place of a refused row has not '
     'arrived.';
-REVOKE ALL ON FUNCTION raise_refusals FROM PUBLIC;
 
 -- No statement here is a join, so no plan can compare every key with every entry.
 CREATE FUNCTION choose_current(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -57,7 +56,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION choose_current IS
     'Makes the latest entry of each row that is neither returned nor released its current one.';
-REVOKE ALL ON FUNCTION choose_current FROM PUBLIC;
 
 CREATE FUNCTION apply_row_batch(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -116,7 +114,6 @@ BEGIN
     UPDATE row_batches SET applied = (applied - part) + (held * part) WHERE id = batch.id;
 END $$;
 COMMENT ON FUNCTION apply_row_batch IS 'Brings is_current in line with held, for at most 16,384 rows of a batch.';
-REVOKE ALL ON FUNCTION apply_row_batch FROM PUBLIC;
 
 CREATE FUNCTION review_row_batch(named bigint, may_return boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -142,7 +139,6 @@ END $$;
 COMMENT ON FUNCTION review_row_batch IS
     'Writes down how a batch stands. Without may_return it keeps its rows, which a replacement can then still send '
     'from the kept file.';
-REVOKE ALL ON FUNCTION review_row_batch FROM PUBLIC;
 
 CREATE FUNCTION reopen_rows(tenant uuid, destination uuid, of_key text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -156,7 +152,6 @@ END $$;
 COMMENT ON FUNCTION reopen_rows IS
     'Reviews the rows of a delivery whose recorded outcome has changed or is disputed. Rows that may have arrived '
     'count again at once.';
-REVOKE ALL ON FUNCTION reopen_rows FROM PUBLIC;
 
 -- A plan that was made while the tables were small would read one of them again for each batch.
 CREATE FUNCTION settle_record(of_record integer) RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -201,4 +196,3 @@ END $$;
 COMMENT ON FUNCTION settle_record IS
     'Does one short step of turning returned rows into debts, or of removing paid debts. True if the caller must '
     'repeat the call.';
-REVOKE ALL ON FUNCTION settle_record FROM PUBLIC;

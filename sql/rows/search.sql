@@ -18,7 +18,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION note_search_terms IS
     'Records the values by which rows can be found, and since when each of these columns is recorded.';
-REVOKE ALL ON FUNCTION note_search_terms FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_search_terms TO waybill_api, waybill_worker;
 
 CREATE FUNCTION rows_with_terms(terms uuid[]) RETURNS TABLE (term uuid, key uuid)
@@ -27,7 +26,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     FROM unnest(terms) AS wanted, LATERAL (SELECT key FROM row_search_terms WHERE term = wanted LIMIT 100) AS found
 $$;
 COMMENT ON FUNCTION rows_with_terms IS 'Up to a hundred rows for each of these search terms.';
-REVOKE ALL ON FUNCTION rows_with_terms FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION rows_with_terms TO waybill_api;
 
 CREATE FUNCTION batches_with_row(digest uuid) RETURNS SETOF row_batches
@@ -45,5 +43,4 @@ BEGIN
     ) AS found, LATERAL (SELECT * FROM row_batches WHERE id = found.batch_id OFFSET 0) AS batch;
 END $$;
 COMMENT ON FUNCTION batches_with_row IS 'The batches that have taken a row, or that found it and left it unsent.';
-REVOKE ALL ON FUNCTION batches_with_row FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION batches_with_row TO waybill_api, waybill_worker;

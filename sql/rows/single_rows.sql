@@ -22,7 +22,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION row_in_file IS
     'The query of a row, and the amount that it had in a job''s file. All are null if the file did not have the row.';
-REVOKE ALL ON FUNCTION row_in_file FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION row_in_file TO waybill_api;
 
 CREATE FUNCTION invalid_rows_of(of_job uuid) RETURNS jsonb
@@ -46,7 +45,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION invalid_rows_of IS 'The rows that a job''s delivery owes because its builder fails on them.';
-REVOKE ALL ON FUNCTION invalid_rows_of FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION invalid_rows_of TO waybill_api;
 
 CREATE FUNCTION describe_row(wanted uuid) RETURNS jsonb
@@ -87,5 +85,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION describe_row IS
     'The ledger that knows a row, why the row is owed if it is, and what each answer of the partner says about it.';
-REVOKE ALL ON FUNCTION describe_row FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION describe_row TO waybill_api;

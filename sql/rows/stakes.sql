@@ -54,7 +54,6 @@ END $$;
 COMMENT ON FUNCTION refused_entries IS
     'The refused rows of one file that still count as sent. is_whole says that the partner has refused the file, and '
     'not single rows.';
-REVOKE ALL ON FUNCTION refused_entries FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION refused_entries TO waybill_api;
 
 CREATE FUNCTION has_decided_rows(of_job uuid) RETURNS boolean
@@ -75,7 +74,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION has_decided_rows IS
     'True if the partner has refused a job''s file, and a person has retried or skipped one of its rows.';
-REVOKE ALL ON FUNCTION has_decided_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION has_decided_rows TO waybill_api;
 
 CREATE FUNCTION note_refusals_written_off(of_job uuid, is_whole boolean, person text, why text) RETURNS void
@@ -87,7 +85,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION note_refusals_written_off IS
     'Lets the write-off of refused rows outlive a restore, which forgets the dismissal of their problem.';
-REVOKE ALL ON FUNCTION note_refusals_written_off FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_refusals_written_off TO waybill_api;
 
 -- Giving up a whole file closes its problem, and so covers all its refusals. Single rows get a skip instead.
@@ -131,7 +128,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION write_off_refused_rows IS
     'Writes off those of the selected rows whose refusal in a job''s file still needs a decision, and counts them.';
-REVOKE ALL ON FUNCTION write_off_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION write_off_refused_rows TO waybill_api;
 
 CREATE FUNCTION rows_at_stake(of_job uuid, is_refused_whole boolean, with_unsent boolean, selected uuid[])
@@ -240,7 +236,6 @@ COMMENT ON FUNCTION rows_at_stake IS
     'Counts and sums the rows of a file that are refused and not written off, and those of its delivery that are due, '
     'held, stuck, carried by a later file, or unconfirmed in an incomplete set. With a selection, it considers only '
     'those rows, and lists them.';
-REVOKE ALL ON FUNCTION rows_at_stake FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION rows_at_stake TO waybill_api, waybill_corrector, waybill_reader;
 
 CREATE FUNCTION rows_in_ledgers(destination uuid)
@@ -305,5 +300,4 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION rows_in_ledgers IS
     'Counts and sums the rows that a destination would forget if its open question were answered with no.';
-REVOKE ALL ON FUNCTION rows_in_ledgers FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION rows_in_ledgers TO waybill_api;

@@ -95,4 +95,3 @@ END $$;
 COMMENT ON FUNCTION standing_of_rows IS
     'How the latest recorded version of each row stands, and in which job. The standing is null if no file has the '
     'row.';
-REVOKE ALL ON FUNCTION standing_of_rows FROM PUBLIC;

@@ -122,7 +122,6 @@ END $$;
 COMMENT ON FUNCTION begin_rows IS
     'Takes back the rows that did not arrive, and begins a batch for each query in asked: for an attempt, or for a '
     'person''s skip. After Again, the caller repeats the call.';
-REVOKE ALL ON FUNCTION begin_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION begin_rows TO waybill_worker;
 
 CREATE FUNCTION judge_rows(of_record integer, keys uuid[], digests bigint[]) RETURNS text[]
@@ -161,7 +160,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION judge_rows IS
     'How each row stands, without writing: new, changed, sent, held, or open (in a file that is not settled).';
-REVOKE ALL ON FUNCTION judge_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION judge_rows TO waybill_api, waybill_worker;
 
 CREATE FUNCTION verdicts_on_offer(own row_batches, keys uuid[], digests bigint[])
@@ -206,7 +204,6 @@ LANGUAGE sql STABLE AS $$
 $$;
 COMMENT ON FUNCTION verdicts_on_offer IS
     'Whether a batch may take each row, or must defer or hold it. The verdict is null for a row that is not due.';
-REVOKE ALL ON FUNCTION verdicts_on_offer FROM PUBLIC;
 
 CREATE FUNCTION files_within(own row_batches) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -222,7 +219,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION files_within IS 'The unsettled batches whose rows the query of this one should return too.';
-REVOKE ALL ON FUNCTION files_within FROM PUBLIC;
 
 CREATE FUNCTION compare_with_earlier_files(own row_batches, keys uuid[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -256,7 +252,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION compare_with_earlier_files IS
     'Counts the rows of waiting files that the source still has, and forgets versions that a restore has put in doubt.';
-REVOKE ALL ON FUNCTION compare_with_earlier_files FROM PUBLIC;
 
 CREATE FUNCTION take_rows(named bigint, first integer, keys uuid[], digests bigint[], too_old uuid[] DEFAULT '{}')
 RETURNS integer[]
@@ -351,7 +346,6 @@ END $$;
 COMMENT ON FUNCTION take_rows IS
     'Offers the next rows of a query to a batch, and returns the positions of those that it has taken. Null if the '
     'batch takes no more. It leaves out too_old, the result of report_old_rows.';
-REVOKE ALL ON FUNCTION take_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION take_rows TO waybill_worker;
 
 -- A query usually returns old rows in the order in which they left. Reading a batch's entries in that order is several
@@ -382,7 +376,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION rows_to_offer IS
     'The offered rows, without many of those that send withholds. It only saves time: take_rows judges the rest.';
-REVOKE ALL ON FUNCTION rows_to_offer FROM PUBLIC;
 
 CREATE FUNCTION finish_rows(named bigint, read integer, is_whole boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -425,7 +418,6 @@ END $$;
 COMMENT ON FUNCTION finish_rows IS
     'Ends a batch. is_whole says that it was offered every row of its query. False if its rows were taken back, or '
     'some were lost.';
-REVOKE ALL ON FUNCTION finish_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION finish_rows TO waybill_worker;
 
 CREATE FUNCTION abandon_skip(named bigint) RETURNS void
@@ -436,5 +428,4 @@ BEGIN
     PERFORM review_row_batch(named, true) WHERE FOUND;
 END $$;
 COMMENT ON FUNCTION abandon_skip IS 'Undoes a skip that has failed, without waiting until it expires.';
-REVOKE ALL ON FUNCTION abandon_skip FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION abandon_skip TO waybill_worker;

@@ -21,7 +21,6 @@ END $$;
 COMMENT ON FUNCTION leave_out_run IS
     'Makes a run no longer due, for hosts of every release. False if the schedule has moved, or the caller''s version '
     'is not in force.';
-REVOKE ALL ON FUNCTION leave_out_run FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION leave_out_run TO waybill_recovery;
 
 CREATE FUNCTION forget_clashes() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -32,6 +31,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION forget_clashes IS
     'Another version may name its files differently, so the runs that are still to come are judged again.';
+GRANT EXECUTE ON FUNCTION forget_clashes TO PUBLIC;
 
 CREATE TRIGGER forget_clashes AFTER UPDATE OF in_force_since ON destination_versions FOR EACH ROW
     WHEN (OLD.in_force_since IS NULL AND NEW.in_force_since IS NOT NULL) EXECUTE FUNCTION forget_clashes();

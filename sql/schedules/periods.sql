@@ -10,7 +10,6 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION flag_open_periods IS
     'Sets or clears schedules.problem, by which a schedule appears among the things that wait for a person.';
-REVOKE ALL ON FUNCTION flag_open_periods FROM PUBLIC;
 
 CREATE FUNCTION doubt_open_periods() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -22,6 +21,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION doubt_open_periods IS
     'When a schedule is resumed after a restore, adds to its open periods that they may have been sent.';
+GRANT EXECUTE ON FUNCTION doubt_open_periods TO PUBLIC;
 
 CREATE TRIGGER doubt_open_periods AFTER UPDATE OF known_system, known_timeline ON schedules
 FOR EACH ROW WHEN (
@@ -63,5 +63,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION close_period IS
     'Records a person''s decision about an open period: it gets this job, or none if the job is null.';
-REVOKE ALL ON FUNCTION close_period FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION close_period TO waybill_api;

@@ -15,6 +15,7 @@ AND EXISTS (
 AND NOT EXISTS (SELECT FROM kept_files WHERE job_id = (bound).job_id AND is_fixed);
 COMMENT ON FUNCTION awaits_query_approval IS
     'True if a scheduled job is queued, and was created for other queries than those in force.';
+GRANT EXECUTE ON FUNCTION awaits_query_approval TO PUBLIC;
 
 CREATE FUNCTION corrected_queries(of_chain uuid) RETURNS text
 LANGUAGE sql STABLE
@@ -29,6 +30,7 @@ RETURN (
 COMMENT ON FUNCTION corrected_queries IS
     'The queries for a job that a person creates for an earlier period: those in force, or null if the schedule was '
     'removed or the revision rolled back.';
+GRANT EXECUTE ON FUNCTION corrected_queries TO PUBLIC;
 
 CREATE FUNCTION approve_queries(jobs uuid[]) RETURNS SETOF uuid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -48,7 +50,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION approve_queries IS
     'Lets those of these jobs that wait for it run with the queries in force, and returns them.';
-REVOKE ALL ON FUNCTION approve_queries FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION approve_queries TO waybill_api;
 
 CREATE FUNCTION bind_replacement_to_queries() RETURNS trigger
@@ -67,6 +68,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION bind_replacement_to_queries IS
     'Gives the replacement of a scheduled job its queries. A standing order repeats those of the job before it.';
+GRANT EXECUTE ON FUNCTION bind_replacement_to_queries TO PUBLIC;
 
 CREATE TRIGGER bind_replacement_to_queries AFTER INSERT ON export_jobs
     FOR EACH ROW WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION bind_replacement_to_queries();

@@ -21,6 +21,7 @@ RETURN coalesce(
 COMMENT ON FUNCTION has_same_times IS
     'True if the second definition of a schedule has no run that the first one lacks. A run that other days off move '
     'elsewhere is still the same run, so it is made up for if its new time has passed.';
+GRANT EXECUTE ON FUNCTION has_same_times TO PUBLIC;
 
 CREATE FUNCTION follow_schedules(destination uuid, definitions jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -151,7 +152,6 @@ END $$;
 COMMENT ON FUNCTION follow_schedules IS
     'Makes these the schedules of a destination. Each continues the chain of periods that it has or inherits. A '
     'retired destination gets them when it is resumed.';
-REVOKE ALL ON FUNCTION follow_schedules FROM PUBLIC;
 
 CREATE FUNCTION create_period_job(
     destination uuid, of_chain uuid, queries text, due timestamptz, creator text,
@@ -177,7 +177,6 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION create_period_job IS 'Creates the job of a period. False if its delivery key is taken.';
-REVOKE ALL ON FUNCTION create_period_job FROM PUBLIC;
 
 CREATE FUNCTION create_occurrence(
     destination uuid, own_definition jsonb, own_queries text, previous timestamptz, due timestamptz,
@@ -230,7 +229,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION create_occurrence IS
     'Moves a schedule on by one run, which gets either its job or a row in open_periods.';
-REVOKE ALL ON FUNCTION create_occurrence FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION create_occurrence TO waybill_recovery;
 
 CREATE FUNCTION run_schedule_now(
@@ -272,7 +270,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION run_schedule_now IS
     'Ends a schedule''s current period early and creates its job, so that the next run starts where this one ends.';
-REVOKE ALL ON FUNCTION run_schedule_now FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION run_schedule_now TO waybill_api;
 
 CREATE FUNCTION close_removed_schedule(of_chain uuid) RETURNS boolean
@@ -285,5 +282,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION close_removed_schedule IS
     'Records that the time since the last period of a removed schedule needs no file.';
-REVOKE ALL ON FUNCTION close_removed_schedule FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION close_removed_schedule TO waybill_api;

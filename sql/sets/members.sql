@@ -12,6 +12,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION is_discarded IS
     'True of a canceled member whose set was not approved, and has since been built again with new members.';
+GRANT EXECUTE ON FUNCTION is_discarded TO PUBLIC;
 
 CREATE FUNCTION members_of(of_set uuid) RETURNS SETOF export_jobs LANGUAGE sql STABLE AS $$
     SELECT *
@@ -21,6 +22,7 @@ CREATE FUNCTION members_of(of_set uuid) RETURNS SETOF export_jobs LANGUAGE sql S
       AND CASE WHEN status = 'Canceled' THEN NOT public.is_discarded(member) ELSE true END
 $$;
 COMMENT ON FUNCTION members_of IS 'The original job of each file of a set, apart from the last file.';
+GRANT EXECUTE ON FUNCTION members_of TO PUBLIC;
 
 CREATE FUNCTION set_of(job export_jobs) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -31,6 +33,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION set_of IS
     'The original job of the set to which this job belongs, as a member or as the set''s own job. Null outside a set.';
+GRANT EXECUTE ON FUNCTION set_of TO PUBLIC;
 
 -- A plan that was made while the tenant had few jobs could read them all through another index, and sort them.
 CREATE FUNCTION jobs_with_keys(tenant uuid, keys text[]) RETURNS SETOF export_jobs
@@ -49,11 +52,13 @@ END $$;
 COMMENT ON FUNCTION jobs_with_keys IS
     'Looks up each of some distinct keys by itself. With ANY, a plan that was made while the tenant had few jobs would '
     'read them all.';
+GRANT EXECUTE ON FUNCTION jobs_with_keys TO PUBLIC;
 
 CREATE FUNCTION owed_key(job export_jobs) RETURNS text LANGUAGE sql STABLE
 RETURN coalesce((SELECT delivery_key FROM export_jobs WHERE id = (job).member_of), (job).delivery_key);
 COMMENT ON FUNCTION owed_key IS
     'The key under which people see the delivery of a job. For a member, it is the key of its set.';
+GRANT EXECUTE ON FUNCTION owed_key TO PUBLIC;
 
 CREATE FUNCTION jobs_of_set(of_set uuid) RETURNS TABLE (place integer, job export_jobs) LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -85,6 +90,7 @@ BEGIN
     ORDER BY 1;
 END $$;
 COMMENT ON FUNCTION jobs_of_set IS 'For each file of a set, in order, the job that says how that file stands.';
+GRANT EXECUTE ON FUNCTION jobs_of_set TO PUBLIC;
 
 CREATE FUNCTION add_member(own export_jobs, of_set uuid, place integer, resent uuid) RETURNS uuid LANGUAGE plpgsql AS $$
 DECLARE
@@ -112,7 +118,6 @@ BEGIN
     RETURN member;
 END $$;
 COMMENT ON FUNCTION add_member IS 'Creates the job that sends one file of a set.';
-REVOKE ALL ON FUNCTION add_member FROM PUBLIC;
 
 CREATE FUNCTION set_has_begun(of_set uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -124,6 +129,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION set_has_begun IS 'True if a member of the set has reached the partner, or may have.';
+GRANT EXECUTE ON FUNCTION set_has_begun TO PUBLIC;
 
 CREATE FUNCTION set_has_ended(of_set uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -131,6 +137,7 @@ BEGIN
                    WHERE (job).status IN ('Canceled', 'Rejected', 'Stopped') OR (job).stop_request_id IS NOT NULL);
 END $$;
 COMMENT ON FUNCTION set_has_ended IS 'True if a file of the set will never leave, so that the set cannot be completed.';
+GRANT EXECUTE ON FUNCTION set_has_ended TO PUBLIC;
 
 CREATE FUNCTION set_given_up_by(of_set uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -162,7 +169,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION set_given_up_by IS
     'The person who has canceled or dismissed a set. It then ends as soon as one of its files has failed.';
-REVOKE ALL ON FUNCTION set_given_up_by FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION set_given_up_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -176,6 +182,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION set_can_be_completed IS 'True while the last file of a set has not arrived, and still may.';
+GRANT EXECUTE ON FUNCTION set_can_be_completed TO PUBLIC;
 
 CREATE FUNCTION is_unconfirmed_member(sender export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -207,7 +214,6 @@ END $$;
 COMMENT ON FUNCTION is_unconfirmed_member IS
     'True if a file has arrived that the partner has neither accepted nor refused, and the last file of its set is '
     'missing or is a refused manifest. A partner who waits for the last file has then processed none of its rows.';
-REVOKE ALL ON FUNCTION is_unconfirmed_member FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION is_unconfirmed_member TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -237,6 +243,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION cancel_part IS
     'Cancels a member with its set, a piece with its run, or a refused file. The caller holds the job''s lock.';
+GRANT EXECUTE ON FUNCTION cancel_part TO PUBLIC;
 
 CREATE FUNCTION cancel_members(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
@@ -259,6 +266,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION cancel_members IS
     'Cancels all members of a set, or none. The caller holds the lock of the set''s own job.';
+GRANT EXECUTE ON FUNCTION cancel_members TO PUBLIC;
 
 CREATE FUNCTION wake_set(of_set uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -267,7 +275,6 @@ BEGIN
     FROM (SELECT (job).id FROM jobs_of_set(of_set) WHERE (job).status = 'Queued' ORDER BY place LIMIT 1) AS next;
 END $$;
 COMMENT ON FUNCTION wake_set IS 'Wakes the first queued job of a set. When that job ends, it wakes the next.';
-REVOKE ALL ON FUNCTION wake_set FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION wake_set TO waybill_api;
 
 CREATE FUNCTION advance_set(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -285,4 +292,3 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION advance_set IS 'Lets a set or a run go on when one of its jobs ends.';
-REVOKE ALL ON FUNCTION advance_set FROM PUBLIC;

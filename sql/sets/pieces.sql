@@ -49,7 +49,6 @@ END $$;
 COMMENT ON FUNCTION standing_of_piece IS
     'delivered, unknown, under_way, failed (it keeps its rows until a person decides), postponed (its rows go into a '
     'later piece, as when an API was busy) or unsent (given up, replaced or too late).';
-REVOKE ALL ON FUNCTION standing_of_piece FROM PUBLIC;
 
 CREATE FUNCTION is_left_to_its_run(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -60,7 +59,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION is_left_to_its_run IS
     'True of a failed piece that needs nobody, because its run will send its rows again.';
-REVOKE ALL ON FUNCTION is_left_to_its_run FROM PUBLIC;
 
 CREATE FUNCTION run_of(job export_jobs) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -70,6 +68,7 @@ BEGIN
     RETURN (SELECT piece_of FROM public.export_jobs WHERE id = job.resends);
 END $$;
 COMMENT ON FUNCTION run_of IS 'The run of a piece, or of the resend of a piece. Null for any other job.';
+GRANT EXECUTE ON FUNCTION run_of TO PUBLIC;
 
 CREATE FUNCTION is_of_piece(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -77,7 +76,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION is_of_piece IS
     'True of the batch of a piece. It keeps its entries when its rows return, because they lead to its debts.';
-REVOKE ALL ON FUNCTION is_of_piece FROM PUBLIC;
 
 CREATE FUNCTION is_queued_piece(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -87,7 +85,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION is_queued_piece IS
     'No row of such a job''s batch has arrived or returned. It only saves time, where thousands of pieces wait.';
-REVOKE ALL ON FUNCTION is_queued_piece FROM PUBLIC;
 
 CREATE FUNCTION end_piece(piece export_jobs, was text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -100,7 +97,6 @@ BEGIN
     WHERE piece.status NOT IN ('Queued', 'Canceled') AND NOT has_queued_piece(piece.piece_of);
 END $$;
 COMMENT ON FUNCTION end_piece IS 'Closes the batch of a delivered piece, and wakes the run after its last piece.';
-REVOKE ALL ON FUNCTION end_piece FROM PUBLIC;
 
 CREATE FUNCTION has_queued_piece(run uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
@@ -108,7 +104,6 @@ BEGIN
     RETURN EXISTS (SELECT FROM export_jobs WHERE piece_of = run AND status = 'Queued');
 END $$;
 COMMENT ON FUNCTION has_queued_piece IS 'True if a piece of the run is in the queue. Its plan stops at the first one.';
-REVOKE ALL ON FUNCTION has_queued_piece FROM PUBLIC;
 
 CREATE FUNCTION pieces_have_begun(run uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -120,6 +115,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION pieces_have_begun IS 'True if a piece of the run has reached the partner, or may have.';
+GRANT EXECUTE ON FUNCTION pieces_have_begun TO PUBLIC;
 
 CREATE FUNCTION cancel_pieces(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
@@ -151,3 +147,4 @@ END $$;
 COMMENT ON FUNCTION cancel_pieces IS
     'Cancels those pieces of a run that have not left. TooLate says that others have, or may have. The caller holds '
     'the lock of the named job.';
+GRANT EXECUTE ON FUNCTION cancel_pieces TO PUBLIC;

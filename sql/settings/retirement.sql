@@ -21,6 +21,7 @@ END $$;
 COMMENT ON FUNCTION awaited_answers IS
     'How many delivered files the partner may still answer within the agreed time, and when the last of those times '
     'ends.';
+GRANT EXECUTE ON FUNCTION awaited_answers TO PUBLIC;
 
 CREATE FUNCTION still_owed(destination uuid) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp STABLE AS $$
@@ -68,7 +69,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION still_owed IS 'What is unfinished between us and a destination''s partner.';
-REVOKE ALL ON FUNCTION still_owed FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION still_owed TO waybill_api;
 
 CREATE FUNCTION retire_destination(destination uuid, person text, reason text) RETURNS jsonb
@@ -101,7 +101,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION retire_destination IS
     'Retires a destination, and records and returns what is still owed. Its schedules keep their positions.';
-REVOKE ALL ON FUNCTION retire_destination FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION retire_destination TO waybill_api;
 
 CREATE FUNCTION end_retirement() RETURNS trigger
@@ -120,6 +119,7 @@ END $$;
 COMMENT ON FUNCTION end_retirement IS
     'Gives a destination that is enabled again its schedules and expected files back. Each schedule goes on where its '
     'last period ended.';
+GRANT EXECUTE ON FUNCTION end_retirement TO PUBLIC;
 
 CREATE TRIGGER end_retirement AFTER UPDATE OF enabled ON destinations FOR EACH ROW
     WHEN (NEW.enabled AND NOT OLD.enabled) EXECUTE FUNCTION end_retirement();
@@ -156,6 +156,5 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION retirement_concerns IS
     'What a retired destination still owes, and what would otherwise wait in silence.';
-REVOKE ALL ON FUNCTION retirement_concerns FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION retirement_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

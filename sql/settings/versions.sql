@@ -15,7 +15,6 @@ BEGIN ATOMIC
     WHERE destination_id = (version ->> 'destination_id')::uuid AND digest = version ->> 'digest';
 END;
 COMMENT ON FUNCTION add_version IS 'Records a version unless it is known, and returns its row.';
-REVOKE ALL ON FUNCTION add_version FROM PUBLIC;
 
 CREATE FUNCTION describe_changes(before jsonb, after jsonb) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN (SELECT string_agg(CASE WHEN earlier.value IS NULL THEN format('%s added: %s', key, later.value)
@@ -25,6 +24,7 @@ CREATE FUNCTION describe_changes(before jsonb, after jsonb) RETURNS text LANGUAG
             FROM jsonb_each_text(before) AS earlier FULL JOIN jsonb_each_text(after) AS later USING (key)
             WHERE earlier.value IS DISTINCT FROM later.value);
 COMMENT ON FUNCTION describe_changes IS 'Says in words how the descriptions of two versions differ.';
+GRANT EXECUTE ON FUNCTION describe_changes TO PUBLIC;
 
 CREATE FUNCTION audit_version(own_host text, destination uuid, what text, reason text) RETURNS void LANGUAGE sql
 BEGIN ATOMIC
@@ -34,17 +34,18 @@ BEGIN ATOMIC
     FROM destinations WHERE id = destination;
 END;
 COMMENT ON FUNCTION audit_version IS 'Writes an entry of the audit about a change in a host''s partners directory.';
-REVOKE ALL ON FUNCTION audit_version FROM PUBLIC;
 
 CREATE FUNCTION describe_signers(version jsonb) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN (SELECT 'signed by ' || string_agg(name, ', ')
             FROM jsonb_array_elements_text(nullif(version -> 'signed_by', 'null')) AS name);
 COMMENT ON FUNCTION describe_signers IS 'Names the signers of a version as a host presents it. Null if it has none.';
+GRANT EXECUTE ON FUNCTION describe_signers TO PUBLIC;
 
 CREATE FUNCTION revision_of(revision integer, digest text) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN revision = 0 THEN split_part(digest, '-', 1) ELSE revision::text END;
 COMMENT ON FUNCTION revision_of IS
     'Identifies the partner.toml of a version, by its number or else by the digest of its contents.';
+GRANT EXECUTE ON FUNCTION revision_of TO PUBLIC;
 
 CREATE FUNCTION may_take_effect(
     own_host text, own_directory text, occasion text, destination uuid, own_revision integer, own_digest text
@@ -149,6 +150,7 @@ END $$;
 COMMENT ON FUNCTION may_take_effect IS
     'Decides whether a host''s version of a destination replaces the one in force. The occasion is start, edit, '
     'comparison or reconnected.';
+GRANT EXECUTE ON FUNCTION may_take_effect TO PUBLIC;
 
 CREATE FUNCTION put_version_in_force(own_host text, own_directory text, occasion text, version jsonb,
                                      OUT changes text, OUT removed text[])
@@ -246,7 +248,6 @@ END $$;
 COMMENT ON FUNCTION put_version_in_force IS
     'Makes a version the one in force, and writes what changed to the audit. It returns that text and the schedules '
     'that were removed.';
-REVOKE ALL ON FUNCTION put_version_in_force FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION put_version_in_force TO waybill_worker;
 
 CREATE FUNCTION record_served_version(own_host text, own_directory text, version jsonb) RETURNS boolean
@@ -291,7 +292,6 @@ END $$;
 COMMENT ON FUNCTION record_served_version IS
     'Records which version a host serves, and forgets hosts that have ended. False if the destination is not '
     'registered.';
-REVOKE ALL ON FUNCTION record_served_version FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
 
 CREATE FUNCTION withdraw_served_versions(own_host text, withdrawn uuid[], reason text) RETURNS void
@@ -308,7 +308,6 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION withdraw_served_versions IS 'Records that a running host no longer serves these destinations.';
-REVOKE ALL ON FUNCTION withdraw_served_versions FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION withdraw_served_versions TO waybill_recovery, waybill_worker;
 
 CREATE FUNCTION follow_rules() RETURNS trigger
@@ -325,6 +324,7 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION follow_rules IS 'Keeps a row for each schedule and counter that a destination''s rules have.';
+GRANT EXECUTE ON FUNCTION follow_rules TO PUBLIC;
 
 CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations
 FOR EACH ROW

@@ -13,7 +13,6 @@ BEGIN
             'awaits_standing_order', CASE WHEN job.status = 'Failed' THEN awaits_standing_order(job) END)));
 END $$;
 COMMENT ON FUNCTION announce_state IS 'Writes the event for the state that a job has.';
-REVOKE ALL ON FUNCTION announce_state FROM PUBLIC;
 
 CREATE FUNCTION announce_contradiction(
     job uuid, why text, is_refusal boolean, is_news boolean DEFAULT true, judged_status text DEFAULT NULL
@@ -40,5 +39,4 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION announce_contradiction IS 'Announces that evidence speaks against a recorded outcome.';
-REVOKE ALL ON FUNCTION announce_contradiction FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION announce_contradiction TO waybill_reconciler;

@@ -38,6 +38,7 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION state_of_file IS 'The state of a file or set, whatever has become of its rows since.';
+GRANT EXECUTE ON FUNCTION state_of_file TO PUBLIC;
 
 CREATE FUNCTION state_of_delivery(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
@@ -60,9 +61,11 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION state_of_delivery IS 'The state of a delivery, which also considers the rows that it owes.';
+GRANT EXECUTE ON FUNCTION state_of_delivery TO PUBLIC;
 
 CREATE FUNCTION state_needs_person(state text) RETURNS boolean LANGUAGE sql IMMUTABLE
 RETURN state IN (
     'contradicted', 'rows_refused', 'rows_owed', 'unknown', 'failed', 'rejected', 'replacing', 'overdue', 'missing'
 );
 COMMENT ON FUNCTION state_needs_person IS 'True if a delivery in this state needs attention.';
+GRANT EXECUTE ON FUNCTION state_needs_person TO PUBLIC;

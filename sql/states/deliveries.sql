@@ -12,7 +12,6 @@ END $$;
 COMMENT ON FUNCTION delivery_state IS
     'How a delivery stands as a whole, and which of its jobs shows that. The console, the doctor, the metrics and the '
     'messages all take their answer from here. is_late: it is still owed, and has missed its deadline.';
-REVOKE ALL ON FUNCTION delivery_state FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION delivery_state TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -36,6 +35,5 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION is_owed IS
     'False once a key is delivered, had nothing to send, or has ended after a person canceled one of its jobs.';
-REVOKE ALL ON FUNCTION is_owed FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION is_owed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -34,7 +34,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION disputed_job IS
     'The job of a delivery whose recorded outcome is contradicted by evidence that no person has dismissed.';
-REVOKE ALL ON FUNCTION disputed_job FROM PUBLIC;
 
 CREATE FUNCTION leading_job(delivery deliveries, is_set boolean) RETURNS export_jobs LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -65,7 +64,6 @@ END $$;
 COMMENT ON FUNCTION leading_job IS
     'The job that shows how far a delivery has come. For a set, that is its first file that has not arrived, unless '
     'the set has ended without that file having failed.';
-REVOKE ALL ON FUNCTION leading_job FROM PUBLIC;
 
 CREATE FUNCTION progress_facts(delivery deliveries, own export_jobs, latest problems) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
@@ -120,7 +118,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION progress_facts IS 'How far the leading job of a delivery has come, given its latest problem.';
-REVOKE ALL ON FUNCTION progress_facts FROM PUBLIC;
 
 CREATE FUNCTION file_facts(tenant uuid, key text) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -188,7 +185,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION file_facts IS
     'The facts about the file or set of a delivery key, without those about the rows that it owes.';
-REVOKE ALL ON FUNCTION file_facts FROM PUBLIC;
 
 -- A plan that was made while the tables were small would read one of them again for each batch.
 CREATE FUNCTION row_facts(tenant uuid, of_key text, has_failed boolean) RETURNS text
@@ -225,7 +221,6 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION row_facts IS 'What has become of the rows of a delivery that has ended.';
-REVOKE ALL ON FUNCTION row_facts FROM PUBLIC;
 
 CREATE FUNCTION delivery_facts(tenant uuid, key text) RETURNS jsonb
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -259,7 +254,6 @@ BEGIN
     RETURN facts;
 END $$;
 COMMENT ON FUNCTION delivery_facts IS 'All facts from which the state of a delivery follows.';
-REVOKE ALL ON FUNCTION delivery_facts FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION delivery_facts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -281,7 +275,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION contradicted_failures IS
     'The failed jobs of a key whose files have turned out to be at the partner, even if that was dismissed.';
-REVOKE ALL ON FUNCTION contradicted_failures FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION contradicted_failures TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -312,6 +305,5 @@ END $$;
 COMMENT ON FUNCTION later_delivery_like IS
     'The key of a delivered job that someone has created after this one, for the same destination and parameters. '
     'That is how a script sends the data again. Only the next thousand jobs are searched.';
-REVOKE ALL ON FUNCTION later_delivery_like FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION later_delivery_like TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -66,3 +66,4 @@ END;
 COMMENT ON FUNCTION unsent_deliveries IS
     'The keys of a destination whose latest job failed, of which nothing may have arrived, and of which the partner '
     'has said nothing. Dismissed ones are left out.';
+GRANT EXECUTE ON FUNCTION unsent_deliveries TO PUBLIC;

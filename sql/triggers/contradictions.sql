@@ -7,6 +7,7 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION follow_contradiction IS 'Reviews the rows of a delivery against whose outcome evidence speaks.';
+GRANT EXECUTE ON FUNCTION follow_contradiction TO PUBLIC;
 
 CREATE TRIGGER review_contradicted AFTER INSERT ON events
 FOR EACH ROW WHEN (NEW.type = 'job.contradicted')

@@ -22,6 +22,7 @@ END $$;
 COMMENT ON FUNCTION guard_delivery IS
     'Refuses cutoff 2 for a file that must not leave, and skips a change by which the partner would get accepted rows '
     'again.';
+GRANT EXECUTE ON FUNCTION guard_delivery TO PUBLIC;
 
 CREATE TRIGGER guard_delivery BEFORE UPDATE OF status, publish_intended_at ON export_jobs
 FOR EACH ROW
@@ -64,6 +65,7 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION follow_job IS 'Does what follows from a job''s new status, or from an edit.';
+GRANT EXECUTE ON FUNCTION follow_job TO PUBLIC;
 
 CREATE TRIGGER follow_job AFTER UPDATE OF status, version, destination_id ON export_jobs
 FOR EACH ROW

@@ -12,7 +12,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION answer_with_differences IS
     'An answer to this job that a changed reader has read differently, and that nobody has dismissed since.';
-REVOKE ALL ON FUNCTION answer_with_differences FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION answer_with_differences TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -26,7 +25,6 @@ END $$;
 COMMENT ON FUNCTION was_read_differently IS
     'True if the answers in a job''s history may be from a reading that was replaced. Where the contract has '
     'acknowledgments, they may be those instead.';
-REVOKE ALL ON FUNCTION was_read_differently FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION was_read_differently TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -38,14 +36,12 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION was_misread IS
     'True if this detail of a job.contradicted event is about a refusal that a second reading has taken back.';
-REVOKE ALL ON FUNCTION was_misread FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION was_misread TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE FUNCTION labeled_file(job export_jobs) RETURNS bigint LANGUAGE sql IMMUTABLE
     RETURN ('x' || encode(substr((job).expected_file_sha256, 1, 8), 'hex'))::bit(64)::bigint;
 COMMENT ON FUNCTION labeled_file IS 'How row_labels names the file of a job that has passed cutoff 2.';
-REVOKE ALL ON FUNCTION labeled_file FROM PUBLIC;
 
 CREATE FUNCTION has_unlabeled_rows(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
@@ -69,7 +65,6 @@ END $$;
 COMMENT ON FUNCTION has_unlabeled_rows IS
     'True if some rows of a query have labels in a job''s file, and others have none. The builder may then have given '
     'the labels of those to other rows.';
-REVOKE ALL ON FUNCTION has_unlabeled_rows FROM PUBLIC;
 
 CREATE FUNCTION doubt_about_labels(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -98,4 +93,3 @@ END $$;
 COMMENT ON FUNCTION doubt_about_labels IS
     'Why the labels by which the partner has refused rows of a job may point to other rows. NumberedDifferently: the '
     'setting row_numbers was changed after the file was built. PartlyLabeled: see has_unlabeled_rows.';
-REVOKE ALL ON FUNCTION doubt_about_labels FROM PUBLIC;

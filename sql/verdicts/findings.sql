@@ -4,6 +4,7 @@ CREATE FUNCTION severity(result text) RETURNS integer LANGUAGE sql IMMUTABLE
     RETURN coalesce(array_position('{received,accepted,partly_accepted,refused}'::text[], result), 0);
 COMMENT ON FUNCTION severity IS
     'Orders the results of answers. A higher one overrides a lower one, and no result is the lowest.';
+GRANT EXECUTE ON FUNCTION severity TO PUBLIC;
 
 CREATE FUNCTION parts_of_job(job uuid)
 RETURNS TABLE (part answer_parts, answer_id uuid, listed_at timestamptz, accepts_unnamed_rows boolean)
@@ -14,6 +15,7 @@ BEGIN ATOMIC
     WHERE one.job_id = job AND answer.outcome = 'read';
 END;
 COMMENT ON FUNCTION parts_of_job IS 'The parts that count for a job: those of answers that were read to their end.';
+GRANT EXECUTE ON FUNCTION parts_of_job TO PUBLIC;
 
 CREATE FUNCTION was_accepted_by_hand(job uuid) RETURNS boolean LANGUAGE sql STABLE
 BEGIN ATOMIC
@@ -24,6 +26,7 @@ END;
 COMMENT ON FUNCTION was_accepted_by_hand IS
     'True if a person has recorded that the partner accepts a job''s file. Unlike a later answer, that also decides '
     'the rows of which a reader may have missed a refusal.';
+GRANT EXECUTE ON FUNCTION was_accepted_by_hand TO PUBLIC;
 
 CREATE FUNCTION findings_about(digest uuid) RETURNS SETOF answer_rows LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT * FROM public.answer_rows WHERE row_digest = digest OFFSET 0;
@@ -31,6 +34,7 @@ END;
 COMMENT ON FUNCTION findings_about IS
     'All findings about one row. OFFSET keeps the planner from scanning a whole part for each row, as it would before '
     'the table has statistics.';
+GRANT EXECUTE ON FUNCTION findings_about TO PUBLIC;
 
 CREATE FUNCTION row_verdicts(job uuid)
 RETURNS TABLE (row_digest uuid, is_group boolean, result text, is_disputed boolean, part_id bigint, number integer)
@@ -76,6 +80,7 @@ END;
 COMMENT ON FUNCTION row_verdicts IS
     'The rows and groups of a job that are refused or not decided yet, each with the finding that says so. A refusal '
     'always counts; it is disputed if the row was also accepted, in the answer that first refused it or a later one.';
+GRANT EXECUTE ON FUNCTION row_verdicts TO PUBLIC;
 
 -- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION verdict_of_row(
@@ -110,5 +115,4 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION verdict_of_row IS
     'What the partner has said of one row of a job''s file. The result is null if it has not answered.';
-REVOKE ALL ON FUNCTION verdict_of_row FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION verdict_of_row TO waybill_api;

@@ -4,7 +4,6 @@ CREATE FUNCTION returning_parts(job uuid) RETURNS SETOF bigint LANGUAGE sql STAB
     SELECT id FROM public.answer_parts WHERE job_id = job AND returned_at IS NOT NULL
 $$;
 COMMENT ON FUNCTION returning_parts IS 'The parts of answers that return rows of a job.';
-REVOKE ALL ON FUNCTION returning_parts FROM PUBLIC;
 
 CREATE FUNCTION has_come_back(digest uuid, batch bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -20,7 +19,6 @@ END $$;
 COMMENT ON FUNCTION has_come_back IS
     'True if the partner has returned a row as it left with this batch. A change of its values does not make such a '
     'row due.';
-REVOKE ALL ON FUNCTION has_come_back FROM PUBLIC;
 
 CREATE FUNCTION refusals_given_up_at(of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -35,7 +33,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION refusals_given_up_at IS
     'A person has written off the rows of a job that were refused by this time.';
-REVOKE ALL ON FUNCTION refusals_given_up_at FROM PUBLIC;
 
 -- The files of a set share one problem. Its dismissal decides only about the refusals that it listed at that time, and
 -- a refused file is not listed until it is recorded as delivered. Otherwise rows that no plan has named would show as
@@ -65,7 +62,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION refusals_are_written_off IS
     'True if a person has written off everything that the partner''s answers have refused of a job''s file.';
-REVOKE ALL ON FUNCTION refusals_are_written_off FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION refusals_are_written_off TO waybill_api;
 
 CREATE FUNCTION written_off_parts(of_job uuid) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
@@ -86,7 +82,6 @@ END $$;
 COMMENT ON FUNCTION written_off_parts IS
     'The parts whose refusals a person has given up, if the job has a return, a later refusal or a second reading. A '
     'decision about that is not about these.';
-REVOKE ALL ON FUNCTION written_off_parts FROM PUBLIC;
 
 -- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION is_refused_in(parts bigint[], digest uuid) RETURNS boolean
@@ -95,7 +90,6 @@ BEGIN
     RETURN EXISTS (SELECT FROM findings_about(digest) WHERE result = 'refused' AND part_id = ANY (parts));
 END $$;
 COMMENT ON FUNCTION is_refused_in IS 'True if one of these parts refuses a row.';
-REVOKE ALL ON FUNCTION is_refused_in FROM PUBLIC;
 
 -- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION has_unreleased_returns(job export_jobs) RETURNS boolean
@@ -116,7 +110,6 @@ END $$;
 COMMENT ON FUNCTION has_unreleased_returns IS
     'True if no person has released or written off a returned row, even if a newer version of it had left before the '
     'return came.';
-REVOKE ALL ON FUNCTION has_unreleased_returns FROM PUBLIC;
 
 -- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION refused_rows_on_record(of_job uuid)
@@ -161,7 +154,6 @@ END $$;
 COMMENT ON FUNCTION refused_rows_on_record IS
     'The refused rows of a job, without returns that are written off. A row has no record if the job''s file has no '
     'such key, and is not current once it was released or has left again.';
-REVOKE ALL ON FUNCTION refused_rows_on_record FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION refused_rows_on_record TO waybill_api;
 
 CREATE FUNCTION has_open_refusals(of_job uuid) RETURNS boolean
@@ -194,7 +186,6 @@ END $$;
 COMMENT ON FUNCTION has_open_refusals IS
     'True of a partly accepted job until a person has dismissed the problem, or nothing is disputed and each refused '
     'row was released or has left again.';
-REVOKE ALL ON FUNCTION has_open_refusals FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -235,4 +226,3 @@ END $$;
 COMMENT ON FUNCTION was_released_whole IS
     'True if a person has released all rows of a delivered file since the partner last spoke against it, or if '
     'the partner has refused it and each row has a newer version.';
-REVOKE ALL ON FUNCTION was_released_whole FROM PUBLIC;

@@ -108,13 +108,17 @@ def read_sources() -> list[Source]:
                 if name in sources:
                     sys.exit(f"{file}: {name} is also defined in {sources[name].file}")
                 source = sources[name] = Source(name, file, [statement])
-            elif source and re.match(rf"(COMMENT|GRANT \w+|REVOKE \w+) ON (\w+ )?{source.name.split()[1]}\b", statement):
+                # PostgreSQL lets every role call a new function. `ALTER DEFAULT PRIVILEGES` cannot replace this statement:
+                # it would also affect the functions that the database's owner creates for other purposes.
+                if created[1] == "FUNCTION":
+                    source.statements.append(f"REVOKE ALL ON {name} FROM PUBLIC;")
+            elif source and re.match(rf"(COMMENT|GRANT \w+) ON (\w+ )?{source.name.split()[1]}\b", statement):
                 source.statements.append(statement)
             else:
                 sys.exit(
                     f"{file}: this statement does not belong here: {statement.splitlines()[0]}\n"
                     "A source file has CREATE FUNCTION, CREATE VIEW and CREATE TRIGGER, without OR REPLACE, each followed by "
-                    "its own COMMENT, REVOKE and GRANT. Anything else belongs in a written migration."
+                    "its own COMMENT and GRANT. Anything else belongs in a written migration."
                 )
     needs = {}
     for name, source in sources.items():
@@ -172,14 +176,17 @@ def snapshots(url: str, *steps: str) -> list[dict[str, Stored]]:
 
 def as_new(name: str, stored: Stored) -> str:
     """Takes away the comment and the grants, which `OR REPLACE` would keep."""
-    lines = [f"COMMENT ON {name} IS NULL;", *revocations(name, stored.grants)]
-    if name.startswith("FUNCTION"):
-        lines.append(f"GRANT EXECUTE ON {name} TO PUBLIC;")
-    return "\n".join(lines) + "\n"
+    return "\n".join([f"COMMENT ON {name} IS NULL;", *revocations(name, stored.grants)]) + "\n"
 
 
 def revocations(name: str, grants: list[list[str]]) -> list[str]:
     return [f"REVOKE {privilege} ON {name.removeprefix('VIEW ')} FROM {role};" for privilege, role in grants]
+
+
+def drop_together(names: list[str]) -> str:
+    """Drops the views and then the functions, each kind in one statement, because they may depend on each other."""
+    by_kind = {kind: [name.partition(" ")[2] for name in names if name.startswith(kind)] for kind in ("VIEW", "FUNCTION")}
+    return "".join(f"DROP {kind} " + ",\n    ".join(found) + ";\n" for kind, found in by_kind.items() if found)
 
 
 def difference(url: str) -> str:
@@ -195,7 +202,7 @@ def difference(url: str) -> str:
     # A trigger may depend on a function whose signature changes.
     first = [name for name in gone if name.startswith("TRIGGER") or name.partition("(")[0] in names]
     early = "".join(f"DROP {name};\n" for name in first)
-    late = "".join(f"DROP {name};\n" for name in gone if name not in first)
+    late = drop_together([name for name in gone if name not in first])
     [after] = snapshots(url, "".join(as_new(*item) for item in before.items()) + early + located(sources) + late)
 
     signatures = {name.partition("(")[0]: name for name in after}
@@ -207,8 +214,6 @@ def difference(url: str) -> str:
             parts.append(source.replacing())
         elif (old.text, old.grants) != (new.text, new.grants):
             lines = revocations(name, [grant for grant in old.grants if grant not in new.grants])
-            if ["EXECUTE", "PUBLIC"] in new.grants and ["EXECUTE", "PUBLIC"] not in old.grants:
-                lines.append(f"GRANT EXECUTE ON {name} TO PUBLIC;")
             if not any(statement.startswith("COMMENT") for statement in source.statements):
                 lines.append(f"COMMENT ON {name} IS NULL;")
             parts.append("\n".join([*lines, source.replacing()]))
