@@ -1,13 +1,13 @@
 -- An answer that a person hands in or records counts like any other, and carries that person's name.
 
-CREATE FUNCTION hand_in_answer(given answers, OUT outcome text, OUT answer uuid)
+CREATE FUNCTION add_answer_file(given answers, OUT outcome text, OUT answer uuid)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     SELECT * INTO outcome, answer FROM insert_added_answer(given, NULL);
     PERFORM request_answers(tenant_id, destination_id) FROM answers WHERE id = answer;
 END $$;
-COMMENT ON FUNCTION hand_in_answer IS 'Adds a file, and has a host read it.';
-GRANT EXECUTE ON FUNCTION hand_in_answer TO waybill_corrector;
+COMMENT ON FUNCTION add_answer_file IS 'Adds a file, and has a host read it.';
+GRANT EXECUTE ON FUNCTION add_answer_file TO waybill_corrector;
 
 CREATE FUNCTION answered_query(of_job uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -15,7 +15,7 @@ BEGIN
     RETURN (
         SELECT known.query
         FROM export_jobs AS job
-        JOIN destinations ON destinations.id = job.destination_id, rows_carried_by(job)
+        JOIN destinations ON destinations.id = job.destination_id, rows_in_file_of(job)
         JOIN row_batches AS batch ON batch.id = batch_id
         JOIN row_records AS known ON known.id = batch.record_id
         WHERE job.id = of_job AND known.retired_at IS NULL
@@ -48,7 +48,7 @@ BEGIN
             FROM jsonb_to_recordset(refused) AS named (digest uuid)
             EXCEPT
             SELECT entry.key
-            FROM rows_carried_by(job) AS one
+            FROM rows_in_file_of(job) AS one
             JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
             LIMIT 1
         );
@@ -90,7 +90,7 @@ BEGIN
             WHERE own.id = job.destination_id
         )
     WHERE id = answer;
-    PERFORM settle_answer(answer);
+    PERFORM refresh_answer_status(answer);
 END $$;
 COMMENT ON FUNCTION record_answer IS
     'Adds a person''s statement of the file''s result and its refused rows, and lets it count. The destination needs '
@@ -123,7 +123,7 @@ BEGIN
           )
       )
     ORDER BY listed_at DESC LIMIT 1;
-    IF public.installation_is_held() THEN
+    IF public.installation_in_recovery_mode() THEN
         result := 'Held';
     ELSIF original.outcome = 'read' THEN
         result := 'AlreadyRead';
@@ -186,7 +186,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION replace_unreadable_answer IS
     'An unreadable answer needs a person until what stands for it has been read.';
-GRANT EXECUTE ON FUNCTION replace_unreadable_answer TO PUBLIC;
 
 CREATE TRIGGER replace_unreadable_answer AFTER UPDATE OF outcome ON answers FOR EACH ROW
     WHEN (NEW.stands_for IS NOT NULL AND NEW.outcome = 'read') EXECUTE FUNCTION replace_unreadable_answer();

@@ -174,7 +174,7 @@ BEGIN
         UPDATE answers
         SET read_at = clock_timestamp(), outcome = 'unreadable', problem = why_missing
         WHERE id = answer.id;
-        PERFORM settle_answer(answer.id);
+        PERFORM refresh_answer_status(answer.id);
         PERFORM announce(
             'answer.needs_person', tenant_id, destination_id, NULL,
             jsonb_build_object('answer', id, 'answer_name', name, 'outcome', outcome)
@@ -221,13 +221,13 @@ BEGIN
     WHERE id = answer.id;
     part := part_for_own_job(answer, NULL);
     UPDATE answer_parts SET file_result = 'refused', file_code = 'import failed', file_reason = words WHERE id = part;
-    PERFORM settle_answer(answer.id);
+    PERFORM refresh_answer_status(answer.id);
 END $$;
 COMMENT ON FUNCTION add_refused_result IS
     'Records that the import of a job has failed and that the partner has kept nothing, as a refusal of its file.';
 GRANT EXECUTE ON FUNCTION add_refused_result TO waybill_worker;
 
-CREATE FUNCTION words_of_refused_result(of_job uuid) RETURNS text
+CREATE FUNCTION reason_of_refused_result(of_job uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN (
@@ -237,9 +237,10 @@ BEGIN
         LIMIT 1
     );
 END $$;
-COMMENT ON FUNCTION words_of_refused_result IS
+COMMENT ON FUNCTION reason_of_refused_result IS
     'The partner''s words that add_refused_result has stored. What a reader finds may quote a row, and is left out.';
-GRANT EXECUTE ON FUNCTION words_of_refused_result TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+GRANT EXECUTE ON FUNCTION reason_of_refused_result TO waybill_api, waybill_corrector, waybill_reader,
+    waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE FUNCTION part_for_own_job(answer answers, word text) RETURNS bigint LANGUAGE plpgsql AS $$

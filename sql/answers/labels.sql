@@ -27,7 +27,7 @@ BEGIN
             FROM place
             UNION ALL
             SELECT batch.id, labeled_file(one.job), NULL, (one.job).id
-            FROM row_batches AS batch, carriers_of(batch) AS one
+            FROM row_batches AS batch, jobs_with_batch(batch) AS one
             WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))
         ) AS half
         GROUP BY batch_id, file
@@ -44,7 +44,7 @@ DECLARE
     own_file bigint := labeled_file(job);
     batch bigint;
 BEGIN
-    FOR batch IN SELECT carried.batch_id FROM rows_carried_by(job) AS carried
+    FOR batch IN SELECT carried.batch_id FROM rows_in_file_of(job) AS carried
                  WHERE (SELECT true FROM row_labels WHERE batch_id = carried.batch_id LIMIT 1) LOOP
         RETURN QUERY
         WITH place AS MATERIALIZED (
@@ -115,7 +115,7 @@ DECLARE
     last_number integer;
 BEGIN
     IF NOT EXISTS (
-        SELECT FROM rows_carried_by(job) AS carried
+        SELECT FROM rows_in_file_of(job) AS carried
         WHERE (SELECT true FROM row_labels WHERE batch_id = carried.batch_id LIMIT 1)
     ) THEN
         RETURN;

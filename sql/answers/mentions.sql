@@ -29,7 +29,7 @@ COMMENT ON FUNCTION jobs_accepted_by_default IS
     'The jobs of which an answer accepts some rows without naming them, at once or by later silence.';
 GRANT EXECUTE ON FUNCTION jobs_accepted_by_default TO waybill_worker;
 
-CREATE FUNCTION rows_behind_words(answer answers, keys uuid[], labels uuid[])
+CREATE FUNCTION rows_with_identifiers(answer answers, keys uuid[], labels uuid[])
 RETURNS TABLE (number bigint, job uuid, batch bigint, row_digest uuid)
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
@@ -56,7 +56,7 @@ BEGIN
     carrier AS MATERIALIZED (
         SELECT carrying.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions,
                (one.job).publish_intended_at AS sent_at
-        FROM row_batches AS carrying, carriers_of(carrying) AS one
+        FROM row_batches AS carrying, jobs_with_batch(carrying) AS one
         WHERE carrying.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))
           AND (
               (one.job).id = ANY (defaulted)
@@ -97,7 +97,7 @@ BEGIN
     WHERE id IS NOT NULL AND key IS NOT NULL
     ORDER BY keyed.number, key, id = ANY (defaulted) DESC, sent_at DESC;
 END $$;
-COMMENT ON FUNCTION rows_behind_words IS
+COMMENT ON FUNCTION rows_with_identifiers IS
     'For each word, by its place from 1, the rows that have it as their key or label, in the files that an answer '
     'would accept by default.';
 
@@ -168,7 +168,7 @@ BEGIN
     FOR file IN
         SELECT behind.job, array_agg(DISTINCT batch) AS batches, array_agg(row_digest) AS digests,
                array_agg(CASE WHEN is_certain THEN word END) AS certain_words
-        FROM rows_behind_words(answer, keys, labels) AS behind
+        FROM rows_with_identifiers(answer, keys, labels) AS behind
         -- PostgreSQL has no nested loop for a full join, which would read one list again for each item of the other.
         FULL JOIN unnest(words, are_certain) WITH ORDINALITY AS one (word, is_certain, number) USING (number)
         GROUP BY behind.job
@@ -189,7 +189,7 @@ BEGIN
                 SELECT 'findings', rows_with_findings(of_answer, job), NULL
                 UNION ALL
                 SELECT 'file', entry.key, NULL
-                FROM rows_carried_by(job) AS one
+                FROM rows_in_file_of(job) AS one
                 JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
                 WHERE one.batch_id = ANY (file.batches)
             ) AS listed

@@ -1,6 +1,6 @@
 -- A notice changes no result. It makes its answer need a person.
 
-CREATE FUNCTION notices_in_words(of_answer uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION summarize_notices(of_answer uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         SELECT CASE count(*) WHEN 1 THEN 'a notice' ELSE to_char(count(*), 'FM999,999,999') || ' notices' END || ' ('
@@ -18,7 +18,7 @@ BEGIN
         WHERE part.answer_id = of_answer
     );
 END $$;
-COMMENT ON FUNCTION notices_in_words IS
+COMMENT ON FUNCTION summarize_notices IS
     'What everybody may know of an answer''s notices. It is null if there are none.';
 
 CREATE FUNCTION notices_about(of_job uuid, OUT total bigint, OUT open_answer uuid)

@@ -44,7 +44,7 @@ COMMENT ON FUNCTION readers_in_force IS
     'longest period must bring a decision, and a receipt is enough for the others.';
 GRANT EXECUTE ON FUNCTION readers_in_force TO PUBLIC;
 
-CREATE FUNCTION follow_readers() RETURNS trigger
+CREATE FUNCTION sync_readers() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     old_keys text[] := ARRAY(SELECT reader_key(one) FROM answer_readers_in(OLD.rules) AS one);
@@ -110,12 +110,11 @@ BEGIN
       AND new_keys <> '{}';
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION follow_readers IS
+COMMENT ON FUNCTION sync_readers IS
     'Notes when a reader was added, and has the kept answers read again after a change.';
-GRANT EXECUTE ON FUNCTION follow_readers TO PUBLIC;
 
 CREATE TRIGGER follow_readers AFTER UPDATE OF rules ON destinations FOR EACH ROW
-    WHEN (OLD.rules -> 'answers' IS DISTINCT FROM NEW.rules -> 'answers') EXECUTE FUNCTION follow_readers();
+    WHEN (OLD.rules -> 'answers' IS DISTINCT FROM NEW.rules -> 'answers') EXECUTE FUNCTION sync_readers();
 
 CREATE FUNCTION answer_waits(
     destination uuid, of_job uuid, ends_after timestamptz DEFAULT NULL, ends_before timestamptz DEFAULT 'infinity'
@@ -174,7 +173,7 @@ COMMENT ON FUNCTION answer_waits IS
 GRANT EXECUTE ON FUNCTION answer_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE VIEW answer_troubles AS
+CREATE VIEW answer_concerns AS
 SELECT 'answer_needs_person' AS kind, destination_id, NULL::uuid AS job_id, name AS subject, id AS answer_id
 FROM answers
 WHERE needs_person
@@ -192,8 +191,8 @@ FROM destinations AS awaiting, LATERAL (
     OFFSET 0
 ) AS overdue
 WHERE rules ? 'answers' AND (SELECT status FROM export_jobs WHERE id = job_id) = 'Completed';
-COMMENT ON VIEW answer_troubles IS
+COMMENT ON VIEW answer_concerns IS
     'Answers that need a person, folders whose answers cannot be fetched, and for a week the delivered files on which '
     'the partner has not decided within a reader''s period.';
-GRANT SELECT ON answer_troubles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+GRANT SELECT ON answer_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;

@@ -6,7 +6,7 @@ CREATE FUNCTION claim_answer_folder(
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     -- In recovery mode, the database may lack the job that an answer is about.
-    IF installation_is_held() THEN
+    IF installation_in_recovery_mode() THEN
         RETURN;
     END IF;
     INSERT INTO answer_folders (destination_id)
@@ -77,7 +77,7 @@ COMMENT ON FUNCTION claim_answer_folder IS
     'due once an hour.';
 GRANT EXECUTE ON FUNCTION claim_answer_folder TO waybill_worker;
 
-CREATE FUNCTION pass_over_old_answers(destination uuid, names text[], sizes bigint[], times bigint[])
+CREATE FUNCTION skip_old_answers(destination uuid, names text[], sizes bigint[], times bigint[])
 RETURNS timestamptz
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -120,10 +120,10 @@ BEGIN
     END IF;
     RETURN first_job;
 END $$;
-COMMENT ON FUNCTION pass_over_old_answers IS
+COMMENT ON FUNCTION skip_old_answers IS
     'At a reader''s first listing, records the files that cannot be about a delivery of ours, so that they are never '
     'fetched. Returns when the first job that was sent was created.';
-GRANT EXECUTE ON FUNCTION pass_over_old_answers TO waybill_worker;
+GRANT EXECUTE ON FUNCTION skip_old_answers TO waybill_worker;
 
 CREATE FUNCTION request_answers(tenant uuid, destination uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -141,7 +141,7 @@ CREATE FUNCTION begin_reading(of_answer uuid, token uuid, with_rules jsonb) RETU
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     -- A round can outlast a restore, and the job that the answer is about may not be recovered yet.
-    IF installation_is_held() THEN
+    IF installation_in_recovery_mode() THEN
         RETURN false;
     END IF;
     UPDATE answers
@@ -149,7 +149,7 @@ BEGIN
         text_upload_id = NULL
     WHERE id = of_answer AND coalesce(outcome, 'unreadable') = 'unreadable';
     IF FOUND THEN
-        PERFORM forget_findings(of_answer);
+        PERFORM discard_findings(of_answer);
         RETURN true;
     END IF;
     RETURN false;
@@ -159,13 +159,13 @@ COMMENT ON FUNCTION begin_reading IS
     'through queue_rereading.';
 GRANT EXECUTE ON FUNCTION begin_reading TO waybill_worker;
 
-CREATE FUNCTION forget_findings(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION discard_findings(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     DELETE FROM public.answer_rows
     WHERE part_id = ANY (ARRAY(SELECT id FROM public.answer_parts WHERE answer_id = of_answer));
     DELETE FROM public.answer_parts WHERE answer_id = of_answer;
 END $$;
-COMMENT ON FUNCTION forget_findings IS 'Removes the findings of a reading that did not come to its end.';
+COMMENT ON FUNCTION discard_findings IS 'Removes the findings of a reading that did not come to its end.';
 
 CREATE FUNCTION store_findings(of_answer uuid, token uuid, findings finding[]) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -216,7 +216,7 @@ BEGIN
         found_part := CASE
             WHEN named.label IS NOT NULL
                 THEN part_as_matched(of_answer, named.label, named.fitting_jobs, named.tied_by, named.why_untied)
-            ELSE part_for(
+            ELSE find_or_match_part(
                 answer, named.quote, CASE WHEN named.quoted_as IS NULL THEN kinds ELSE ARRAY[named.quoted_as] END,
                 named.jobs::uuid[]
             )
@@ -304,10 +304,10 @@ BEGIN
     IF NOT FOUND THEN
         RETURN false;
     ELSIF ended_as <> 'read' THEN
-        PERFORM forget_findings(of_answer);
+        PERFORM discard_findings(of_answer);
     END IF;
     WITH doubted AS MATERIALIZED (
-        SELECT id, doubt_about(answer, part) AS doubt
+        SELECT id, doubt_about_match(answer, part) AS doubt
         FROM answer_parts AS part
         WHERE answer_id = of_answer AND job_id IS NOT NULL
     )
@@ -316,7 +316,7 @@ BEGIN
     FROM doubted
     WHERE answer_parts.id = doubted.id AND doubt IS NOT NULL;
     IF answer.rereads IS NULL THEN
-        PERFORM settle_answer(of_answer);
+        PERFORM refresh_answer_status(of_answer);
     ELSE
         of_answer := answer.rereads;
         needed_person := NOT replace_reading(answer);

@@ -23,7 +23,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     PERFORM FROM answers WHERE id = of_answer AND rereads IS NOT NULL FOR UPDATE;
     IF FOUND THEN
-        PERFORM forget_findings(of_answer);
+        PERFORM discard_findings(of_answer);
         DELETE FROM answers WHERE id = of_answer;
     END IF;
 END $$;
@@ -173,8 +173,8 @@ BEGIN
                    change || jsonb_build_object(
                        'was_taken_again', CASE
                            WHEN change ->> 'earlier' = 'refused'
-                               THEN (SELECT max(batch_id) FROM holders_of_row(digest))
-                                   > (SELECT max(batch_id) FROM export_jobs AS one, rows_carried_by(one) WHERE id = job)
+                               THEN (SELECT max(batch_id) FROM active_entries_of_row(digest))
+                                   > (SELECT max(batch_id) FROM export_jobs AS one, rows_in_file_of(one) WHERE id = job)
                        END IS TRUE
                    )
             FROM difference
@@ -192,12 +192,12 @@ BEGIN
         IF (SELECT result FROM job_answers WHERE job_id = (changed.job).id) = 'refused' THEN
             changed.retracted := ARRAY(
                 SELECT key
-                FROM rows_carried_by(changed.job)
+                FROM rows_in_file_of(changed.job)
                 JOIN row_entries USING (batch_id)
                 WHERE position <@ positions
             );
         END IF;
-        PERFORM withdraw_releases(changed.job, array_agg(key), array_agg(clock_timestamp()))
+        PERFORM cancel_sending_again(changed.job, array_agg(key), array_agg(clock_timestamp()))
         FROM unnest(changed.retracted) AS key
         WHERE NOT is_refused_in(counting_parts, key)
           AND (
@@ -227,7 +227,8 @@ BEGIN
         FROM answer_parts
         WHERE id = ANY (old_parts)
           AND refusals > 0
-          AND coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id)) <= refusals_given_up_at(job_id)
+          AND coalesce(refused_at, (SELECT read_at FROM answers
+          WHERE id = answer_id)) <= refusals_written_off_at(job_id)
     );
     -- Refusals that are only read again raise no problem. They keep their time, so that a write-off still covers them.
     -- record_differences has reset the count of each job that has a new refusal.
@@ -282,7 +283,7 @@ BEGIN
                WHERE answer_id = first.id
                  AND job.row_count > 0
                  AND NOT EXISTS (
-                     SELECT FROM rows_carried_by(job) AS carried
+                     SELECT FROM rows_in_file_of(job) AS carried
                      JOIN row_batches AS batch ON batch.id = batch_id
                      JOIN row_records AS known ON known.id = record_id
                      WHERE retired_at IS NULL AND EXISTS (SELECT FROM row_entries WHERE batch_id = batch.id OFFSET 0)
@@ -308,7 +309,7 @@ BEGIN
     UPDATE answers
     SET dismissed_by = NULL, dismissed_because = NULL, dismissed_at = NULL
     WHERE id = first.id AND differs;
-    PERFORM discard_rereading(second.id), settle_answer(first.id);
+    PERFORM discard_rereading(second.id), refresh_answer_status(first.id);
     RETURN differs;
 END $$;
 COMMENT ON FUNCTION replace_reading IS

@@ -25,7 +25,7 @@ BEGIN
     ),
     carrier AS MATERIALIZED (
         SELECT batch.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions
-        FROM row_batches AS batch, carriers_of(batch) AS one
+        FROM row_batches AS batch, jobs_with_batch(batch) AS one
         WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place)) AND (one.job).publish_intended_at < seen_at
     )
     SELECT place.number - 1, carrier.id, place.is_exact,
@@ -67,7 +67,7 @@ BEGIN
     WHERE NOT has_returns
       AND id = ANY (ARRAY(
           SELECT batch_id
-          FROM answer_parts AS part, rows_carried_by((SELECT job FROM export_jobs AS job WHERE id = part.job_id))
+          FROM answer_parts AS part, rows_in_file_of((SELECT job FROM export_jobs AS job WHERE id = part.job_id))
           WHERE answer_id = answer.id AND returned_at IS NOT NULL
       ));
 END $$;

@@ -21,7 +21,7 @@ BEGIN
     FROM readers_in_force(destination), greatest(began_at - period, last_loss) AS since
     WHERE is_silent
       AND since < round_began - period
-      AND NOT installation_is_held()
+      AND NOT installation_in_recovery_mode()
       AND EXISTS (SELECT FROM destinations WHERE id = destination AND rules #>> '{answers,digest}' = digest)
       AND NOT EXISTS (
           SELECT FROM answers

@@ -123,10 +123,10 @@ BEGIN
     END IF;
     -- Only a ledger can show that the file did not have a row.
     IF EXISTS (
-        SELECT FROM export_jobs AS job, rows_carried_by(job) AS carried
+        SELECT FROM export_jobs AS job, rows_in_file_of(job) AS carried
         WHERE job.id = of_job AND (SELECT true FROM row_entries WHERE batch_id = carried.batch_id LIMIT 1)
     ) THEN
-        RETURN QUERY SELECT row_digest FROM refused_rows_on_record(of_job) WHERE record_id IS NULL;
+        RETURN QUERY SELECT row_digest FROM refused_rows_in_ledger(of_job) WHERE record_id IS NULL;
     END IF;
 END $$;
 COMMENT ON FUNCTION unknown_refused_rows IS

@@ -6,7 +6,7 @@ LANGUAGE plpgsql STABLE SET work_mem = '32MB' SET jit = off AS $$
 DECLARE
     batches bigint[] := ARRAY(
         SELECT batch.id
-        FROM public.rows_carried_by(job)
+        FROM public.rows_in_file_of(job)
         JOIN public.row_batches AS batch ON batch.id = batch_id
         JOIN public.row_records AS known ON known.id = batch.record_id
         WHERE known.query = of_query
@@ -41,7 +41,7 @@ BEGIN
             WHERE NOT (is_mention AND ignores_mentions)
             UNION ALL
             SELECT entry.key, NULL, NULL, NULL
-            FROM public.rows_carried_by(job) AS one
+            FROM public.rows_in_file_of(job) AS one
             JOIN public.row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
             WHERE one.batch_id = ANY (batches) AND EXISTS (SELECT FROM public.answer_rows WHERE part_id = ANY (parts))
         ) AS every_row
@@ -63,11 +63,11 @@ LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, pu
 SET jit = off AS $$
 BEGIN
     WITH undecided_or_retried AS (
-        SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND withholds_rows(record_id)) AS waiting,
-               count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)) AS retried,
+        SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND filters_sent_rows(record_id)) AS waiting,
+               count(*) FILTER (WHERE NOT is_current AND filters_sent_rows(record_id)) AS retried,
                count(*) FILTER (WHERE is_disputed) AS contradicted, count(*) AS total
-        FROM refused_rows_on_record(of_job)
-        WHERE is_current IS NOT FALSE OR (holder_of_row(row_digest)).kind IS DISTINCT FROM 'skip'
+        FROM refused_rows_in_ledger(of_job)
+        WHERE is_current IS NOT FALSE OR (delivery_of_sent_row(row_digest)).kind IS DISTINCT FROM 'skip'
     ),
     refused AS (
         SELECT count(*) AS total, count(*) FILTER (WHERE is_disputed) AS contradicted
@@ -77,7 +77,8 @@ BEGIN
     -- A row that the partner accepts after its skip is disputed too, because it may have been settled another way.
     SELECT waiting, retried,
            one.contradicted + CASE WHEN refused.contradicted = 0 THEN 0 ELSE (
-               SELECT count(*) FROM row_verdicts(of_job) WHERE is_disputed AND (holder_of_row(row_digest)).kind = 'skip'
+               SELECT count(*) FROM row_verdicts(of_job) WHERE is_disputed
+                   AND (delivery_of_sent_row(row_digest)).kind = 'skip'
            ) END,
            refused.total - one.total
     INTO releasable, released, disputed, written_off FROM undecided_or_retried AS one, refused;
@@ -174,7 +175,7 @@ BEGIN
         RETURN;
     ELSIF now.disputed_rows > earlier.disputed_rows THEN
         -- A person who releases a row after its acceptance knows of it.
-        PERFORM withdraw_releases(job, array_agg(row_digest), array_agg((
+        PERFORM cancel_sending_again(job, array_agg(row_digest), array_agg((
                     SELECT max((SELECT read_at FROM answers WHERE id = part.answer_id))
                     FROM findings_about(one.row_digest) AS said JOIN answer_parts AS part ON part.id = said.part_id
                     WHERE said.result = 'accepted' AND part.job_id = of_job)))
@@ -198,7 +199,7 @@ BEGIN
         SET raised_at = excluded.raised_at, state = NULL, is_about_rows = false;
     END IF;
     -- Otherwise only a host that fetches answers does this, and a person can record one where there is no reader.
-    PERFORM request_answer_looks() WHERE answers_added_by(of_job) IS NOT NULL;
+    PERFORM request_checks_after_answer() WHERE answers_added_by(of_job) IS NOT NULL;
     -- For other jobs a look does this, but a purged job has none.
     IF job.purged_at IS NOT NULL
        AND earlier.result IS DISTINCT FROM now.result
@@ -228,7 +229,7 @@ END $$;
 COMMENT ON FUNCTION record_verdict IS 'Stores and announces the host''s verdict, but only for a job that awaits one.';
 GRANT EXECUTE ON FUNCTION record_verdict TO waybill_api, waybill_corrector, waybill_worker;
 
-CREATE FUNCTION request_answer_looks() RETURNS void
+CREATE FUNCTION request_checks_after_answer() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     WITH ended AS (
@@ -247,9 +248,9 @@ BEGIN
     UPDATE job_answers SET needs_look = false
     WHERE job_id IN (SELECT job_id FROM requested UNION ALL SELECT id FROM ended WHERE purged_at IS NOT NULL);
 END $$;
-COMMENT ON FUNCTION request_answer_looks IS
+COMMENT ON FUNCTION request_checks_after_answer IS
     'Makes a look due for each job whose result has changed, so that the reconciler weighs it.';
-GRANT EXECUTE ON FUNCTION request_answer_looks TO waybill_worker;
+GRANT EXECUTE ON FUNCTION request_checks_after_answer TO waybill_worker;
 
 CREATE FUNCTION is_partly_accepted(changed export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
@@ -276,7 +277,6 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_partly_accepted IS 'Skips the replacement of a partly accepted file.';
-GRANT EXECUTE ON FUNCTION guard_partly_accepted TO PUBLIC;
 
 CREATE TRIGGER guard_partly_accepted_insert BEFORE INSERT ON export_jobs FOR EACH ROW
     WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION guard_partly_accepted();

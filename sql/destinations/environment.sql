@@ -12,12 +12,12 @@ BEGIN
     environment := former.name;
     disabled := 0;
     IF former.name = wanted
-       OR (NOT installation_is_held() AND EXISTS (SELECT FROM destinations WHERE updated_at > former.named_at))
+       OR (NOT installation_in_recovery_mode() AND EXISTS (SELECT FROM destinations WHERE updated_at > former.named_at))
     THEN
         RETURN;
     END IF;
     original := coalesce(former.name, 'production');
-    IF installation_is_held() AND original <> wanted THEN
+    IF installation_in_recovery_mode() AND original <> wanted THEN
         -- Their names become free for this environment's destinations, although they may have open jobs.
         WITH changed AS (
             UPDATE destinations

@@ -1,7 +1,7 @@
 -- Hosts try a doubtful login one at a time, so that they do not lock the account at the partner.
 
 -- The function is volatile, so each statement after the lock sees what the lock's last holder committed.
-CREATE FUNCTION take_login_turn(destination uuid, who uuid, presented bytea, seconds float8,
+CREATE FUNCTION acquire_login_lock(destination uuid, who uuid, presented bytea, seconds float8,
                                 OUT admitted boolean, OUT refused jsonb)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -31,11 +31,11 @@ BEGIN
         ON CONFLICT (destination_id) DO UPDATE SET cause = coalesce(logins.cause, excluded.cause);
     END IF;
 END $$;
-COMMENT ON FUNCTION take_login_turn IS
+COMMENT ON FUNCTION acquire_login_lock IS
     'Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead.';
-GRANT EXECUTE ON FUNCTION take_login_turn TO waybill_recovery, waybill_worker;
+GRANT EXECUTE ON FUNCTION acquire_login_lock TO waybill_recovery, waybill_worker;
 
-CREATE FUNCTION end_login_turn(destination uuid, who uuid, presented bytea, refused jsonb, is_unreadable boolean)
+CREATE FUNCTION release_login_lock(destination uuid, who uuid, presented bytea, refused jsonb, is_unreadable boolean)
 RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
@@ -51,11 +51,11 @@ BEGIN
         refused_at = CASE WHEN refused IS NOT NULL THEN clock_timestamp() END
     WHERE destination_id = destination AND holder = who;
 END $$;
-COMMENT ON FUNCTION end_login_turn IS
+COMMENT ON FUNCTION release_login_lock IS
     'Gives the turn back, and records it if the server refused the login or the credential could not be read.';
-GRANT EXECUTE ON FUNCTION end_login_turn TO waybill_recovery, waybill_worker;
+GRANT EXECUTE ON FUNCTION release_login_lock TO waybill_recovery, waybill_worker;
 
-CREATE FUNCTION forget_refused_login() RETURNS trigger
+CREATE FUNCTION clear_refused_login() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     -- The refusal is over for all who share the login, or it would stop this destination again. The others may belong
@@ -68,18 +68,18 @@ BEGIN
     WHERE destination_id = NEW.id AND (refusal IS NOT NULL OR cause IS NOT NULL);
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION forget_refused_login IS
+COMMENT ON FUNCTION clear_refused_login IS
     'Allows a new login when a person resumes the destination, or when another of our sessions turns out to have '
     'caused the refusal.';
 
 CREATE TRIGGER forget_refused_login AFTER UPDATE OF attention_since, one_session_until ON destinations
-FOR EACH ROW WHEN (NEW.attention_since IS NULL) EXECUTE FUNCTION forget_refused_login();
+FOR EACH ROW WHEN (NEW.attention_since IS NULL) EXECUTE FUNCTION clear_refused_login();
 
-CREATE FUNCTION same_refusal(destination uuid) RETURNS TABLE (other uuid, is_at_source boolean)
+CREATE FUNCTION destinations_with_same_refusal(destination uuid) RETURNS TABLE (other uuid, is_at_source boolean)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT id, cause LIKE 'source %' FROM logins JOIN destinations ON id = destination_id
     WHERE attention_since IS NOT NULL AND cause = (SELECT cause FROM logins WHERE destination_id = destination)
 $$;
-COMMENT ON FUNCTION same_refusal IS
+COMMENT ON FUNCTION destinations_with_same_refusal IS
     'The destinations that wait for the same refused or unreadable credential as this one, which is among them.';
-GRANT EXECUTE ON FUNCTION same_refusal TO waybill_api;
+GRANT EXECUTE ON FUNCTION destinations_with_same_refusal TO waybill_api;

@@ -17,9 +17,9 @@ COMMENT ON FUNCTION note_query_check IS
     'Records what the databases have said about the queries of a version, if that is in force.';
 GRANT EXECUTE ON FUNCTION note_query_check TO waybill_worker;
 
-CREATE FUNCTION query_faults() RETURNS SETOF query_checks LANGUAGE sql STABLE AS $$
+CREATE FUNCTION query_errors() RETURNS SETOF query_checks LANGUAGE sql STABLE AS $$
     SELECT known.* FROM public.query_checks AS known JOIN public.destination_versions USING (destination_id, digest)
     WHERE fault IS NOT NULL AND in_force_since IS NOT NULL
 $$;
-COMMENT ON FUNCTION query_faults IS 'The failed checks of versions that are in force.';
-GRANT EXECUTE ON FUNCTION query_faults TO PUBLIC;
+COMMENT ON FUNCTION query_errors IS 'The failed checks of versions that are in force.';
+GRANT EXECUTE ON FUNCTION query_errors TO PUBLIC;

@@ -16,7 +16,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION guard_retired IS
     'Refuses to queue a job for a retired destination. The files of a set that is being built are no new jobs.';
-GRANT EXECUTE ON FUNCTION guard_retired TO PUBLIC;
 
 CREATE TRIGGER guard_retired_insert BEFORE INSERT ON export_jobs
 FOR EACH ROW WHEN (

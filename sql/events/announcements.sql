@@ -22,7 +22,6 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION announce_attention IS 'Announces that a destination waits for a person.';
-GRANT EXECUTE ON FUNCTION announce_attention TO PUBLIC;
 
 CREATE TRIGGER announce_update AFTER UPDATE OF attention_since ON destinations
 FOR EACH ROW WHEN (OLD.attention_since IS NULL AND NEW.attention_since IS NOT NULL)

@@ -1,6 +1,6 @@
 -- A file that needs an approval leaves only with the bytes that were approved, by somebody who is not its author.
 
-CREATE FUNCTION keeping_rules_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION kept_file_rules_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN coalesce((SELECT rules -> 'keeping' FROM public.destinations WHERE id = own.destination_id), '{}')
         || coalesce(
@@ -12,17 +12,17 @@ BEGIN
             '{}'
         );
 END $$;
-COMMENT ON FUNCTION keeping_rules_of IS
+COMMENT ON FUNCTION kept_file_rules_of IS
     'The rules of a job''s destination for keeping and approving files, and any need for an approval that the job has '
     'brought along.';
-GRANT EXECUTE ON FUNCTION keeping_rules_of TO PUBLIC;
+GRANT EXECUTE ON FUNCTION kept_file_rules_of TO PUBLIC;
 
 CREATE FUNCTION needs_second_person(kept kept_files) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN kept.needs_second_person
         OR EXISTS (
             SELECT FROM public.export_jobs AS job
-            WHERE job.id = kept.job_id AND public.keeping_rules_of(job) @> '{"approval": true}'
+            WHERE job.id = kept.job_id AND public.kept_file_rules_of(job) @> '{"approval": true}'
         );
 END $$;
 COMMENT ON FUNCTION needs_second_person IS
@@ -87,7 +87,7 @@ BEGIN
     -- An edit, which discards the file, takes this lock too.
     SELECT * INTO own FROM export_jobs WHERE id = named FOR NO KEY UPDATE;
     SELECT * INTO kept FROM kept_files WHERE job_id = named;
-    IF NOT FOUND OR own.status NOT IN ('Queued', 'Running') OR NOT awaits_approval(kept) OR job_is_held(own)
+    IF NOT FOUND OR own.status NOT IN ('Queued', 'Running') OR NOT awaits_approval(kept) OR job_in_recovery_mode(own)
        OR (own.member_of IS NOT NULL AND own.replaces_job_id IS NULL) THEN
         RETURN 'NotWaiting';
     END IF;
@@ -102,7 +102,7 @@ BEGIN
         RETURN 'NotIdentified';
     ELSIF is_second AND EXISTS (SELECT FROM unnest(authors_of(own)) AS author WHERE is_same_person(person, author)) THEN
         RETURN 'SamePerson';
-    ELSIF issuing_author IS NOT NULL AND keeping_rules_of(own) @> '{"independent_approver": true}' THEN
+    ELSIF issuing_author IS NOT NULL AND kept_file_rules_of(own) @> '{"independent_approver": true}' THEN
         RETURN 'TokenFromAuthor';
     ELSIF is_second AND checksum IS NULL THEN
         RETURN 'ChecksumMissing';
@@ -135,7 +135,7 @@ DECLARE
     kept kept_files := (SELECT one FROM kept_files AS one WHERE job_id = changed.id);
     of_set uuid;
 BEGIN
-    IF NOT coalesce(kept.is_fixed, false) AND keeping_rules_of(changed) @> '{"approval": true}' THEN
+    IF NOT coalesce(kept.is_fixed, false) AND kept_file_rules_of(changed) @> '{"approval": true}' THEN
         RAISE EXCEPTION 'the file of job % is not approved', changed.id USING ERRCODE = 'WB009';
     ELSIF kept.job_id IS NULL THEN
         RETURN;

@@ -47,7 +47,7 @@ BEGIN
     FROM export_jobs
     WHERE id = named AND attempt_id = attempt AND status = 'Running'
     FOR NO KEY UPDATE;
-    IF NOT FOUND OR job_is_held(own) THEN
+    IF NOT FOUND OR job_in_recovery_mode(own) THEN
         RETURN 'NotOwner';
     ELSIF own.stop_request_id IS NOT NULL THEN
         RETURN 'StopRecorded';
@@ -62,7 +62,7 @@ BEGIN
     ) THEN
         RAISE EXCEPTION 'a built file is not complete, or no longer kept' USING ERRCODE = 'WB008';
     END IF;
-    second_person := second_person OR keeping_rules_of(own) @> '{"approval": true}';
+    second_person := second_person OR kept_file_rules_of(own) @> '{"approval": true}';
     fixed := second_person OR why IS NOT NULL OR total > 1;
     DELETE FROM kept_files WHERE job_id = named;
     FOR place IN 1..total LOOP
@@ -110,7 +110,7 @@ BEGIN
           WHERE upload_id = kept.upload_id
             AND public.obstacle_of_rows(batch_id, positions, (one).resends IS NOT NULL) IS NOT NULL
       )
-      AND NOT public.set_is_overtaken(one)
+      AND NOT public.set_is_superseded(one)
       AND NOT public.must_be_rebuilt(tenant, key)
       -- A run that is called canceled has sent nothing, and never will.
       AND (
@@ -139,14 +139,14 @@ BEGIN
     ELSIF (changed.scope, changed.destination_id) <> (former.scope, former.destination_id) THEN
         IF former.destination_id <> changed.destination_id
            AND (
-               keeping_rules_of(former) @> '{"approval": true}'
+               kept_file_rules_of(former) @> '{"approval": true}'
                OR (SELECT needs_second_person FROM kept_files WHERE job_id = former.id)
            )
         THEN
             UPDATE deliveries
             SET carried_rules = jsonb_strip_nulls(jsonb_build_object(
                 'approval', true,
-                'independent_approver', keeping_rules_of(former) -> 'independent_approver'
+                'independent_approver', kept_file_rules_of(former) -> 'independent_approver'
             ))
             WHERE tenant_id = former.tenant_id AND delivery_key = former.delivery_key;
         END IF;

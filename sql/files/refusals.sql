@@ -18,7 +18,7 @@ BEGIN
     -- An approval takes this lock too, so only one of the two decisions is recorded.
     SELECT * INTO own FROM public.export_jobs WHERE id = named FOR NO KEY UPDATE;
     IF own.status <> 'Queued'
-       OR public.job_is_held(own)
+       OR public.job_in_recovery_mode(own)
        OR NOT EXISTS (SELECT FROM public.kept_files AS kept WHERE job_id = named AND public.awaits_approval(kept))
     THEN
         RETURN false;

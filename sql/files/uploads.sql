@@ -10,7 +10,6 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_upload IS 'No job is accepted without its content.';
-GRANT EXECUTE ON FUNCTION guard_upload TO PUBLIC;
 
 CREATE TRIGGER guard_upload BEFORE INSERT ON deliveries
 FOR EACH ROW WHEN (NEW.upload_id IS NOT NULL)

@@ -66,7 +66,7 @@ COMMENT ON FUNCTION history_is_known IS
     'a counter or a standing order, which only a standing acceptance of lossless failovers covers.';
 GRANT EXECUTE ON FUNCTION history_is_known TO PUBLIC;
 
-CREATE FUNCTION installation_is_held() RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION installation_in_recovery_mode() RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (SELECT (here.system, here.timeline) <> (origin.system, origin.timeline)
                AND NOT EXISTS (SELECT FROM public.accepted_losses AS accepted
@@ -74,12 +74,12 @@ BEGIN
                                  AND (accepted.timeline = here.timeline OR accepted.standing))
             FROM public.database_history() AS here, public.database_origin AS origin);
 END $$;
-COMMENT ON FUNCTION installation_is_held IS
+COMMENT ON FUNCTION installation_in_recovery_mode IS
     'True from a restore or failover until a person accepts it for all jobs. New jobs wait too, because their keys '
     'may have been used and forgotten.';
-GRANT EXECUTE ON FUNCTION installation_is_held TO PUBLIC;
+GRANT EXECUTE ON FUNCTION installation_in_recovery_mode TO PUBLIC;
 
-CREATE FUNCTION present_witness(job uuid, attempt uuid, fenced_at timestamptz) RETURNS boolean
+CREATE FUNCTION check_witnessed_fence(job uuid, attempt uuid, fenced_at timestamptz) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
     IF EXISTS (
@@ -90,8 +90,8 @@ BEGIN
     THEN
         RETURN false;
     END IF;
-    INSERT INTO public.forgotten_fences VALUES (attempt, job, present_witness.fenced_at) ON CONFLICT DO NOTHING;
-    IF public.installation_is_held() THEN
+    INSERT INTO public.forgotten_fences VALUES (attempt, job, check_witnessed_fence.fenced_at) ON CONFLICT DO NOTHING;
+    IF public.installation_in_recovery_mode() THEN
         RETURN FOUND;
     END IF;
     INSERT INTO public.restores (statement, declared_by)
@@ -101,15 +101,15 @@ BEGIN
     );
     RETURN true;
 END $$;
-COMMENT ON FUNCTION present_witness IS
+COMMENT ON FUNCTION check_witnessed_fence IS
     'Takes a publish fence that a host saw committed. If the database has forgotten it, records that, and a restore '
     'unless all jobs are held already. Answers true if that is new.';
-GRANT EXECUTE ON FUNCTION present_witness TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
+GRANT EXECUTE ON FUNCTION check_witnessed_fence TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
-CREATE FUNCTION may_have_forgotten_rules(destination uuid) RETURNS boolean
+CREATE FUNCTION may_have_lost_rules(destination uuid) RETURNS boolean
 LANGUAGE sql STABLE
-RETURN installation_is_held()
+RETURN installation_in_recovery_mode()
     OR (
         EXISTS (SELECT FROM destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL)
         AND EXISTS (
@@ -130,14 +130,14 @@ RETURN installation_is_held()
               )
         )
     );
-COMMENT ON FUNCTION may_have_forgotten_rules IS
+COMMENT ON FUNCTION may_have_lost_rules IS
     'True during a hold, and after it until a host has served the destination. A schedule or counter that appears '
     'then may have run in the time that was lost.';
 
 CREATE FUNCTION was_lost_since(moment timestamptz) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    RETURN public.installation_is_held()
+    RETURN public.installation_in_recovery_mode()
         OR EXISTS (
             SELECT FROM public.accepted_losses
             WHERE job_id IS NULL

@@ -91,7 +91,6 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_export_jobs_insert IS 'Refuses a new job that the login may not create.';
-GRANT EXECUTE ON FUNCTION guard_export_jobs_insert TO PUBLIC;
 
 CREATE TRIGGER guard_insert BEFORE INSERT ON export_jobs
 FOR EACH ROW WHEN (
@@ -187,7 +186,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION guard_export_jobs_update IS
     'Refuses edges that the login may not take, and changes of what never changes.';
-GRANT EXECUTE ON FUNCTION guard_export_jobs_update TO PUBLIC;
 
 CREATE TRIGGER guard_update BEFORE UPDATE ON export_jobs
     FOR EACH ROW WHEN (NEW.delivery_forgotten = OLD.delivery_forgotten AND NEW.purged_at IS NULL
@@ -203,7 +201,6 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_export_attempt_events IS 'Refuses event kinds that the login may not record.';
-GRANT EXECUTE ON FUNCTION guard_export_attempt_events TO PUBLIC;
 
 CREATE TRIGGER guard_insert BEFORE INSERT ON export_attempt_events
 FOR EACH ROW
@@ -227,7 +224,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION guard_purged IS
     'Refuses to change or replace a purged job: its scope, and the evidence for a decision, are gone.';
-GRANT EXECUTE ON FUNCTION guard_purged TO PUBLIC;
 
 CREATE TRIGGER guard_purged_update BEFORE UPDATE ON export_jobs
     FOR EACH ROW WHEN (OLD.purged_at IS NOT NULL) EXECUTE FUNCTION guard_purged();

@@ -140,7 +140,7 @@ COMMENT ON FUNCTION pass_session_slot IS
     'expired, or if anybody else may need it.';
 GRANT EXECUTE ON FUNCTION pass_session_slot TO waybill_worker;
 
-CREATE FUNCTION blame_other_session(
+CREATE FUNCTION detect_session_limit(
     destination uuid, asking uuid, worker text, login_seconds float8, idle_seconds float8
 ) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -171,10 +171,10 @@ BEGIN
     END IF;
     RETURN CASE WHEN may_be_open THEN NULL ELSE false END;
 END $$;
-COMMENT ON FUNCTION blame_other_session IS
+COMMENT ON FUNCTION detect_session_limit IS
     'After a refused login: true if that account had just let another of our attempts in, which limits it to one '
     'session. Null: others are still trying.';
-GRANT EXECUTE ON FUNCTION blame_other_session TO waybill_reconciler, waybill_recovery, waybill_worker;
+GRANT EXECUTE ON FUNCTION detect_session_limit TO waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION pause_as_asked(destination uuid, wait interval) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -6,8 +6,8 @@ BEGIN
     RETURN (
         SELECT coalesce(range_agg(positions) FILTER (WHERE is_unconfirmed), '{}')
             - coalesce(range_agg(positions) FILTER (WHERE NOT is_unconfirmed), '{}')
-        FROM carriers_of(batch), is_unconfirmed_member(job) AS is_unconfirmed
-        WHERE (job).status = 'Completed' OR fate_of_rows(job) = 'in_doubt'
+        FROM jobs_with_batch(batch), is_unconfirmed_member(job) AS is_unconfirmed
+        WHERE (job).status = 'Completed' OR outcome_of_rows(job) = 'in_doubt'
     );
 END $$;
 COMMENT ON FUNCTION unconfirmed_positions IS
@@ -34,7 +34,7 @@ END $$;
 COMMENT ON FUNCTION unconfirmed_entries IS 'The unconfirmed rows of a job''s set that have no newer version.';
 
 -- A plan that was made while the tables were small would read one of them again for each row.
-CREATE FUNCTION set_is_overtaken(own export_jobs) RETURNS boolean
+CREATE FUNCTION set_is_superseded(own export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     was_given_up boolean;
@@ -59,11 +59,11 @@ BEGIN
                    OFFSET 0
                ) AS entry
         WHERE (entry.released_by IS NOT NULL AND was_given_up)
-           OR (batch.send <> 'all' AND (holder_of_row(entry.key)).kind = 'file')
+           OR (batch.send <> 'all' AND (delivery_of_sent_row(entry.key)).kind = 'file')
     );
 END $$;
-COMMENT ON FUNCTION set_is_overtaken IS
+COMMENT ON FUNCTION set_is_superseded IS
     'True if completing a job''s set could make the partner import a row that a later file has too, or that is to '
     'be sent again because the set was given up.';
-GRANT EXECUTE ON FUNCTION set_is_overtaken TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+GRANT EXECUTE ON FUNCTION set_is_superseded TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

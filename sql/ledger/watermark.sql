@@ -9,7 +9,7 @@ DECLARE
 BEGIN
     -- The standing is asked for, and not read from the row, so that a preview gets the same answer as a build.
     SELECT coalesce(min(began_at), 'infinity') INTO first_unsettled
-    FROM row_batches AS batch, standing_of_batch(batch) AS now
+    FROM row_batches AS batch, status_of_batch(batch) AS now
     WHERE record_id = of_record AND (batch.is_open OR batch.held <> applied) AND (rows_taken > 0 OR built_at IS NULL)
       AND (now.is_open OR NOT applied * int4multirange(int4range(0, rows_read)) <@ now.held);
     SELECT (batch).covers_until
@@ -44,7 +44,7 @@ BEGIN
       AND has_debts
       AND scope_digest = scope
       AND EXISTS (
-          SELECT FROM debts_in(of_record) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
+          SELECT FROM owed_rows_in(of_record) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
       );
     -- Where no daily balance looks for withdrawn rows, each build does.
     IF withdrawn IS NOT NULL THEN
@@ -58,15 +58,15 @@ END $$;
 COMMENT ON FUNCTION delivered_until IS 'The watermark, or an earlier time if the query must reach back for owed rows.';
 GRANT EXECUTE ON FUNCTION delivered_until TO waybill_api, waybill_worker;
 
-CREATE FUNCTION reach_back_to(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION rewind_watermark(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     UPDATE row_batches SET covers_until = NULL
     WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.began_at AND covers_until IS NOT NULL;
 END $$;
-COMMENT ON FUNCTION reach_back_to IS
+COMMENT ON FUNCTION rewind_watermark IS
     'Sets :delivered_until back to before a batch that did not arrive, and whose rows do not become debts.';
 
-CREATE FUNCTION reach_back_for(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+CREATE FUNCTION extend_lookback_for(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     UPDATE row_batches AS origin
     SET since = least(origin.since, found.horizon)
@@ -79,7 +79,7 @@ BEGIN
     ) AS found
     WHERE origin.id = found.batch_id;
 END $$;
-COMMENT ON FUNCTION reach_back_for IS 'Lets a query look for these late rows as far back as the balance did.';
+COMMENT ON FUNCTION extend_lookback_for IS 'Lets a query look for these late rows as far back as the balance did.';
 
 CREATE FUNCTION keep_rows(of_record integer) RETURNS interval LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -91,18 +91,18 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION keep_rows IS 'How long a ledger keeps its rows. Null if it keeps them forever.';
 
-CREATE FUNCTION clear_of_purge(known row_records) RETURNS timestamptz LANGUAGE sql STABLE
+CREATE FUNCTION earliest_safe_watermark(known row_records) RETURNS timestamptz LANGUAGE sql STABLE
     RETURN (known).purged_until + (statement_timestamp() - (known).purged_until) / 2;
-COMMENT ON FUNCTION clear_of_purge IS
+COMMENT ON FUNCTION earliest_safe_watermark IS
     'With an earlier :delivered_until, a row that the ledger lacks may have been purged. It lies half of the way to '
     'the forgotten rows, because the query subtracts a margin.';
 
-CREATE FUNCTION reaches_behind_purge(known row_records, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION may_read_purged_rows(known row_records, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN known.purged_until IS NOT NULL
         AND known.send <> 'all'
         AND scope <> ALL (known.scopes_past_purge)
         AND watermark(known.id, scope) = 'epoch';
 END $$;
-COMMENT ON FUNCTION reaches_behind_purge IS
+COMMENT ON FUNCTION may_read_purged_rows IS
     'True if a new scope would begin in 1970, where it may meet forgotten rows, and no person has allowed that.';

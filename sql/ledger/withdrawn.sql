@@ -4,7 +4,7 @@
 
 CREATE FUNCTION withdraw_rows(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
-    PERFORM reach_back_for(keys);
+    PERFORM extend_lookback_for(keys);
     WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING *),
     remembered AS (
         INSERT INTO withdrawn_rows (key, batch_id, owed_by, needs_decision)
@@ -26,7 +26,7 @@ BEGIN
         WHERE batch_id = ANY (ARRAY(
             SELECT id
             FROM row_batches AS origin
-            WHERE record_id = own.record_id AND has_debts AND kind = 'balance' AND sees_all_of(own, origin)
+            WHERE record_id = own.record_id AND has_debts AND kind = 'balance' AND covers_batch(own, origin)
         ))
           AND balanced_by < own.id
           AND seen_by < own.id

@@ -1,6 +1,6 @@
 -- After a restore, no serial number is given out until a person has stated the last one that the partner has.
 
-CREATE FUNCTION serial_is_held(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION serial_needs_confirmation(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
         SELECT FROM public.serial_numbers
@@ -13,8 +13,8 @@ BEGIN
           )
     );
 END $$;
-COMMENT ON FUNCTION serial_is_held IS 'True after a restore, until a person has stated the last number.';
-GRANT EXECUTE ON FUNCTION serial_is_held TO PUBLIC;
+COMMENT ON FUNCTION serial_needs_confirmation IS 'True after a restore, until a person has stated the last number.';
+GRANT EXECUTE ON FUNCTION serial_needs_confirmation TO PUBLIC;
 
 CREATE FUNCTION serial_day_in_doubt(destination uuid) RETURNS date LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -96,7 +96,7 @@ END $$;
 COMMENT ON FUNCTION number_was_refused IS
     'True if a delivery has ended, and the partner has refused each of its files that they may have received.';
 
-CREATE FUNCTION state_last_serial(
+CREATE FUNCTION confirm_last_serial(
     destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean
 ) RETURNS TABLE (obstacle text, job uuid, delivery_key text, serial bigint, is_fixed boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -187,7 +187,7 @@ BEGIN
     WHERE destination_id = destination;
     PERFORM wake_next(destination);
 END $$;
-COMMENT ON FUNCTION state_last_serial IS
+COMMENT ON FUNCTION confirm_last_serial IS
     'Records a person''s word on the last number that was used, in the period of a day if the counter has `reset`. It '
     'returns the deliveries that are in the way, or else those that lose their numbers.';
-GRANT EXECUTE ON FUNCTION state_last_serial TO waybill_api;
+GRANT EXECUTE ON FUNCTION confirm_last_serial TO waybill_api;

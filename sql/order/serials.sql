@@ -146,7 +146,7 @@ END $$;
 COMMENT ON FUNCTION give_back_serial IS
     'Lets the next job have a turn''s number, unless a file with it may have arrived.';
 
-CREATE FUNCTION follow_counting() RETURNS trigger
+CREATE FUNCTION sync_counter_reset() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     -- The names of earlier files show their dates in the time zone that the destination had then.
@@ -197,13 +197,12 @@ BEGIN
     END IF;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION follow_counting IS
+COMMENT ON FUNCTION sync_counter_reset IS
     'Carries a counter over when it gains or loses `reset`, so that its next number follows its last.';
-GRANT EXECUTE ON FUNCTION follow_counting TO PUBLIC;
 
 CREATE TRIGGER follow_counting AFTER INSERT OR UPDATE OF rules ON destinations
 FOR EACH ROW
-EXECUTE FUNCTION follow_counting();
+EXECUTE FUNCTION sync_counter_reset();
 
 CREATE VIEW counters_running_out AS
 SELECT id AS destination_id, most, remaining

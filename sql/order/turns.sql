@@ -50,7 +50,7 @@ GRANT EXECUTE ON FUNCTION job_ahead TO PUBLIC;
 CREATE FUNCTION admit_in_order(job export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended(job.destination_id::text, 2));
-    RETURN (SELECT public.job_ahead(job) IS NULL AND NOT public.serial_is_held(job.destination_id));
+    RETURN (SELECT public.job_ahead(job) IS NULL AND NOT public.serial_needs_confirmation(job.destination_id));
 END $$;
 COMMENT ON FUNCTION admit_in_order IS
     'True if it is this job''s turn. Claims of its destination wait until the caller commits.';
@@ -181,7 +181,7 @@ BEGIN
         WHERE id = turn_holder(turn.destination_id)
           AND coalesce(replaces_job_id, id) = turn.original_job_id
           AND status NOT IN ('Queued', 'Running', 'Delivering')
-          AND NOT job_is_held(holder)
+          AND NOT job_in_recovery_mode(holder)
     );
     number := turn.serial;
     given_back := CASE WHEN released THEN give_back_serial(turn) ELSE false END;

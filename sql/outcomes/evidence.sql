@@ -21,15 +21,14 @@ COMMENT ON FUNCTION evidence_is_unambiguous IS
     'listing (listing) can if any other job may have arrived.';
 GRANT EXECUTE ON FUNCTION evidence_is_unambiguous TO PUBLIC;
 
-CREATE FUNCTION place_look() RETURNS trigger LANGUAGE plpgsql AS $$
+CREATE FUNCTION set_destination_of_check() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     NEW.destination_id := (SELECT destination_id FROM public.export_jobs WHERE id = NEW.job_id);
     RETURN NEW;
 END $$;
-COMMENT ON FUNCTION place_look IS 'Copies the job''s destination into a new look.';
-GRANT EXECUTE ON FUNCTION place_look TO PUBLIC;
+COMMENT ON FUNCTION set_destination_of_check IS 'Copies the job''s destination into a new look.';
 
-CREATE TRIGGER place BEFORE INSERT ON looks FOR EACH ROW EXECUTE FUNCTION place_look();
+CREATE TRIGGER place BEFORE INSERT ON looks FOR EACH ROW EXECUTE FUNCTION set_destination_of_check();
 
 CREATE VIEW unclear_answers AS
 SELECT DISTINCT ON (look.destination_id, subject) 'unclear_answer' AS kind, look.destination_id, look.job_id, subject

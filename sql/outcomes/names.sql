@@ -18,13 +18,13 @@ CREATE FUNCTION name_is_busy(held final_names) RETURNS boolean LANGUAGE sql STAB
 COMMENT ON FUNCTION name_is_busy IS 'True while a job of the key that holds this name is not settled.';
 GRANT EXECUTE ON FUNCTION name_is_busy TO PUBLIC;
 
-CREATE FUNCTION name_is_handed_on(held final_names) RETURNS boolean LANGUAGE sql STABLE
+CREATE FUNCTION name_is_reusable(held final_names) RETURNS boolean LANGUAGE sql STABLE
     RETURN EXISTS (SELECT FROM export_jobs AS holder
                    JOIN destinations AS destination ON destination.id = holder.destination_id
                    WHERE holder.id = held.job_id AND destination.contract @> '{"names_reused": true}');
-COMMENT ON FUNCTION name_is_handed_on IS
+COMMENT ON FUNCTION name_is_reusable IS
     'True if the contract of its holder lets another key use this name afterwards.';
-GRANT EXECUTE ON FUNCTION name_is_handed_on TO PUBLIC;
+GRANT EXECUTE ON FUNCTION name_is_reusable TO PUBLIC;
 
 CREATE FUNCTION guard_final_names() RETURNS trigger
 LANGUAGE plpgsql AS $$
@@ -44,7 +44,7 @@ BEGIN
           AND (
               public.name_is_busy(held)
               OR NOT (
-                  (NEW.reused AND public.name_is_handed_on(held))
+                  (NEW.reused AND public.name_is_reusable(held))
                   -- A resend takes the name of the delivery that it repeats.
                   OR (SELECT coalesce(resends, replaces_job_id, id) FROM public.export_jobs WHERE id = NEW.job_id)
                       = (SELECT coalesce(resends, replaces_job_id, id) FROM public.export_jobs WHERE id = held.job_id)
@@ -58,7 +58,6 @@ END $$;
 COMMENT ON FUNCTION guard_final_names IS
     'Hands a final name to another delivery key only where both contracts say that names are reused, and every job of '
     'its holder is settled.';
-GRANT EXECUTE ON FUNCTION guard_final_names TO PUBLIC;
 
 CREATE TRIGGER guard_update BEFORE UPDATE ON final_names FOR EACH ROW EXECUTE FUNCTION guard_final_names();
 
@@ -75,7 +74,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION record_final_name_use IS
     'Keeps a final name''s earlier users, which the update of its holder overwrites.';
-GRANT EXECUTE ON FUNCTION record_final_name_use TO PUBLIC;
 
 CREATE TRIGGER record_use AFTER INSERT OR UPDATE ON final_names FOR EACH ROW EXECUTE FUNCTION record_final_name_use();
 

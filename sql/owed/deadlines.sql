@@ -1,6 +1,6 @@
 -- A file that is due and has not arrived by its deadline is reported, also if nobody made a job for it.
 
-CREATE FUNCTION judge_deadlines() RETURNS SETOF uuid
+CREATE FUNCTION report_missed_deadlines() RETURNS SETOF uuid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$
 DECLARE
@@ -42,10 +42,10 @@ BEGIN
         RETURN NEXT due.original_job_id;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION judge_deadlines IS 'Announces each missed deadline once, and returns those jobs.';
-GRANT EXECUTE ON FUNCTION judge_deadlines TO waybill_recovery;
+COMMENT ON FUNCTION report_missed_deadlines IS 'Announces each missed deadline once, and returns those jobs.';
+GRANT EXECUTE ON FUNCTION report_missed_deadlines TO waybill_recovery;
 
-CREATE FUNCTION follow_expected_files(destination uuid, wanted jsonb) RETURNS void
+CREATE FUNCTION sync_expected_files(destination uuid, wanted jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     UPDATE retirements SET expected = wanted WHERE destination_id = destination;
@@ -59,9 +59,9 @@ BEGIN
     SET definition = wanted, since = excluded.since, due_at = NULL, counts_from = NULL
     WHERE known.definition <> wanted;
 END $$;
-COMMENT ON FUNCTION follow_expected_files IS
+COMMENT ON FUNCTION sync_expected_files IS
     'Records what the version in force expects. Changed times apply from now on.';
-GRANT EXECUTE ON FUNCTION follow_expected_files TO waybill_worker;
+GRANT EXECUTE ON FUNCTION sync_expected_files TO waybill_worker;
 
 CREATE FUNCTION expected_delivery(destination uuid, later_than timestamptz, until timestamptz, due timestamptz)
 RETURNS text
@@ -163,7 +163,7 @@ DECLARE
 BEGIN
     SELECT * INTO passed FROM expected_files
     WHERE destination_id = destination AND definition = seen_definition AND due_at IS NOT DISTINCT FROM seen_due
-      AND coalesce(due_at <= clock_timestamp(), true) AND NOT installation_is_held()
+      AND coalesce(due_at <= clock_timestamp(), true) AND NOT installation_in_recovery_mode()
     FOR UPDATE;
     IF NOT FOUND THEN
         RETURN;

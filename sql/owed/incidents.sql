@@ -307,7 +307,7 @@ BEGIN
         SELECT cause
         FROM incidents
         -- After a restore, a file that is recorded as failed may have been delivered since.
-        WHERE announced IS NULL AND tenant_id IS NOT NULL AND NOT installation_is_held()
+        WHERE announced IS NULL AND tenant_id IS NOT NULL AND NOT installation_in_recovery_mode()
         GROUP BY cause
         HAVING min(opened_at) <= clock_timestamp() - longest OR max(grown_at) <= clock_timestamp() - quiet
     );
@@ -358,7 +358,7 @@ COMMENT ON FUNCTION announce_incidents IS
     'are older than the longest time. An event about the installation has the nil id as its tenant and destination.';
 GRANT EXECUTE ON FUNCTION announce_incidents TO waybill_recovery;
 
-CREATE FUNCTION tell_open_incidents() RETURNS trigger
+CREATE FUNCTION announce_open_incidents() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     added text[] := ARRAY(SELECT unnest(NEW.types) EXCEPT SELECT unnest(OLD.types) WHERE OLD.kind = 'notify');
@@ -376,13 +376,12 @@ BEGIN
     END IF;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION tell_open_incidents IS
+COMMENT ON FUNCTION announce_open_incidents IS
     'Tells a new channel of the incidents that are open. Further failures from their causes make no message, so it '
     'would never hear of them.';
-GRANT EXECUTE ON FUNCTION tell_open_incidents TO PUBLIC;
 
 CREATE TRIGGER tell_open_incidents AFTER INSERT OR UPDATE ON webhooks FOR EACH ROW
-WHEN (NEW.kind = 'notify' AND NEW.types <> '{}') EXECUTE FUNCTION tell_open_incidents();
+WHEN (NEW.kind = 'notify' AND NEW.types <> '{}') EXECUTE FUNCTION announce_open_incidents();
 
 CREATE FUNCTION send_test_message(of_channel text) RETURNS uuid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -1,4 +1,4 @@
--- An overdue answer needs a person until it has come. For its first week the view answer_troubles finds it by its time.
+-- An overdue answer needs a person until it has come. For its first week the view answer_concerns finds it by its time.
 -- Older ones are found by a mark, so that the status does not read a destination's whole history.
 
 CREATE FUNCTION answer_due_at(destination uuid, of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
@@ -20,7 +20,7 @@ BEGIN
     INTO destination, since
     FROM answer_folders
     WHERE coalesce(overdue_noted_until, began_at) < statement_timestamp() - interval '1 day'
-      AND NOT installation_is_held()
+      AND NOT installation_in_recovery_mode()
     ORDER BY 2 LIMIT 1
     FOR NO KEY UPDATE SKIP LOCKED;
     IF NOT FOUND THEN

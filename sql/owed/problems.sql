@@ -16,7 +16,7 @@ DECLARE
     ended record;
     problem problems;
 BEGIN
-    PERFORM settle_record(id)
+    PERFORM update_owed_rows(id)
     FROM (
         SELECT id
         FROM row_records

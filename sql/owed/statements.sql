@@ -1,17 +1,17 @@
 -- A statement counts each delivery key once, and keeps resends and unknown outcomes apart from what was delivered.
 
-CREATE FUNCTION time_of_leaving(job export_jobs) RETURNS timestamptz LANGUAGE sql IMMUTABLE
+CREATE FUNCTION time_of_sending(job export_jobs) RETURNS timestamptz LANGUAGE sql IMMUTABLE
     RETURN coalesce((job).publish_intended_at, (job).delivery_authorized_at, (job).created_at);
-COMMENT ON FUNCTION time_of_leaving IS
+COMMENT ON FUNCTION time_of_sending IS
     'When a job''s file left. If a restore has forgotten that, it is when the job was created.';
-GRANT EXECUTE ON FUNCTION time_of_leaving TO PUBLIC;
+GRANT EXECUTE ON FUNCTION time_of_sending TO PUBLIC;
 
 -- PostgreSQL inlines this into its caller, so one plan serves all lines of a statement. See sums_of for its settings.
 CREATE FUNCTION totals_of(senders export_jobs[]) RETURNS TABLE (totals jsonb) LANGUAGE sql STABLE AS $$
     SELECT to_jsonb(counted) || jsonb_build_object(
         'job', coalesce((last).member_of, (last).id),
         'delivery_key', owed_key(last),
-        'at', time_of_leaving(last),
+        'at', time_of_sending(last),
         'sums', CASE WHEN is_purged THEN '[]' ELSE (SELECT sums FROM sums_of(known)) END,
         'has_purged_sums', is_purged,
         'is_forgotten', cardinality(known) < cardinality(senders)
@@ -24,7 +24,7 @@ CREATE FUNCTION totals_of(senders export_jobs[]) RETURNS TABLE (totals jsonb) LA
     ) AS given
     CROSS JOIN LATERAL (
         SELECT EXISTS (SELECT FROM row_records WHERE purged_until IS NOT NULL) AND EXISTS (
-            SELECT FROM unnest(known) AS sender, rows_carried_by(sender),
+            SELECT FROM unnest(known) AS sender, rows_in_file_of(sender),
                    LATERAL (SELECT record_id, began_at FROM row_batches WHERE id = batch_id OFFSET 0) AS batch
             WHERE began_at <= (SELECT purged_until FROM row_records WHERE id = record_id)
         ) AS is_purged
@@ -99,7 +99,7 @@ COMMENT ON FUNCTION compare_with_last IS
 GRANT EXECUTE ON FUNCTION compare_with_last TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION files_that_left(destination uuid, since timestamptz, before timestamptz)
+CREATE FUNCTION files_sent_between(destination uuid, since timestamptz, before timestamptz)
 RETURNS TABLE (job export_jobs, arrival text, may_be_twice boolean) LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
@@ -113,24 +113,24 @@ BEGIN
     FROM export_jobs AS one,
          LATERAL (
              -- An original and its replacements are one file, which stands as the first of them that has arrived.
-             SELECT (array_agg(other.id ORDER BY other.status <> 'Completed', time_of_leaving(other)))[1] AS first,
+             SELECT (array_agg(other.id ORDER BY other.status <> 'Completed', time_of_sending(other)))[1] AS first,
                     count(*) AS senders
              FROM export_jobs AS other
              WHERE other.tenant_id = one.tenant_id
                AND other.delivery_key = one.delivery_key
                AND (
                    other.status IN ('Completed', 'OutcomeUnknown', 'Delivering')
-                   OR (other.status = 'Failed' AND fate_of_rows(other) = 'in_doubt')
+                   OR (other.status = 'Failed' AND outcome_of_rows(other) = 'in_doubt')
                )
          ) AS key
     WHERE one.destination_id = destination
       AND one.created_at < before
       AND one.completed_by_pieces IS NULL
-      AND time_of_leaving(one) >= since
-      AND time_of_leaving(one) < before
+      AND time_of_sending(one) >= since
+      AND time_of_sending(one) < before
       AND key.first = one.id;
 END $$;
-COMMENT ON FUNCTION files_that_left IS 'The files that have reached a destination in this time, or may have.';
+COMMENT ON FUNCTION files_sent_between IS 'The files that have reached a destination in this time, or may have.';
 
 CREATE FUNCTION line_of_run(run uuid, pieces bigint) RETURNS jsonb LANGUAGE plpgsql STABLE STRICT AS $$
 BEGIN
@@ -159,8 +159,8 @@ BEGIN
               AND member_of IS NULL
               AND completed_by_pieces IS NULL
               AND created_at < before
-              AND time_of_leaving(one) >= since
-              AND time_of_leaving(one) < before
+              AND time_of_sending(one) >= since
+              AND time_of_sending(one) < before
             LIMIT most + 1
         ) AS first
     ) > most
@@ -169,8 +169,8 @@ BEGIN
     END IF;
     RETURN (
         WITH gathered AS MATERIALIZED (
-            SELECT arrival, max(time_of_leaving(job)) AS at, count(*) AS files,
-                   array_agg(job ORDER BY time_of_leaving(job)) AS senders,
+            SELECT arrival, max(time_of_sending(job)) AS at, count(*) AS files,
+                   array_agg(job ORDER BY time_of_sending(job)) AS senders,
                    jsonb_build_object(
                        'arrival', arrival,
                        'may_be_twice', bool_or(may_be_twice),
@@ -184,7 +184,7 @@ BEGIN
                            END
                        )
                    ) || coalesce(line_of_run(run, count(*)), '{}') AS about
-            FROM files_that_left(destination, since, before),
+            FROM files_sent_between(destination, since, before),
                  LATERAL (SELECT CASE WHEN by_run THEN run_of(job) END AS run) AS piece
             GROUP BY run, CASE WHEN run IS NULL THEN owed_key(job) END, arrival
         ),

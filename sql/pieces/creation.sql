@@ -12,11 +12,11 @@ BEGIN
     WHERE id = named AND attempt_id = attempt AND status = 'Running'
     FOR NO KEY UPDATE;
     RETURN CASE
-        WHEN own.id IS NULL OR job_is_held(own) THEN 'NotOwner'
+        WHEN own.id IS NULL OR job_in_recovery_mode(own) THEN 'NotOwner'
         WHEN own.stop_request_id IS NOT NULL THEN 'StopRecorded'
         WHEN EXISTS (SELECT FROM cancellation_requests WHERE tenant_id = own.tenant_id AND job_id = named)
             THEN 'Canceled'
-        WHEN keeping_rules_of(own) @> '{"approval": true}' THEN 'NeedsApproval'
+        WHEN kept_file_rules_of(own) @> '{"approval": true}' THEN 'NeedsApproval'
     END;
 END $$;
 COMMENT ON FUNCTION obstacle_to_pieces IS 'Locks the job of a run, and says why this attempt must create no piece.';
@@ -140,7 +140,7 @@ BEGIN
         SET last = (pieces #>> '{-1,serial}')::bigint, spent_through = (pieces #>> '{-1,serial}')::bigint
         WHERE destination_id = own.destination_id
           AND (next_serial(destination_id, NULL)).number = (pieces #>> '{0,serial}')::bigint
-          AND NOT serial_is_held(destination_id);
+          AND NOT serial_needs_confirmation(destination_id);
         IF NOT FOUND THEN
             RETURN 'CounterMovedOn';
         END IF;

@@ -11,10 +11,10 @@ BEGIN
     UNION ALL
     SELECT first.id,
            CASE
-               WHEN (shown).status <> 'Failed' THEN standing_of_piece(shown)
-               WHEN fate_of_rows(shown) = 'in_doubt' THEN 'unknown'
-               WHEN awaits_standing_order(shown) IS NOT NULL THEN 'under_way'
-               ELSE standing_of_piece(shown)
+               WHEN (shown).status <> 'Failed' THEN status_of_piece(shown)
+               WHEN outcome_of_rows(shown) = 'in_doubt' THEN 'unknown'
+               WHEN pending_automatic_retry(shown) IS NOT NULL THEN 'under_way'
+               ELSE status_of_piece(shown)
            END,
            -- Evidence may show only later that a piece has not arrived.
            (
@@ -119,7 +119,7 @@ COMMENT ON FUNCTION next_step_of_run IS
     'What a queued run does once none of its pieces is under way: build, wait, complete, or end without being '
     'complete.';
 
-CREATE FUNCTION troubled_pieces(run export_jobs, most integer)
+CREATE FUNCTION pieces_needing_attention(run export_jobs, most integer)
 RETURNS TABLE (job uuid, delivery_key text, name text, state text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp ROWS 5 AS $$
 DECLARE
@@ -148,8 +148,8 @@ BEGIN
         EXIT WHEN most = 0;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION troubled_pieces IS 'The first pieces of a run that need a person.';
-GRANT EXECUTE ON FUNCTION troubled_pieces TO waybill_api, waybill_corrector, waybill_reader;
+COMMENT ON FUNCTION pieces_needing_attention IS 'The first pieces of a run that need a person.';
+GRANT EXECUTE ON FUNCTION pieces_needing_attention TO waybill_api, waybill_corrector, waybill_reader;
 
 CREATE FUNCTION describe_pieces(own export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
@@ -186,7 +186,7 @@ BEGIN
         'delivered_rows', created.rows,
         'last_number', delivery.last_piece,
         'has_begun', pieces_have_begun(run),
-        'problems', ARRAY(SELECT to_jsonb(one) FROM troubled_pieces(own, 5) AS one),
+        'problems', ARRAY(SELECT to_jsonb(one) FROM pieces_needing_attention(own, 5) AS one),
         'next', CASE
             WHEN own.status <> 'Queued' THEN NULL
             WHEN rest.under_way > 0 THEN 'wait'
@@ -260,7 +260,7 @@ DECLARE
 BEGIN
     SELECT * INTO own FROM export_jobs WHERE id = named FOR NO KEY UPDATE;
     UPDATE export_jobs SET status = 'Completed', completed_by_pieces = true
-    WHERE id = named AND (SELECT NOT job_is_held(own) AND describe_pieces(own) ->> 'next' = 'complete');
+    WHERE id = named AND (SELECT NOT job_in_recovery_mode(own) AND describe_pieces(own) ->> 'next' = 'complete');
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION complete_run IS

@@ -47,7 +47,7 @@ COMMENT ON FUNCTION newer_delivery IS
     'on its way.';
 GRANT EXECUTE ON FUNCTION newer_delivery TO PUBLIC;
 
-CREATE FUNCTION is_overtaken(replacement export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION replacement_is_superseded(replacement export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN replacement.replaces_job_id IS NOT NULL
         AND EXISTS (
@@ -68,10 +68,10 @@ BEGIN
               )
         );
 END $$;
-COMMENT ON FUNCTION is_overtaken IS
+COMMENT ON FUNCTION replacement_is_superseded IS
     'True if this replacement must not be published, because a newer file may have arrived under its name. Policy '
     'asks before the claim, and the publish fence asks again while the job holds the name.';
-GRANT EXECUTE ON FUNCTION is_overtaken TO PUBLIC;
+GRANT EXECUTE ON FUNCTION replacement_is_superseded TO PUBLIC;
 
 CREATE FUNCTION guard_replacement() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -122,7 +122,6 @@ END $$;
 COMMENT ON FUNCTION guard_replacement IS
     'Skips a replacement whose turn was released, whose content is gone or whose set has ended. Any other gets the '
     'kept file, if there is one.';
-GRANT EXECUTE ON FUNCTION guard_replacement TO PUBLIC;
 
 CREATE TRIGGER guard_replacement BEFORE INSERT ON export_jobs
     FOR EACH ROW WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION guard_replacement();

@@ -67,7 +67,7 @@ BEGIN
     FROM unnest(sent) AS one
     JOIN export_jobs AS other ON other.resends = coalesce(one.replaces_job_id, one.id)
     WHERE other.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
-       OR awaits_standing_order(other) IS NOT NULL
+       OR pending_automatic_retry(other) IS NOT NULL
     ORDER BY other.member_of NULLS FIRST LIMIT 1;
     IF FOUND THEN
         RETURN;

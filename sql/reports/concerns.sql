@@ -10,12 +10,12 @@ SELECT kind, destination_id, job_id, subject,
            )
        END AS why,
        NULL::uuid AS answer_id
-FROM (TABLE waiting_for_people UNION ALL TABLE awaited_statements UNION ALL TABLE unclear_answers) AS concern
+FROM (TABLE waiting_for_people UNION ALL TABLE awaited_confirmations UNION ALL TABLE unclear_answers) AS concern
 -- What an automatic retry is about to replace needs no person.
 WHERE (
     kind <> 'order_blocked'
     OR NOT EXISTS (
-        SELECT FROM export_jobs AS job, standing_order_outlook(job) AS outlook
+        SELECT FROM export_jobs AS job, automatic_retry_outlook(job) AS outlook
         WHERE job.id = job_id AND outlook.verdict = 'due'
     )
 )
@@ -61,7 +61,7 @@ SELECT kind, destination_id, job_id, subject,
            WHERE id = answer_id
        ),
        answer_id
-FROM answer_troubles
+FROM answer_concerns
 WHERE kind <> 'answers_not_fetched' OR NOT is_retired(destination_id) OR (awaited_answers(destination_id)).files > 0
 UNION ALL
 SELECT 'rows_question', destination_id, NULL, 'ledger', NULL, NULL
@@ -83,7 +83,7 @@ WHERE retired_at IS NULL
   )
 UNION ALL
 SELECT 'query_fails', destination_id, NULL, 'next_file', fault, NULL
-FROM query_faults()
+FROM query_errors()
 WHERE is_certain AND (SELECT enabled FROM destinations WHERE id = destination_id)
 UNION ALL
 SELECT kind, destination_id, NULL, 'last_build', note, NULL
@@ -143,7 +143,7 @@ DECLARE
     );
 BEGIN
     RETURN jsonb_build_object(
-        'held', installation_is_held(),
+        'held', installation_in_recovery_mode(),
         'unsafe_settings', ARRAY(
             SELECT name
             FROM unnest('{fsync,full_page_writes,autovacuum}'::text[]) AS name
@@ -264,11 +264,11 @@ COMMENT ON FUNCTION installation_health IS
     'Counts of what is under way or stuck. It reads nothing that has ended well.';
 GRANT EXECUTE ON FUNCTION installation_health TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
 
-CREATE VIEW awaited_statements AS
+CREATE VIEW awaited_confirmations AS
 SELECT 'standing_order_held'::text AS kind, id AS destination_id, NULL::uuid AS job_id,
        'automatic retry'::text AS subject
 FROM destinations
-WHERE id IN (SELECT destination_id FROM standing_orders) AND standing_order_is_held(id)
+WHERE id IN (SELECT destination_id FROM standing_orders) AND automatic_retry_in_recovery_mode(id)
 UNION ALL
 SELECT 'unknown_file', job.destination_id, job.id, file.name
 FROM destinations AS destination
@@ -285,17 +285,17 @@ WHERE why IN ('restored', 'earlier_files')
   -- After a recovery, the hosts end this wait by themselves, once they have read the partner's answers.
   AND NOT (
       why = 'restored'
-      AND NOT installation_is_held()
+      AND NOT installation_in_recovery_mode()
       AND EXISTS (
           SELECT FROM recovered_losses
           JOIN accepted_losses ON id = loss_id
           WHERE destination_id = ANY (awaits_answers) AND recorded_at > statement_timestamp() - interval '1 hour'
       )
   );
-COMMENT ON VIEW awaited_statements IS
+COMMENT ON VIEW awaited_confirmations IS
     'Automatic retries that must be ordered again after a restore, files that block a destination until they are '
     'adopted or removed, and ledgers that a person must confirm. Its columns are those of the view waiting_for_people.';
-GRANT SELECT ON awaited_statements TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+GRANT SELECT ON awaited_confirmations TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE VIEW long_name_waits AS

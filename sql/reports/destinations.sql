@@ -20,7 +20,7 @@ BEGIN
             ) AS due
             LEFT JOIN row_batches AS seen ON seen.id = due.seen_by
             WHERE known.destination_id = destination AND retired_at IS NULL AND known.send <> 'all'
-              AND CASE WHEN due.seen_by IS NULL AND isempty(returning_rows(batch)) THEN false
+              AND CASE WHEN due.seen_by IS NULL AND isempty(rows_to_owe_again(batch)) THEN false
                        -- A file that has failed needs a person itself.
                        WHEN job.status IN ('Failed', 'Rejected')
                            THEN (delivery_state(job.tenant_id, job.delivery_key)).state NOT IN ('failed', 'rejected')
@@ -82,7 +82,7 @@ GRANT EXECUTE ON FUNCTION destinations_with_conditions
 CREATE FUNCTION condition_facts(tenants uuid[], wanted uuid[]) RETURNS SETOF jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 DECLARE
-    can_balance boolean := NOT installation_is_held()
+    can_balance boolean := NOT installation_in_recovery_mode()
         AND EXISTS (
             SELECT FROM hosts
             WHERE 'worker' = ANY (roles)
@@ -202,7 +202,7 @@ BEGIN
     SELECT one,
            EXISTS (SELECT FROM row_records WHERE destination_id = one) AND why_rows_wait(one) IS NOT NULL,
            CASE WHEN one = ANY (disputed) THEN missing_protection(one) ELSE '{}' END,
-           (SELECT fault FROM query_faults() WHERE destination_id = one AND is_certain LIMIT 1)
+           (SELECT fault FROM query_errors() WHERE destination_id = one AND is_certain LIMIT 1)
     FROM unnest(wanted) AS one;
 END $$;
 COMMENT ON FUNCTION obstacles_at IS 'What makes the jobs of these destinations wait, even if they are enabled.';

@@ -33,7 +33,7 @@ BEGIN
                 'released_by', turn.released_by,
                 'order', CASE
                     WHEN destination.rules ? 'in_order' THEN jsonb_build_object(
-                        'serial_held', public.serial_is_held(destination.id),
+                        'serial_held', public.serial_needs_confirmation(destination.id),
                         'holds_up', EXISTS (
                             SELECT FROM public.export_jobs
                             WHERE id = public.turn_holder(destination.id)
@@ -52,7 +52,8 @@ BEGIN
                     )
                     -- Pieces have numbers without an order.
                     WHEN destination.rules ? 'serial'
-                        THEN jsonb_build_object('serial_held', public.serial_is_held(destination.id), 'holds_up', false)
+                        THEN jsonb_build_object('serial_held', public.serial_needs_confirmation(destination.id),
+                            'holds_up', false)
                 END
             ) || public.kept_file_conditions(job)
         ) || public.name_wait_conditions(job)
@@ -69,7 +70,7 @@ CREATE FUNCTION claim_obstacles(job export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN jsonb_build_object(
-        'is_held', job_is_held(job),
+        'is_held', job_in_recovery_mode(job),
         'rate', (
             SELECT to_jsonb(one) FROM exhausted_rates(job.destination_id) AS one ORDER BY has_room_at DESC LIMIT 1
         ),

@@ -6,7 +6,7 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 BEGIN
     RETURN QUERY
     SELECT format('rows %s %s', own.id, number), own.id, number
-    FROM export_jobs AS job, rows_carried_by(job) AS carried,
+    FROM export_jobs AS job, rows_in_file_of(job) AS carried,
          LATERAL (SELECT * FROM row_batches WHERE id = carried.batch_id OFFSET 0) AS own,
          generate_series(
              lower(carried.positions) >> 14, (least(upper(carried.positions), own.rows_read) - 1) >> 14
@@ -37,7 +37,7 @@ CREATE FUNCTION journal_rows(named uuid, batch bigint, chunk integer) RETURNS te
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     carried int4multirange := (
-        SELECT positions FROM export_jobs AS job, rows_carried_by(job) WHERE id = named AND batch_id = batch
+        SELECT positions FROM export_jobs AS job, rows_in_file_of(job) WHERE id = named AND batch_id = batch
     );
 BEGIN
     RETURN format(
@@ -171,7 +171,7 @@ BEGIN
                 LIMIT 16384
             )
         )
-        FROM rows_carried_by(job) AS carried,
+        FROM rows_in_file_of(job) AS carried,
              LATERAL (SELECT * FROM row_batches WHERE id = carried.batch_id OFFSET 0) AS own
     );
 END $$;

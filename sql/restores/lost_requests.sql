@@ -185,7 +185,7 @@ LANGUAGE sql STABLE AS $$
             END
             FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted,
                  journaled_rows(content -> 'write_off') AS one,
-                 coalesce((holder_of_row(one.key)).began_at < noted.recorded_at, false) AS is_withheld
+                 coalesce((delivery_of_sent_row(one.key)).began_at < noted.recorded_at, false) AS is_withheld
             WHERE part = 'request'
               AND noted.action = 'resend_rows'
               AND noted.target = destination::text
@@ -214,9 +214,9 @@ COMMENT ON FUNCTION lost_requests IS
     'The requests of the lost time that still matter once the deliveries have returned. holds_back: without it, '
     'something could leave that should not.';
 
-CREATE FUNCTION return_ended_runs() RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION restore_ended_runs() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM return_job(run)
+    PERFORM restore_job(run)
     FROM (
         SELECT DISTINCT ON (job.occurrence, job.id) run
         FROM journal_lines, jsonb_extract_path(content, 'run') AS run,
@@ -230,11 +230,11 @@ BEGIN
         ORDER BY job.occurrence, job.id
     ) AS ended;
 END $$;
-COMMENT ON FUNCTION return_ended_runs IS
+COMMENT ON FUNCTION restore_ended_runs IS
     'Puts the scheduled jobs on record that a person has ended in the lost time. Their schedules would otherwise '
     'create them again.';
 
-CREATE FUNCTION return_refusing_answers() RETURNS void LANGUAGE sql AS $$
+CREATE FUNCTION restore_refusing_answers() RETURNS void LANGUAGE sql AS $$
     INSERT INTO answers (
         id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, added_by, added_because,
         stands_for, read_at, outcome, needs_person, problem
@@ -262,11 +262,11 @@ CREATE FUNCTION return_refusing_answers() RETURNS void LANGUAGE sql AS $$
     WHERE part = 'request' AND content #>> '{entry,action}' = 'refusing_answer'
     ON CONFLICT DO NOTHING
 $$;
-COMMENT ON FUNCTION return_refusing_answers IS
+COMMENT ON FUNCTION restore_refusing_answers IS
     'Lets each lost answer with bad news need a person, until it is fetched again. The partner may have removed it. '
     'So does each one that a person had added.';
 
-CREATE FUNCTION return_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
+CREATE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
     WITH lost AS (SELECT * FROM lost_requests()),
     noted AS (UPDATE journal_lines SET is_returned = true WHERE attempt_id IN (SELECT line FROM lost)),
     disabled AS (
@@ -336,6 +336,6 @@ CREATE FUNCTION return_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
         )
     )
 $$;
-COMMENT ON FUNCTION return_requests IS
+COMMENT ON FUNCTION restore_requests IS
     'Lists the lost requests, notes them in the audit, and disables the destinations at which one of them held '
     'something back.';

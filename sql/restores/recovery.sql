@@ -71,7 +71,7 @@ COMMENT ON FUNCTION unjournaled_publishes IS
     'The publishes that a witness or another entry shows, and that neither the backup nor a journal has.';
 
 -- The tables grow during this call, so a plan must not rest on their being small.
-CREATE FUNCTION return_deliveries() RETURNS jsonb LANGUAGE plpgsql SET enable_seqscan = off AS $$
+CREATE FUNCTION restore_deliveries() RETURNS jsonb LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     line journal_lines;
     original uuid;
@@ -95,7 +95,7 @@ BEGIN
         ORDER BY at
     LOOP
         BEGIN
-            PERFORM CASE line.part WHEN 'publish' THEN return_delivery(line) ELSE return_write_off(line) END;
+            PERFORM CASE line.part WHEN 'publish' THEN restore_delivery(line) ELSE restore_write_off(line) END;
         EXCEPTION
             WHEN SQLSTATE 'WB030' THEN
                 obstacles := obstacles || jsonb_build_object(line.attempt_id, SQLERRM);
@@ -105,13 +105,13 @@ BEGIN
                 );
         END;
     END LOOP;
-    PERFORM return_ended_runs(), return_refusing_answers();
+    PERFORM restore_ended_runs(), restore_refusing_answers();
     -- The last turn must be that of the last publish, in whichever order the journals came.
     FOR original IN
         SELECT coalesce(member_of, replaces_job_id, id) FROM journal_lines JOIN export_jobs ON id = job_id
         WHERE is_returned AND fenced_at > last_acceptance() GROUP BY 1 ORDER BY min(fenced_at)
     LOOP
-        PERFORM return_rest_of_set(original) WHERE EXISTS (SELECT FROM export_jobs WHERE member_of = original);
+        PERFORM restore_rest_of_set(original) WHERE EXISTS (SELECT FROM export_jobs WHERE member_of = original);
         UPDATE turns SET position = DEFAULT WHERE original_job_id = original AND NOT EXISTS (
             SELECT FROM export_jobs AS job WHERE id = original AND publish_intended_at IS NOT NULL
               AND NOT EXISTS (SELECT FROM journal_lines WHERE attempt_id = job.attempt_id));
@@ -123,18 +123,18 @@ BEGIN
     SET CONSTRAINTS ALL DEFERRED;
     RETURN obstacles;
 END $$;
-COMMENT ON FUNCTION return_deliveries IS
+COMMENT ON FUNCTION restore_deliveries IS
     'Restores the publishes and write-offs that were handed in, and returns the obstacle for each attempt that cannot '
     'be restored.';
 
-CREATE FUNCTION trust_records(of_destinations uuid[]) RETURNS void LANGUAGE sql AS $$
+CREATE FUNCTION resume_restored_ledgers(of_destinations uuid[]) RETURNS void LANGUAGE sql AS $$
     UPDATE row_records
     SET known_system = here.system, known_timeline = here.timeline
     FROM database_history() AS here
     WHERE destination_id = ANY (of_destinations);
     SELECT wake_job(id) FROM export_jobs WHERE destination_id = ANY (of_destinations) AND status = 'Queued';
 $$;
-COMMENT ON FUNCTION trust_records IS 'Ends the wait of the ledgers that are completely restored.';
+COMMENT ON FUNCTION resume_restored_ledgers IS 'Ends the wait of the ledgers that are completely restored.';
 
 CREATE FUNCTION waited_before_restore(known_system bigint, known_timeline bigint) RETURNS boolean
 LANGUAGE sql STABLE AS $$
@@ -146,7 +146,7 @@ COMMENT ON FUNCTION waited_before_restore IS
     'True of a schedule, counter or ledger that still lacked its statement about an earlier restore when the backup '
     'was made.';
 
-CREATE FUNCTION end_hold_by_journals(person text, reason text) RETURNS uuid[] LANGUAGE plpgsql AS $$
+CREATE FUNCTION end_recovery_mode(person text, reason text) RETURNS uuid[] LANGUAGE plpgsql AS $$
 DECLARE
     here record := database_history();
     published uuid[] := ARRAY(SELECT DISTINCT destination FROM journaled_deliveries());
@@ -182,7 +182,7 @@ BEGIN
     WHERE known_system <> 0 AND NOT waited_before_restore(known_system, known_timeline);
     UPDATE serial_numbers SET known_system = here.system, known_timeline = here.timeline
     WHERE NOT waited_before_restore(known_system, known_timeline) AND (known_system <> 0 OR last IS NOT NULL);
-    PERFORM trust_records(
+    PERFORM resume_restored_ledgers(
         ARRAY(SELECT DISTINCT destination_id FROM row_records WHERE destination_id <> ALL (doubted || answered))
     );
     UPDATE answer_folders SET requested_at = clock_timestamp(), token = NULL, expires_at = NULL;
@@ -194,16 +194,16 @@ BEGIN
     DELETE FROM journal_lines WHERE attempt_id NOT IN (SELECT attempt_id FROM journal_lines WHERE lacks_rows);
     RETURN answered;
 END $$;
-COMMENT ON FUNCTION end_hold_by_journals IS
+COMMENT ON FUNCTION end_recovery_mode IS
     'Accepts the loss, and resumes schedules, counters and ledgers. It returns the destinations whose answers are read '
     'first.';
 
-CREATE FUNCTION confirm_answered_records() RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION resume_answered_ledgers() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     one record;
 BEGIN
     FOR one IN
-        SELECT loss_id, destination, EXISTS (SELECT FROM answers_about_forgotten_files(destination)) AS is_contradicted
+        SELECT loss_id, destination, EXISTS (SELECT FROM answers_about_lost_files(destination)) AS is_contradicted
         FROM recovered_losses
         JOIN accepted_losses AS accepted ON id = loss_id
         JOIN database_history() USING (system, timeline), unnest(awaits_answers) AS destination
@@ -219,10 +219,10 @@ BEGIN
         SET awaits_answers = array_remove(awaits_answers, one.destination),
             is_in_doubt = is_in_doubt OR one.is_contradicted
         WHERE loss_id = one.loss_id;
-        PERFORM trust_records(ARRAY[one.destination]) WHERE NOT one.is_contradicted;
+        PERFORM resume_restored_ledgers(ARRAY[one.destination]) WHERE NOT one.is_contradicted;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION confirm_answered_records IS
+COMMENT ON FUNCTION resume_answered_ledgers IS
     'After a recovery, resumes a ledger once the partner''s answers are read, unless one is about a file that no '
     'journal had.';
 
@@ -241,7 +241,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION lock_for_recovery IS 'Keeps all other writers away from jobs and rows until the transaction ends.';
 
-CREATE FUNCTION return_journaled() RETURNS bigint
+CREATE FUNCTION restore_journaled() RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     waiting bigint := (SELECT count(*) FROM journaled_deliveries() WHERE NOT is_returned);
@@ -255,14 +255,14 @@ BEGIN
        )
     THEN
         PERFORM lock_for_recovery();
-        PERFORM return_deliveries() WHERE installation_is_held();
+        PERFORM restore_deliveries() WHERE installation_in_recovery_mode();
     END IF;
     RETURN greatest(0, waiting - (SELECT count(*) FROM journaled_deliveries() WHERE NOT is_returned));
 END $$;
-COMMENT ON FUNCTION return_journaled IS
+COMMENT ON FUNCTION restore_journaled IS
     'Restores the publishes that were handed in, and counts them. Their keys, numbers, runs and rows then bind a '
     'person''s statements.';
-GRANT EXECUTE ON FUNCTION return_journaled TO waybill_corrector;
+GRANT EXECUTE ON FUNCTION restore_journaled TO waybill_corrector;
 
 CREATE FUNCTION recover_from_journals(
     listings jsonb, has_all_hosts boolean, ignores_files boolean, person text, reason text
@@ -276,7 +276,7 @@ DECLARE
     plan jsonb;
 BEGIN
     PERFORM lock_for_recovery();
-    IF NOT installation_is_held() THEN
+    IF NOT installation_in_recovery_mode() THEN
         RETURN NULL;
     END IF;
     backup := end_of_backup();
@@ -285,9 +285,9 @@ BEGIN
         'hosts', ARRAY(SELECT one FROM journals_since(backup) AS one ORDER BY place, state),
         'unjournaled', ARRAY(SELECT unjournaled_publishes() ORDER BY 1)
     );
-    obstacles := return_deliveries();
-    PERFORM return_unfinished_releases();
-    plan := plan || return_requests(person);
+    obstacles := restore_deliveries();
+    PERFORM restore_rows_to_send_again();
+    plan := plan || restore_requests(person);
     WITH listed AS (SELECT * FROM jsonb_to_recordset(listings) AS file (destination uuid, name text, modified float8)),
     journaled AS (SELECT * FROM journaled_deliveries() WITH ORDINALITY),
     -- A server's clock may be wrong, so its files are also compared with the last one that the backup knows.
@@ -348,7 +348,7 @@ BEGIN
        AND plan @? '$.hosts[*] ? (@.state == "read")'
        AND NOT plan @? '$.hosts[*] ? (@.state != "read" && @.state != "stopped_before")'
     THEN
-        RETURN plan || jsonb_build_object('ends_hold', true, 'awaits_answers', end_hold_by_journals(person, reason));
+        RETURN plan || jsonb_build_object('ends_hold', true, 'awaits_answers', end_recovery_mode(person, reason));
     END IF;
     RETURN plan || '{"ends_hold": false, "awaits_answers": []}';
 END $$;
@@ -357,7 +357,7 @@ COMMENT ON FUNCTION recover_from_journals IS
     'caller who only wants the plan rolls back. listings has the files in the partners'' folders.';
 GRANT EXECUTE ON FUNCTION recover_from_journals TO waybill_corrector;
 
-CREATE FUNCTION wake_released() RETURNS trigger
+CREATE FUNCTION wake_jobs_after_recovery() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     PERFORM add_wakeup(id, priority, greatest(clock_timestamp(), not_before))
@@ -366,11 +366,10 @@ BEGIN
     WHERE purpose = 'outcome' AND ended_at IS NULL AND job_id = coalesce(NEW.job_id, job_id);
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION wake_released IS
+COMMENT ON FUNCTION wake_jobs_after_recovery IS
     'Wakes the jobs that an acceptance releases. A broker outside the database may have used up their wake-ups in the '
     'time that was lost.';
-GRANT EXECUTE ON FUNCTION wake_released TO PUBLIC;
 
 -- Deferred, so that a dry run, which is rolled back, does none of this work.
 CREATE CONSTRAINT TRIGGER wake_released AFTER INSERT ON accepted_losses DEFERRABLE INITIALLY DEFERRED
-    FOR EACH ROW EXECUTE FUNCTION wake_released();
+    FOR EACH ROW EXECUTE FUNCTION wake_jobs_after_recovery();

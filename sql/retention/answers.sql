@@ -29,7 +29,7 @@ COMMENT ON FUNCTION answer_is_needed IS
     'True if this is the content or the text of an answer that is within its time, or that still needs a person.';
 
 -- A plan that was made while the tables were small would read one of them again for each answer.
-CREATE FUNCTION erase_answer_words() RETURNS trigger
+CREATE FUNCTION erase_answer_text() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     parts bigint[] := ARRAY(
@@ -45,9 +45,8 @@ BEGIN
     UPDATE answer_differences SET words = NULL WHERE answer_id = (SELECT id FROM answers WHERE upload_id = NEW.id);
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION erase_answer_words IS
+COMMENT ON FUNCTION erase_answer_text IS
     'Removes the rows'' keys and the reasons together with an answer''s content. The results stay.';
-GRANT EXECUTE ON FUNCTION erase_answer_words TO PUBLIC;
 
 CREATE TRIGGER erase_answer_words AFTER UPDATE OF removed_at ON uploads FOR EACH ROW
-    WHEN (OLD.removed_at IS NULL AND NEW.removed_at IS NOT NULL) EXECUTE FUNCTION erase_answer_words();
+    WHEN (OLD.removed_at IS NULL AND NEW.removed_at IS NOT NULL) EXECUTE FUNCTION erase_answer_text();

@@ -63,7 +63,7 @@ BEGIN
     );
     IF cardinality(stored) = 0 THEN
         RETURN 'NotKept';
-    ELSIF installation_is_held() THEN
+    ELSIF installation_in_recovery_mode() THEN
         RETURN 'Held';
     ELSIF EXISTS (
         SELECT FROM kept_files AS kept
@@ -122,7 +122,7 @@ BEGIN
         FROM uploads
         WHERE review_at <= statement_timestamp()
           AND (with_bucket OR NOT in_bucket)
-          AND NOT (SELECT installation_is_held())
+          AND NOT (SELECT installation_in_recovery_mode())
         ORDER BY review_at LIMIT 1000
         FOR UPDATE SKIP LOCKED
     );

@@ -40,20 +40,20 @@ DECLARE
     before timestamptz := statement_timestamp() - keep_rows(batch.record_id);
 BEGIN
     RETURN coalesce(coalesce(batch.built_at, batch.began_at) < before, false)
-        AND NOT installation_is_held()
-        AND NOT (standing_of_batch(batch)).is_open
+        AND NOT installation_in_recovery_mode()
+        AND NOT (status_of_batch(batch)).is_open
         -- The query reaches back for owed rows, and could no longer tell late rows from forgotten ones.
         AND NOT EXISTS (
             SELECT FROM row_batches AS origin
             WHERE record_id = batch.record_id
               AND has_debts
               AND since < before + (statement_timestamp() - before) / 2
-              AND EXISTS (SELECT FROM debts_in(batch.record_id) WHERE batch_id = origin.id OFFSET 0)
+              AND EXISTS (SELECT FROM owed_rows_in(batch.record_id) WHERE batch_id = origin.id OFFSET 0)
         )
-        AND isempty(returning_rows(batch))
+        AND isempty(rows_to_owe_again(batch))
         AND NOT is_needed_for_returns(batch)
         -- A file may have left long after it was built.
-        AND NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at >= before)
+        AND NOT EXISTS (SELECT FROM jobs_with_batch(batch) WHERE (job).delivery_authorized_at >= before)
         -- Only the entries can show that a kept file has become too old to be sent again.
         AND NOT EXISTS (
             SELECT FROM row_files
@@ -88,7 +88,7 @@ BEGIN
     END LOOP;
     RETURN QUERY
     SELECT id, generate_series(0, (SELECT max(position >> 14) FROM row_entries WHERE batch_id = id)),
-           CASE WHEN withholds_rows(of_record) THEN cutoff ELSE 'infinity' END
+           CASE WHEN filters_sent_rows(of_record) THEN cutoff ELSE 'infinity' END
     FROM unnest(expired) AS id;
 END $$;
 COMMENT ON FUNCTION rows_to_purge IS
@@ -159,7 +159,7 @@ DECLARE
 BEGIN
     RETURN (since IS NOT NULL OR batch.has_returns)
         AND EXISTS (
-            SELECT FROM carriers_of(batch)
+            SELECT FROM jobs_with_batch(batch)
             WHERE (job).delivery_authorized_at >= since OR (batch.has_returns AND has_open_refusals((job).id))
         );
 END $$;

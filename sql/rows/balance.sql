@@ -9,18 +9,19 @@ DECLARE
 BEGIN
     SELECT * INTO known FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
     scope := sha256(known.secret || convert_to(asked ->> 'scope', 'UTF8'));
-    IF installation_is_held() OR why_rows_wait(known.destination_id) IS NOT NULL
-       OR ((asked -> 'covers')::boolean AND reaches_behind_purge(known, scope)) THEN
+    IF installation_in_recovery_mode() OR why_rows_wait(known.destination_id) IS NOT NULL
+       OR ((asked -> 'covers')::boolean AND may_read_purged_rows(known, scope)) THEN
         RETURN NULL;
     END IF;
     INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon)
     SELECT of_record, 'balance', known.send, false, scope, (asked ->> 'period_end')::timestamptz,
-           usual, least(usual, greatest(wanted, clear_of_purge(known)))
+           usual, least(usual, greatest(wanted, earliest_safe_watermark(known)))
     FROM watermark(of_record, scope) AS usual,
          least(clock_timestamp() - reach, delivered_until(of_record, scope)) AS wanted
     RETURNING * INTO own;
     RETURN jsonb_build_object('batch', own.id, 'delivered_until', own.since, 'horizon', own.horizon,
-                              'stops_at_purge', coalesce(clear_of_purge(known) > clock_timestamp() - reach, false));
+                              'stops_at_purge',
+                              coalesce(earliest_safe_watermark(known) > clock_timestamp() - reach, false));
 END $$;
 COMMENT ON FUNCTION begin_balance IS
     'Begins the balance of one query with one scope. Null while the record waits for a person.';
@@ -98,14 +99,14 @@ BEGIN
                            AND built_at < own.began_at
                            AND (
                                standing = 'delivered'
-                               OR NOT has_come_back(
+                               OR NOT was_returned(
                                    keys[place],
                                    (SELECT batch_id FROM row_entries WHERE key = keys[place] AND is_current)
                                )
                            ),
                        false
                    ) AS is_new
-        FROM standing_of_rows(keys)
+        FROM status_of_rows(keys)
     ),
     priced AS MATERIALIZED (
         SELECT place, standing, differs, needs_ledger, is_new, amount, currency,
@@ -205,7 +206,7 @@ BEGIN
         why = CASE WHEN why <> 'due' THEN why WHEN is_ordinary THEN 'due' ELSE 'late' END
     WHERE key = ANY (owed) AND (why IN ('late', 'unsure') OR (why = 'due' AND is_missing));
     INSERT INTO row_debts AS debt (key, batch_id, owed_by, digest, why, seen_by, balanced_by, amount, currency)
-    SELECT DISTINCT ON (key) key, named, (SELECT span_of(own)), digest, reason, named, named, amount,
+    SELECT DISTINCT ON (key) key, named, (SELECT id_range_of(own)), digest, reason, named, named, amount,
            CASE WHEN amount IS NOT NULL THEN currency END
     FROM unnest(owed, versions, owed_amounts, owed_currencies) AS one (key, digest, amount, currency)
     ON CONFLICT (key) DO UPDATE
@@ -217,7 +218,7 @@ BEGIN
     WHERE id = named AND NOT has_debts AND (SELECT true FROM row_debts WHERE batch_id = named LIMIT 1);
     come_back := end_withdrawals(own.record_id, owed);
     PERFORM make_due(come_back) WHERE come_back IS NOT NULL;
-    PERFORM follow_debts(own.record_id, owed);
+    PERFORM link_owed_rows(own.record_id, owed);
 END $$;
 COMMENT ON FUNCTION balance_rows IS
     'Counts rows by how they stand, and records those as owed that no file has. is_ordinary says that the next run '
@@ -237,7 +238,7 @@ DECLARE
     is_past_purge boolean;
 BEGIN
     SELECT CASE WHEN own.since < checked_since THEN 'unsure' ELSE 'late' END,
-           coalesce(own.since < clear_of_purge(known), false)
+           coalesce(own.since < earliest_safe_watermark(known), false)
     INTO reason, is_past_purge
     FROM row_records AS known
     WHERE id = own.record_id
@@ -247,7 +248,7 @@ BEGIN
     SELECT array_agg(key), array_agg(key) FILTER (WHERE must_wait OR NOT is_past_purge),
            array_agg(digests[place]) FILTER (WHERE must_wait OR NOT is_past_purge)
     INTO unsent, reported, versions
-    FROM verdicts_on_offer(own, keys, digests) AS one,
+    FROM classify_offered_rows(own, keys, digests) AS one,
          coalesce(
              (SELECT why = 'late' FROM row_debts WHERE key = one.key),
              (SELECT needs_decision FROM withdrawn_rows WHERE key = one.key)
@@ -265,7 +266,7 @@ BEGIN
     )
     RETURNING * INTO report;
     INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by, balanced_by)
-    SELECT DISTINCT ON (key) key, report.id, (SELECT span_of(report)), digest, reason, report.id, report.id
+    SELECT DISTINCT ON (key) key, report.id, (SELECT id_range_of(report)), digest, reason, report.id, report.id
     FROM unnest(reported, versions) AS one (key, digest)
     ON CONFLICT (key) DO UPDATE
     SET digest = excluded.digest;
@@ -276,7 +277,7 @@ COMMENT ON FUNCTION report_old_rows IS
     'records them as a balance would.';
 GRANT EXECUTE ON FUNCTION report_old_rows TO waybill_worker;
 
-CREATE FUNCTION name_rows(named bigint, names jsonb) RETURNS void
+CREATE FUNCTION store_row_keys(named bigint, names jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
@@ -286,9 +287,9 @@ BEGIN
     WHERE row_digest = ANY (ARRAY(SELECT jsonb_object_keys(names)::uuid)) AND result = 'refused' AND words IS NOT NULL
       AND coalesce(row_key = '{}', to_jsonb(words) <> names -> row_digest::text);
 END $$;
-COMMENT ON FUNCTION name_rows IS
+COMMENT ON FUNCTION store_row_keys IS
     'Stores the keys that a balance has found: of owed rows, and of refused rows that the partner names by a label.';
-GRANT EXECUTE ON FUNCTION name_rows TO waybill_worker;
+GRANT EXECUTE ON FUNCTION store_row_keys TO waybill_worker;
 
 CREATE FUNCTION finish_balance(named bigint) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -337,7 +338,7 @@ BEGIN
         WHERE enabled
           AND (due_at <= clock_timestamp() OR last.query_digest <> own.digest)
           AND why_rows_wait(own.id) IS NULL
-          AND NOT installation_is_held()
+          AND NOT installation_in_recovery_mode()
         ORDER BY due_at LIMIT 1
         FOR UPDATE OF last SKIP LOCKED
     )

@@ -75,10 +75,10 @@ BEGIN
     FOR batch IN SELECT * FROM batches_of_delivery(own.tenant_id, owed_key(own)) ORDER BY record_id, id LOOP
         PERFORM FROM row_records WHERE id = batch.record_id FOR NO KEY UPDATE;
         PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = batch.record_id AND is_open;
-        IF settle_record(batch.record_id) THEN
+        IF update_owed_rows(batch.record_id) THEN
             RETURN 1;
         END IF;
-        keys := ARRAY(SELECT key FROM debts_in(batch.record_id)
+        keys := ARRAY(SELECT key FROM owed_rows_in(batch.record_id)
                       WHERE owed_by @> batch.id AND (needs_person OR NOT (is_surplus AND batch_id = batch.id))
                         AND (selected IS NULL OR key IN (SELECT unnest(selected)))
                         AND CASE decision WHEN 'owed' THEN why = 'held' WHEN 'held' THEN why <> 'held'
@@ -103,7 +103,7 @@ GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
 
 CREATE FUNCTION make_due(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
-    PERFORM reach_back_for(keys);
+    PERFORM extend_lookback_for(keys);
     UPDATE row_debts SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
     WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held');
 END $$;
@@ -130,7 +130,7 @@ COMMENT ON FUNCTION withdraw_missing_rows IS
     'Withdraws some rows that a delivery owes and its query no longer returns. True if the call must be repeated.';
 GRANT EXECUTE ON FUNCTION withdraw_missing_rows TO waybill_api;
 
-CREATE FUNCTION owed_among(keys uuid[], is_due boolean) RETURNS uuid[]
+CREATE FUNCTION owed_rows_among(keys uuid[], is_due boolean) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
         SELECT key
@@ -144,6 +144,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         SELECT key FROM withdrawn_rows WHERE is_due AND key = ANY (keys) AND NOT needs_decision
     )
 $$;
-COMMENT ON FUNCTION owed_among IS
+COMMENT ON FUNCTION owed_rows_among IS
     'Those of these rows that a build may reach back for, or else those that wait for a person to send them.';
-GRANT EXECUTE ON FUNCTION owed_among TO waybill_api, waybill_worker;
+GRANT EXECUTE ON FUNCTION owed_rows_among TO waybill_api, waybill_worker;

@@ -8,7 +8,7 @@ COMMENT ON FUNCTION sample_of_rows IS 'Looks up every 128th key, and says where 
 
 CREATE FUNCTION successor_of_batch(batch row_batches) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    IF NOT isempty(batch.held) OR is_of_piece(batch) THEN
+    IF NOT isempty(batch.held) OR is_batch_of_piece(batch) THEN
         RETURN NULL;
     END IF;
     RETURN (
@@ -19,10 +19,10 @@ BEGIN
             WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.returned_at
             ORDER BY coalesce(built_at, 'infinity') LIMIT 1000
         ) AS next,
-             public.standing_of_batch(later) AS now
+             public.status_of_batch(later) AS now
         WHERE (later).kind = 'file'
           AND (later).repeats IS NULL
-          AND NOT is_of_piece(later)
+          AND NOT is_batch_of_piece(later)
           AND (later).scope_digest = batch.scope_digest
           AND (later).began_at >= batch.returned_at
           AND (later).rows_deferred = 0
@@ -44,7 +44,7 @@ DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
     of_set uuid := set_of(own);
     senders export_jobs[] := ARRAY[own];
-    fate text := fate_of_rows(own);
+    fate text := outcome_of_rows(own);
 BEGIN
     -- The job of a set speaks for all its files.
     IF of_set IS NOT NULL AND own.member_of IS NULL THEN
@@ -96,7 +96,7 @@ BEGIN
                     )
                 )
             )
-            FROM rows_carried_by(own) AS carried
+            FROM rows_in_file_of(own) AS carried
             JOIN row_batches AS batch ON batch.id = carried.batch_id
             JOIN row_records AS known ON known.id = batch.record_id
             ORDER BY known.query
@@ -140,7 +140,7 @@ BEGIN
     -- The constraint lets a row into a second file only while the first has returned it. So one of the two was revived.
     FOR carried IN
         SELECT batch.id, batch.send, own.positions, known.query
-        FROM public.rows_carried_by(sender) AS own
+        FROM public.rows_in_file_of(sender) AS own
         JOIN public.row_batches AS batch ON batch.id = own.batch_id
         JOIN public.row_records AS known ON known.id = batch.record_id
         WHERE sender.status = 'Completed'
@@ -172,7 +172,7 @@ BEGIN
             SELECT DISTINCT ON (batch.id, carrier.positions) batch.id AS batch_id, batch.send, carrier.positions,
                    (carrier.job).id AS job_id, public.owed_key(carrier.job) AS delivery_key,
                    (carrier.job).expected_file_name
-            FROM public.row_batches AS batch, public.carriers_of(batch) AS carrier
+            FROM public.row_batches AS batch, public.jobs_with_batch(batch) AS carrier
             WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM pair))
               AND batch.send <> 'all'
               AND (carrier.job).status = 'Completed'

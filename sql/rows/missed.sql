@@ -2,7 +2,7 @@
 
 CREATE FUNCTION missed_rows(of_record integer, sends boolean) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
     SELECT debt.*
-    FROM public.debts_in(of_record) AS debt,
+    FROM public.owed_rows_in(of_record) AS debt,
          LATERAL (
              SELECT (SELECT public.is_retired(destination_id) FROM public.row_records WHERE id = of_record),
                     (SELECT job_id IS NULL FROM public.row_batches WHERE id = debt.batch_id)

@@ -11,8 +11,8 @@ BEGIN
           AND (
               kind = 'skip'
               OR EXISTS (
-                  SELECT FROM carriers_of(batch)
-                  WHERE (job).status IN ('Running', 'Delivering') OR fate_of_rows(job) IN ('arrived', 'in_doubt')
+                  SELECT FROM jobs_with_batch(batch)
+                  WHERE (job).status IN ('Running', 'Delivering') OR outcome_of_rows(job) IN ('arrived', 'in_doubt')
               )
           )
     );
@@ -20,24 +20,24 @@ END $$;
 COMMENT ON FUNCTION has_sent_rows IS
     'False while a ledger has no row that was sent or is being sent, so that no change can make it wrong.';
 
-CREATE FUNCTION former_record(known row_records, source text) RETURNS integer LANGUAGE sql STABLE
+CREATE FUNCTION former_ledger(known row_records, source text) RETURNS integer LANGUAGE sql STABLE
     RETURN (SELECT max(id) FROM row_records
             WHERE destination_id = (known).destination_id AND former_query = (known).query AND row_key = (known).row_key
               AND receiver = receiver_in_force(destination_id) AND (source IS NULL OR source = ANY (sources)));
-COMMENT ON FUNCTION former_record IS
+COMMENT ON FUNCTION former_ledger IS
     'The ledger that a query had when it last delivered to the present receiver, from this source if one is named.';
 
-CREATE FUNCTION record_returned_to(known row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION ledger_to_resume(known row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN CASE wait_of_record(known)
-        WHEN 'other_receiver' THEN former_record(known, NULL)
-        WHEN 'other_source' THEN former_record(known, known.question_about)
+    RETURN CASE why_ledger_waits(known)
+        WHEN 'other_receiver' THEN former_ledger(known, NULL)
+        WHEN 'other_source' THEN former_ledger(known, known.question_about)
     END;
 END $$;
-COMMENT ON FUNCTION record_returned_to IS
+COMMENT ON FUNCTION ledger_to_resume IS
     'The former ledger that continues after either answer, because the change goes back to its receiver or source.';
 
-CREATE FUNCTION follow_receiver(own destination_versions, former destination_versions) RETURNS void
+CREATE FUNCTION sync_receiver(own destination_versions, former destination_versions) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
     earlier uuid;
@@ -48,7 +48,7 @@ BEGIN
       AND retired_at IS NULL
       AND (
           receiver IS NULL
-          OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_record(known, NULL) IS NULL)
+          OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_ledger(known, NULL) IS NULL)
       );
     -- A ledger from an earlier release learns its source from the next build, unless the query's address is edited
     -- before that.
@@ -112,7 +112,7 @@ BEGIN
           AND NOT has_sent_rows(id);
     END IF;
 END $$;
-COMMENT ON FUNCTION follow_receiver IS
+COMMENT ON FUNCTION sync_receiver IS
     'Gives new ledgers the receiver in force, withdraws approvals for another one, and notices a destination that '
     'takes the place of another.';
 
@@ -123,14 +123,15 @@ BEGIN
         WHEN known.sources = '{}' OR known.send = 'all' THEN NULL
         WHEN source = ANY (known.sources)
             THEN CASE WHEN known.key_type <> spelling AND has_sent_rows(known.id) THEN 'other_key_type' END
-        WHEN has_sent_rows(known.id) OR former_record(known, source) IS NOT NULL THEN 'other_source'
+        WHEN has_sent_rows(known.id) OR former_ledger(known, source) IS NOT NULL THEN 'other_source'
     END;
 END $$;
 COMMENT ON FUNCTION question_about_source IS
     'What a person must answer before a ledger takes rows from this source, with keys of this spelling.';
 GRANT EXECUTE ON FUNCTION question_about_source TO waybill_worker;
 
-CREATE FUNCTION open_rows(named bigint, source text, spelling text, complete_until timestamptz, is_behind boolean)
+CREATE FUNCTION check_source_of_batch(named bigint, source text, spelling text, complete_until timestamptz,
+    is_behind boolean)
 RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -167,14 +168,14 @@ BEGIN
     WHERE id = named;
     RETURN 'Open';
 END $$;
-COMMENT ON FUNCTION open_rows IS
+COMMENT ON FUNCTION check_source_of_batch IS
     'Checks where the rows of a batch come from, before it is offered any. Behind: the source may have older versions '
     'than an earlier file.';
-GRANT EXECUTE ON FUNCTION open_rows TO waybill_worker;
+GRANT EXECUTE ON FUNCTION check_source_of_batch TO waybill_worker;
 
-CREATE FUNCTION begin_record_anew(known row_records, why text) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION start_new_ledger(known row_records, why text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    former integer := record_returned_to(known);
+    former integer := ledger_to_resume(known);
     -- The same answer may have been given, and rows sent after it, in the time that a restore has lost.
     may_have_sent boolean := known.restored_after IS NOT NULL
         AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND id > known.restored_after AND is_whole);
@@ -194,10 +195,10 @@ BEGIN
            CASE why WHEN 'other_source' THEN ARRAY[known.question_about] ELSE '{}' END
     WHERE NOT FOUND;
 END $$;
-COMMENT ON FUNCTION begin_record_anew IS
+COMMENT ON FUNCTION start_new_ledger IS
     'Retires a ledger because it is about another receiver, other rows or other keys. Its rows can still be found.';
 
-CREATE FUNCTION take_over_record(known row_records) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION take_over_ledger(known row_records) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     earlier row_records := (
         SELECT one
@@ -221,27 +222,28 @@ BEGIN
         WHERE id = known.id;
     END IF;
 END $$;
-COMMENT ON FUNCTION take_over_record IS
+COMMENT ON FUNCTION take_over_ledger IS
     'Gives a new destination the ledger of the one whose place it takes. If their keys differ, a person must skip the '
     'rows that were sent.';
 
-CREATE FUNCTION answer_question(destination uuid, asked text, is_yes boolean, person text, why text) RETURNS boolean
+CREATE FUNCTION answer_ledger_question(destination uuid, asked text, is_yes boolean, person text, why text)
+RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     known row_records;
 BEGIN
     PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
-    IF installation_is_held() OR why_rows_wait(destination) IS DISTINCT FROM asked THEN
+    IF installation_in_recovery_mode() OR why_rows_wait(destination) IS DISTINCT FROM asked THEN
         RETURN false;
     END IF;
     FOR known IN
         SELECT *
         FROM row_records AS one
-        WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(one) = asked
+        WHERE destination_id = destination AND retired_at IS NULL AND why_ledger_waits(one) = asked
     LOOP
         UPDATE row_records SET question = NULL WHERE id = known.id AND question = asked;
         IF asked = 'takeover' THEN
-            PERFORM take_over_record(known) WHERE is_yes;
+            PERFORM take_over_ledger(known) WHERE is_yes;
         ELSIF asked = 'purged' AND is_yes THEN
             INSERT INTO row_batches (
                 record_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, covers_until
@@ -256,14 +258,14 @@ BEGIN
             UPDATE row_records
             SET scopes_past_purge = scopes_past_purge || decode(question_about, 'hex')
             WHERE id = known.id;
-        ELSIF is_yes AND record_returned_to(known) IS NULL THEN
+        ELSIF is_yes AND ledger_to_resume(known) IS NULL THEN
             UPDATE row_records
             SET receiver = receiver_in_force(destination),
                 sources = CASE asked WHEN 'other_source' THEN sources || question_about ELSE sources END,
                 key_type = CASE asked WHEN 'other_key_type' THEN question_about ELSE key_type END
             WHERE id = known.id;
         ELSE
-            PERFORM begin_record_anew(known, asked);
+            PERFORM start_new_ledger(known, asked);
         END IF;
     END LOOP;
     UPDATE row_records SET last_answer = is_yes WHERE destination_id = destination;
@@ -276,46 +278,48 @@ BEGIN
     ) AS waiting;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION answer_question IS
+COMMENT ON FUNCTION answer_ledger_question IS
     'Records a person''s answer. Yes always means that what was sent before still counts. False if that question is '
     'not the open one.';
-GRANT EXECUTE ON FUNCTION answer_question TO waybill_api;
+GRANT EXECUTE ON FUNCTION answer_ledger_question TO waybill_api;
 
-CREATE FUNCTION recorded_answer(destination uuid) RETURNS boolean
+CREATE FUNCTION last_ledger_decision(destination uuid) RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT bool_or(last_answer)
     FROM row_records
     WHERE destination_id = destination AND retired_at IS NULL AND why_rows_wait(destination) IS NULL
 $$;
-COMMENT ON FUNCTION recorded_answer IS
+COMMENT ON FUNCTION last_ledger_decision IS
     'The last answer about a destination''s ledgers. Null while its jobs wait again.';
-GRANT EXECUTE ON FUNCTION recorded_answer TO waybill_api;
+GRANT EXECUTE ON FUNCTION last_ledger_decision TO waybill_api;
 
-CREATE FUNCTION what_has_changed(destination uuid) RETURNS jsonb
+CREATE FUNCTION describe_ledger_question(destination uuid) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT CASE wait_of_record(known)
+    SELECT CASE why_ledger_waits(known)
         WHEN 'other_receiver' THEN jsonb_build_object('was', receiver, 'now', receiver_in_force(destination))
         WHEN 'other_source' THEN jsonb_build_object('was', sources[cardinality(sources)], 'now', question_about)
         WHEN 'other_key_type' THEN jsonb_build_object('was', key_type, 'now', question_about)
         WHEN 'earlier_files' THEN jsonb_build_object(
-            'write_offs', nullif(forgotten_write_offs(destination), 0), 'is_new', has_new_ledger(destination)
+            'write_offs', nullif(former_write_offs(destination), 0), 'is_new', has_new_ledger(destination)
         )
         WHEN 'takeover'
             THEN (
                 SELECT jsonb_build_object('other_destination', name) FROM destinations WHERE id::text = question_about
             )
     END || jsonb_build_object(
-        'wait', wait_of_record(known), 'query', query, 'was_used_before', record_returned_to(known) IS NOT NULL
+        'wait', why_ledger_waits(known), 'query', query, 'was_used_before', ledger_to_resume(known) IS NOT NULL
     )
     FROM row_records AS known
-    WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(known) = why_rows_wait(destination)
+    WHERE destination_id = destination AND retired_at IS NULL AND why_ledger_waits(known) = why_rows_wait(destination)
     LIMIT 1
 $$;
-COMMENT ON FUNCTION what_has_changed IS 'The facts behind the open question of a destination.';
-GRANT EXECUTE ON FUNCTION what_has_changed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+COMMENT ON FUNCTION describe_ledger_question IS 'The facts behind the open question of a destination.';
+GRANT EXECUTE ON FUNCTION describe_ledger_question TO waybill_api, waybill_corrector, waybill_reader,
+    waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION same_question(destination uuid) RETURNS TABLE (other uuid, ledger integer, question text, about text)
+CREATE FUNCTION ledgers_with_same_question(destination uuid)
+RETURNS TABLE (other uuid, ledger integer, question text, about text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT its.destination_id, its.id, own.question, own.question_about
     FROM row_records AS own, row_records AS its
@@ -331,8 +335,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
           FROM destination_versions
           WHERE destination_id IN (own.destination_id, its.destination_id) AND in_force_since IS NOT NULL
       )
-      AND former_record(own, own.question_about) IS NULL
-      AND former_record(its, own.question_about) IS NULL
+      AND former_ledger(own, own.question_about) IS NULL
+      AND former_ledger(its, own.question_about) IS NULL
       AND CASE own.question
           WHEN 'other_source'
               THEN its.sources && own.sources
@@ -356,16 +360,17 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
             )
       )
 $$;
-COMMENT ON FUNCTION same_question IS
+COMMENT ON FUNCTION ledgers_with_same_question IS
     'The ledgers of other destinations that ask this one''s question about the same query and source, or will with '
     'their next build.';
-GRANT EXECUTE ON FUNCTION same_question TO waybill_api;
+GRANT EXECUTE ON FUNCTION ledgers_with_same_question TO waybill_api;
 
-CREATE FUNCTION share_question(destination uuid, with_other uuid) RETURNS void
+CREATE FUNCTION share_ledger_question(destination uuid, with_other uuid) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE row_records SET question = same.question, question_about = about FROM same_question(destination) AS same
+    UPDATE row_records SET question = same.question, question_about = about
+    FROM ledgers_with_same_question(destination) AS same
     WHERE id = ledger AND destination_id = with_other
 $$;
-COMMENT ON FUNCTION share_question IS
+COMMENT ON FUNCTION share_ledger_question IS
     'Lets one of those destinations ask the question now, so that it can be answered.';
-GRANT EXECUTE ON FUNCTION share_question TO waybill_api;
+GRANT EXECUTE ON FUNCTION share_ledger_question TO waybill_api;

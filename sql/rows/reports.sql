@@ -94,13 +94,13 @@ CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUA
                        WHEN answers.result = 'refused' THEN 'refused'
                        WHEN NOT answers.accepts_the_rest THEN NULL
                        WHEN answers.refused_rows = 0 THEN 'accepted'
-                       WHEN NOT EXISTS (SELECT FROM refused_rows_on_record(sender.id) WHERE record_id IS NULL)
+                       WHEN NOT EXISTS (SELECT FROM refused_rows_in_ledger(sender.id) WHERE record_id IS NULL)
                            THEN 'accepted'
                    END AS unnamed
             FROM coalesce(NOT answers.is_disputed AND answers.disputed_rows = 0, false) AS is_clear
             OFFSET 0
         ) AS said
-        CROSS JOIN rows_carried_by(sender) AS carried
+        CROSS JOIN rows_in_file_of(sender) AS carried
         CROSS JOIN LATERAL (
             SELECT id, built_at, rows_read, (SELECT query FROM row_records WHERE id = record_id)
             FROM row_batches
@@ -222,16 +222,16 @@ LANGUAGE sql STABLE AS $$
                         WHEN carried_by IN (
                             SELECT id
                             FROM public.row_batches AS one
-                            WHERE record_id = known.id AND is_open AND isempty(public.returning_rows(one))
+                            WHERE record_id = known.id AND is_open AND isempty(public.rows_to_owe_again(one))
                         ) THEN 'on_its_way'
                         WHEN is_missing THEN 'missing'
                         ELSE why
                     END,
                     words, CASE why WHEN 'bad' THEN cause END
-             FROM public.debts_in(known.id)
+             FROM public.owed_rows_in(known.id)
              UNION ALL
              SELECT one.id, 'due', NULL, NULL
-             FROM public.row_batches AS one, public.returning_rows(one) AS positions,
+             FROM public.row_batches AS one, public.rows_to_owe_again(one) AS positions,
                   LATERAL (
                       SELECT FROM public.row_entries AS entry
                       WHERE NOT isempty(positions)
@@ -277,7 +277,7 @@ COMMENT ON FUNCTION list_owed_rows IS
     'are counted by file.';
 GRANT EXECUTE ON FUNCTION list_owed_rows TO waybill_api;
 
-CREATE FUNCTION describe_record_of(destination uuid) RETURNS jsonb
+CREATE FUNCTION describe_ledger_of(destination uuid) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT jsonb_build_object(
         'owed', (
@@ -300,9 +300,9 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         'balance', (SELECT sentence FROM row_balances WHERE destination_id = destination)
     )
 $$;
-COMMENT ON FUNCTION describe_record_of IS
+COMMENT ON FUNCTION describe_ledger_of IS
     'What a destination owes, how far it has delivered, and what its last balance found.';
-GRANT EXECUTE ON FUNCTION describe_record_of TO waybill_api, waybill_reader, waybill_worker;
+GRANT EXECUTE ON FUNCTION describe_ledger_of TO waybill_api, waybill_reader, waybill_worker;
 
 CREATE FUNCTION look_up_rows(keys uuid[]) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -319,7 +319,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         )
         ORDER BY place
     )
-    FROM standing_of_rows(keys)
+    FROM status_of_rows(keys)
     LEFT JOIN LATERAL (SELECT why FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1) AS debt ON true
 $$;
 COMMENT ON FUNCTION look_up_rows IS 'The status of each of these rows, in their order.';
@@ -349,7 +349,7 @@ BEGIN
     WHERE enabled AND NOT rules -> 'rows' ? 'balance_seconds'
     UNION ALL
     SELECT 'query_unchecked', id, 'next_file', fault
-    FROM query_faults()
+    FROM query_errors()
     JOIN destinations ON id = destination_id
     WHERE enabled AND NOT is_certain
     UNION ALL

@@ -1,13 +1,13 @@
 -- The rows of a file that never left go into a later file, and those of a file that did leave never do.
 
-CREATE FUNCTION raise_refusals(batch row_batches) RETURNS void
+CREATE FUNCTION reopen_refusals(batch row_batches) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     refused export_jobs;
 BEGIN
     FOR refused IN
         SELECT (job).*
-        FROM carriers_of(batch)
+        FROM jobs_with_batch(batch)
         WHERE (SELECT result FROM job_answers WHERE job_id = (job).id) IN ('partly_accepted', 'refused')
     LOOP
         -- The conflict would wait for whoever changes that problem, and they may be waiting for the record.
@@ -22,7 +22,7 @@ BEGIN
         ON CONFLICT DO NOTHING;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION raise_refusals IS
+COMMENT ON FUNCTION reopen_refusals IS
     'Opens the problem of a refusal again, once the newer version that had taken the place of a refused row has not '
     'arrived.';
 
@@ -35,7 +35,7 @@ BEGIN
     SET is_current = false
     WHERE key = ANY (keys)
       AND is_current
-      AND batch_id IS DISTINCT FROM (SELECT max(batch_id) FROM holders_of_row(entry.key));
+      AND batch_id IS DISTINCT FROM (SELECT max(batch_id) FROM active_entries_of_row(entry.key));
     WITH chosen AS (
         UPDATE row_entries
         SET is_current = true
@@ -43,7 +43,8 @@ BEGIN
             SELECT (
                 SELECT ctid
                 FROM row_entries
-                WHERE key = one AND NOT is_current AND batch_id + 0 = (SELECT max(batch_id) FROM holders_of_row(one))
+                WHERE key = one AND NOT is_current AND batch_id + 0 = (SELECT max(batch_id)
+                FROM active_entries_of_row(one))
             )
             FROM unnest(keys) AS one
         ))
@@ -52,7 +53,7 @@ BEGIN
     SELECT array_agg(DISTINCT batch_id)
     INTO revived
     FROM chosen;
-    PERFORM raise_refusals(batch) FROM row_batches AS batch WHERE id = ANY (revived);
+    PERFORM reopen_refusals(batch) FROM row_batches AS batch WHERE id = ANY (revived);
 END $$;
 COMMENT ON FUNCTION choose_current IS
     'Makes the latest entry of each row that is neither returned nor released its current one.';
@@ -82,9 +83,9 @@ BEGIN
       AND released_by IS NULL;
     -- Only a file that has passed cutoff 2 can turn out to have arrived.
     -- The rows of a file that an approver has refused are compared with those of the next one.
-    IF NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at IS NOT NULL)
+    IF NOT EXISTS (SELECT FROM jobs_with_batch(batch) WHERE (job).delivery_authorized_at IS NOT NULL)
        AND NOT EXISTS (SELECT FROM export_jobs AS job WHERE id = batch.job_id AND is_refused(job))
-       AND NOT is_of_piece(batch)
+       AND NOT is_batch_of_piece(batch)
     THEN
         DELETE FROM row_entries
         WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held);
@@ -110,7 +111,7 @@ BEGIN
         SET amount = excluded.amount, currency = excluded.currency;
     END IF;
     PERFORM choose_current(keys);
-    PERFORM follow_debts(batch.record_id, keys);
+    PERFORM link_owed_rows(batch.record_id, keys);
     UPDATE row_batches SET applied = (applied - part) + (held * part) WHERE id = batch.id;
 END $$;
 COMMENT ON FUNCTION apply_row_batch IS 'Brings is_current in line with held, for at most 16,384 rows of a batch.';
@@ -118,7 +119,7 @@ COMMENT ON FUNCTION apply_row_batch IS 'Brings is_current in line with held, for
 CREATE FUNCTION review_row_batch(named bigint, may_return boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     batch row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
-    now record := standing_of_batch(batch);
+    now record := status_of_batch(batch);
     read int4multirange := int4multirange(int4range(0, batch.rows_read));
 BEGIN
     IF NOT may_return THEN
@@ -126,7 +127,7 @@ BEGIN
         now.is_open := true;
     END IF;
     IF NOT batch.counts_debts AND batch.rows_taken > 0 AND NOT isempty((batch.held - now.held) * read) THEN
-        PERFORM reach_back_to(batch);
+        PERFORM rewind_watermark(batch);
     END IF;
     UPDATE row_batches
     SET held = now.held, is_open = now.is_open,
@@ -145,7 +146,7 @@ BEGIN
     PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     IF FOUND THEN
         PERFORM review_row_batch(batch_id, false)
-        FROM export_jobs AS job, rows_carried_by(job)
+        FROM export_jobs AS job, rows_in_file_of(job)
         WHERE job.tenant_id = tenant AND job.delivery_key = of_key;
     END IF;
 END $$;
@@ -154,7 +155,7 @@ COMMENT ON FUNCTION reopen_rows IS
     'count again at once.';
 
 -- A plan that was made while the tables were small would read one of them again for each batch.
-CREATE FUNCTION settle_record(of_record integer) RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
+CREATE FUNCTION update_owed_rows(of_record integer) RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     batch row_batches;
     paying record;
@@ -172,7 +173,7 @@ BEGIN
     ELSIF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND has_debts) THEN
         RETURN false;
     END IF;
-    FOR paying IN SELECT * FROM paying_batches(of_record) LOOP
+    FOR paying IN SELECT * FROM batches_delivering_owed_rows(of_record) LOOP
         DELETE FROM row_debts
         WHERE ctid = ANY (
             ARRAY(SELECT ctid FROM row_debts WHERE carried_by = paying.payer AND position <@ paying.arrived LIMIT 65536)
@@ -190,9 +191,9 @@ BEGIN
       AND has_debts
       AND rows_dropped = 0
       AND (SELECT true FROM row_debts WHERE batch_id = origin.id LIMIT 1) IS NULL;
-    PERFORM raise_debts(of_record);
+    PERFORM report_stuck_owed_rows(of_record);
     RETURN false;
 END $$;
-COMMENT ON FUNCTION settle_record IS
+COMMENT ON FUNCTION update_owed_rows IS
     'Does one short step of turning returned rows into debts, or of removing paid debts. True if the caller must '
     'repeat the call.';

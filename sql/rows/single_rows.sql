@@ -10,10 +10,11 @@ BEGIN
                FROM row_records AS known
                WHERE id = (SELECT record_id FROM row_batches WHERE id = entry.batch_id)
            ),
-           sent.amount, sent.currency, CASE WHEN NOT entry.is_current THEN (holder_of_row(wanted)).kind = 'skip' END
+           sent.amount, sent.currency, CASE WHEN NOT entry.is_current
+               THEN (delivery_of_sent_row(wanted)).kind = 'skip' END
     INTO query, amount, currency, is_skipped
     FROM (SELECT * FROM entries_of_row(wanted) OFFSET 0) AS entry
-    JOIN rows_carried_by((SELECT job FROM export_jobs AS job WHERE id = of_job)) AS carried
+    JOIN rows_in_file_of((SELECT job FROM export_jobs AS job WHERE id = of_job)) AS carried
         ON carried.batch_id = entry.batch_id AND entry.position <@ carried.positions
     LEFT JOIN LATERAL (
         SELECT * FROM row_amounts WHERE batch_id = entry.batch_id AND position = entry.position LIMIT 1

@@ -11,9 +11,9 @@ DECLARE
 BEGIN
     IF NOT is_whole THEN
         RETURN QUERY
-        SELECT entry.* FROM refused_rows_on_record(of_job) AS refused,
+        SELECT entry.* FROM refused_rows_in_ledger(of_job) AS refused,
              LATERAL (SELECT * FROM row_entries WHERE key = row_digest AND is_current LIMIT 1) AS entry
-        WHERE refused.is_current AND NOT is_disputed AND withholds_rows(record_id);
+        WHERE refused.is_current AND NOT is_disputed AND filters_sent_rows(record_id);
         RETURN;
     END IF;
     FOR carried IN
@@ -22,7 +22,7 @@ BEGIN
         SELECT batch.id,
                one.positions - (
                    SELECT coalesce(range_agg(other.positions), '{}')
-                   FROM carriers_of(batch) AS other
+                   FROM jobs_with_batch(batch) AS other
                    WHERE (other.job).delivery_key <> own.delivery_key
                      AND other.positions <@ one.positions
                      AND coalesce(
@@ -37,7 +37,7 @@ BEGIN
                          )
                      )
                ) AS positions
-        FROM rows_carried_by(own) AS one
+        FROM rows_in_file_of(own) AS one
         JOIN row_batches AS batch ON batch.id = one.batch_id
         JOIN row_records AS known ON known.id = record_id
         WHERE known.retired_at IS NULL AND known.send <> 'all'
@@ -63,13 +63,13 @@ DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
     RETURN partner_has_refused(own) AND EXISTS (
-        SELECT FROM rows_carried_by(own) AS carried,
+        SELECT FROM rows_in_file_of(own) AS carried,
              LATERAL (
                  SELECT * FROM row_entries WHERE batch_id = carried.batch_id AND position <@ carried.positions OFFSET 0
              ) AS entry
         WHERE NOT is_current
-          AND withholds_rows((SELECT record_id FROM row_batches WHERE id = carried.batch_id))
-          AND (released_by IS NOT NULL OR (holder_of_row(key)).kind = 'skip')
+          AND filters_sent_rows((SELECT record_id FROM row_batches WHERE id = carried.batch_id))
+          AND (released_by IS NOT NULL OR (delivery_of_sent_row(key)).kind = 'skip')
     );
 END $$;
 COMMENT ON FUNCTION has_decided_rows IS
@@ -156,7 +156,7 @@ BEGIN
                  WHERE NOT is_surplus
                  UNION ALL
                  SELECT key, 'due'
-                 FROM (SELECT (standing_of_batch(batch)).held - arrived_rows(batch) AS waiting OFFSET 0) AS file,
+                 FROM (SELECT (status_of_batch(batch)).held - arrived_rows(batch) AS waiting OFFSET 0) AS file,
                       LATERAL (
                           SELECT key
                           FROM row_entries
@@ -245,7 +245,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     FROM row_records AS known,
          LATERAL (
              SELECT 'written_off' AS kind, NULL AS currency,
-                    written_off_rows(known.id) + (SELECT count(*) FROM debts_in(known.id) WHERE why = 'held') AS count,
+                    written_off_rows(known.id) + (SELECT count(*) FROM owed_rows_in(known.id)
+                    WHERE why = 'held') AS count,
                     NULL::numeric AS total
              UNION ALL
              SELECT 'sent', counted.*
@@ -263,7 +264,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                               FROM row_amounts
                               WHERE batch_id = batch.id
                           ) AS half
-                          WHERE position <@ (SELECT (standing_of_batch(batch)).held)
+                          WHERE position <@ (SELECT (status_of_batch(batch)).held)
                           GROUP BY position
                           HAVING bool_or(is_current)
                       ) AS entry
@@ -291,8 +292,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         FROM row_records AS own
         WHERE destination_id = destination
           AND retired_at IS NULL
-          AND wait_of_record(own) = nullif(why_rows_wait(destination), 'purged')
-          AND record_returned_to(own) IS NULL
+          AND why_ledger_waits(own) = nullif(why_rows_wait(destination), 'purged')
+          AND ledger_to_resume(own) IS NULL
     )
       AND count > 0
     GROUP BY 1, 2, 3

@@ -1,7 +1,7 @@
 -- The status of single rows, for balances and lookups.
 
 -- A plan that was made while the tables were small would read one of them again for each row.
-CREATE FUNCTION standing_of_rows(keys uuid[])
+CREATE FUNCTION status_of_rows(keys uuid[])
 RETURNS TABLE (place bigint, standing text, digest bigint, built_at timestamptz, job uuid, created_by text)
 LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' SET enable_seqscan = off AS $$
 BEGIN
@@ -49,7 +49,7 @@ BEGIN
                END AS standing
         FROM row_batches AS batch
         LEFT JOIN LATERAL (
-            SELECT one.*, fate_of_rows(one.job) AS fate FROM carriers_of(batch) AS one OFFSET 0
+            SELECT one.*, outcome_of_rows(one.job) AS fate FROM jobs_with_batch(batch) AS one OFFSET 0
         ) AS carrier ON true
         LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS answers ON true
         WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM found))
@@ -92,6 +92,6 @@ BEGIN
     FROM found
     LEFT JOIN part ON part.id = found.batch_id AND found.position <@ own_positions;
 END $$;
-COMMENT ON FUNCTION standing_of_rows IS
+COMMENT ON FUNCTION status_of_rows IS
     'How the latest recorded version of each row stands, and in which job. The standing is null if no file has the '
     'row.';

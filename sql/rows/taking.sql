@@ -19,7 +19,7 @@ BEGIN
         RETURN '"OtherRules"';
     ELSIF named IS NOT NULL AND own.id IS NULL THEN
         RETURN '"NotOwner"';
-    ELSIF installation_is_held() OR (named IS NOT NULL AND why_rows_wait(destination) IS NOT NULL) THEN
+    ELSIF installation_in_recovery_mode() OR (named IS NOT NULL AND why_rows_wait(destination) IS NOT NULL) THEN
         RETURN '"Waits"';
     ELSIF EXISTS (
         SELECT FROM export_jobs AS job, row_records AS kept
@@ -30,7 +30,7 @@ BEGIN
           AND kept.retired_at IS NULL
           AND kept.send <> 'all'
           AND NOT EXISTS (
-              SELECT FROM rows_carried_by(job) JOIN row_batches AS one ON one.id = batch_id WHERE record_id = kept.id
+              SELECT FROM rows_in_file_of(job) JOIN row_batches AS one ON one.id = batch_id WHERE record_id = kept.id
           )
     ) THEN
         RETURN '"Unrepeatable"';
@@ -42,14 +42,14 @@ BEGIN
         ORDER BY id
     LOOP
         PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = known.id AND is_open;
-        IF settle_record(known.id) THEN
+        IF update_owed_rows(known.id) THEN
             RETURN '"Again"';
         END IF;
         scope := sha256(known.secret || convert_to(asked #>> ARRAY[known.query, 'scope'], 'UTF8'));
         IF named IS NOT NULL
            AND (asked #> ARRAY[known.query, 'covers'])::boolean
            AND asked #>> ARRAY[known.query, 'since'] IS NULL
-           AND reaches_behind_purge(known, scope)
+           AND may_read_purged_rows(known, scope)
         THEN
             UPDATE row_records SET question = 'purged', question_about = encode(scope, 'hex') WHERE id = known.id;
             RETURN '"Waits"';
@@ -112,7 +112,8 @@ BEGIN
                       )
                 ),
                 'notes_rereads', batch.reads_since IS NOT NULL,
-                'bad_rows', (SELECT count(*) FROM debts_in(known.id) AS debt WHERE needs_person AND debt.why = 'bad'),
+                'bad_rows', (SELECT count(*) FROM owed_rows_in(known.id) AS debt
+                             WHERE needs_person AND debt.why = 'bad'),
                 'must_repeat', (SELECT max(rows_taken) FROM unnest(earlier))
             )
         );
@@ -124,19 +125,19 @@ COMMENT ON FUNCTION begin_rows IS
     'person''s skip. After Again, the caller repeats the call.';
 GRANT EXECUTE ON FUNCTION begin_rows TO waybill_worker;
 
-CREATE FUNCTION judge_rows(of_record integer, keys uuid[], digests bigint[]) RETURNS text[]
+CREATE FUNCTION classify_rows(of_record integer, keys uuid[], digests bigint[]) RETURNS text[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     rule text := (SELECT send FROM public.row_records WHERE id = of_record);
     unsettled jsonb := (
         SELECT jsonb_object_agg(id, to_jsonb(now))
-        FROM public.row_batches AS batch, public.standing_of_batch(batch) AS now
+        FROM public.row_batches AS batch, public.status_of_batch(batch) AS now
         WHERE record_id = of_record AND batch.is_open
     );
 BEGIN
     RETURN ARRAY(
         SELECT CASE
-            WHEN (SELECT is_withheld(debt, one.digest) FROM row_debts AS debt WHERE key = one.key) THEN 'held'
+            WHEN (SELECT owed_row_is_blocked(debt, one.digest) FROM row_debts AS debt WHERE key = one.key) THEN 'held'
             WHEN latest.batch_id IS NULL THEN 'new'
             WHEN (unsettled #> ARRAY[latest.batch_id::text, 'is_open'])::boolean THEN 'open'
             WHEN rule <> 'once'
@@ -144,25 +145,25 @@ BEGIN
                 AND NOT (
                     rule = 'changes'
                     AND latest.batch_id IN (SELECT id FROM row_batches WHERE record_id = of_record AND has_returns)
-                    AND has_come_back(one.key, latest.batch_id)
+                    AND was_returned(one.key, latest.batch_id)
                 ) THEN 'changed'
             ELSE 'sent'
         END
         FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
         LEFT JOIN LATERAL (
             SELECT batch_id, digest
-            FROM public.holders_of_row(one.key) AS entry
+            FROM public.active_entries_of_row(one.key) AS entry
             WHERE coalesce(entry.position <@ (unsettled #>> ARRAY[batch_id::text, 'held'])::int4multirange, true)
             ORDER BY batch_id DESC LIMIT 1
         ) AS latest ON true
         ORDER BY place
     );
 END $$;
-COMMENT ON FUNCTION judge_rows IS
+COMMENT ON FUNCTION classify_rows IS
     'How each row stands, without writing: new, changed, sent, held, or open (in a file that is not settled).';
-GRANT EXECUTE ON FUNCTION judge_rows TO waybill_api, waybill_worker;
+GRANT EXECUTE ON FUNCTION classify_rows TO waybill_api, waybill_worker;
 
-CREATE FUNCTION verdicts_on_offer(own row_batches, keys uuid[], digests bigint[])
+CREATE FUNCTION classify_offered_rows(own row_batches, keys uuid[], digests bigint[])
 RETURNS TABLE (place integer, key uuid, holder bigint, verdict text)
 LANGUAGE sql STABLE AS $$
     SELECT place, one.key, entry.batch_id,
@@ -183,9 +184,10 @@ LANGUAGE sql STABLE AS $$
                WHEN entry.batch_id IN (
                    SELECT id FROM public.row_batches WHERE record_id = own.record_id AND has_returns
                )
-               AND public.has_come_back(one.key, entry.batch_id)
+               AND public.was_returned(one.key, entry.batch_id)
                THEN NULL
-               WHEN (SELECT public.is_withheld(debt, one.digest) FROM public.row_debts AS debt WHERE debt.key = one.key)
+               WHEN (SELECT public.owed_row_is_blocked(debt, one.digest) FROM public.row_debts AS debt
+               WHERE debt.key = one.key)
                    THEN 'hold'
                -- A new version leaves only after the older one has arrived, and only from a snapshot that is certainly
                -- newer.
@@ -202,7 +204,7 @@ LANGUAGE sql STABLE AS $$
     ) AS entry ON true
     OFFSET 0
 $$;
-COMMENT ON FUNCTION verdicts_on_offer IS
+COMMENT ON FUNCTION classify_offered_rows IS
     'Whether a batch may take each row, or must defer or hold it. The verdict is null for a row that is not due.';
 
 CREATE FUNCTION files_within(own row_batches) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
@@ -215,7 +217,7 @@ BEGIN
           AND kind = 'file'
           AND built_at < own.began_at
           AND rows_taken > 0
-          AND sees_all_of(own, other)
+          AND covers_batch(own, other)
     );
 END $$;
 COMMENT ON FUNCTION files_within IS 'The unsettled batches whose rows the query of this one should return too.';
@@ -313,10 +315,10 @@ BEGIN
                            ) OVER (ORDER BY place) <= own.max_rows,
                            true
                        ) AS fits
-            FROM verdicts_on_offer(own, keys, digests)
+            FROM classify_offered_rows(own, keys, digests)
             WHERE verdict IS NOT NULL AND (verdict = 'hold' OR key NOT IN (SELECT unnest(too_old)))
         ) AS judged;
-        PERFORM add_debts(own, array_agg(keys[place]), array_agg(digests[place]), 'due', true)
+        PERFORM add_owed_rows(own, array_agg(keys[place]), array_agg(digests[place]), 'due', true)
         FROM unnest(owed) AS place
         HAVING count(*) > 0;
         UPDATE row_entries SET is_current = false WHERE key = ANY (passed) AND is_current;
@@ -335,7 +337,7 @@ BEGIN
         INTO taken
         FROM entry;
     END IF;
-    PERFORM see_debts(own, keys, digests) WHERE is_in_debt;
+    PERFORM mark_owed_rows_seen(own, keys, digests) WHERE is_in_debt;
     PERFORM end_withdrawals(own.record_id, keys) WHERE own.repeats IS NULL;
     UPDATE row_batches
     SET rows_read = rows_read + cardinality(keys), rows_taken = rows_taken + coalesce(cardinality(taken), 0),
@@ -401,7 +403,7 @@ BEGIN
             WHERE batch_id = ANY (ARRAY(
                 SELECT id
                 FROM row_batches AS origin
-                WHERE record_id = own.record_id AND has_debts AND sees_all_of(own, origin)
+                WHERE record_id = own.record_id AND has_debts AND covers_batch(own, origin)
             ))
               AND seen_by < named
               AND carried_by IS NULL
@@ -410,7 +412,7 @@ BEGIN
             LIMIT 250000
         ));
     END IF;
-    PERFORM raise_debts(own.record_id);
+    PERFORM report_stuck_owed_rows(own.record_id);
     PERFORM note_write_off(named, int4multirange(int4range(0, read)), own.decided_by, own.reason)
     WHERE own.kind = 'skip';
     RETURN own.id IS NOT NULL;

@@ -1,7 +1,7 @@
 -- A run whose name the schedule's own last file has is left out.
 -- The chain does not move, so the next run has its period.
 
-CREATE FUNCTION leave_out_run(
+CREATE FUNCTION skip_run(
     of_chain uuid, own_version text, seen_since timestamptz, previous timestamptz, run timestamptz, why text,
     repeated text
 ) RETURNS boolean
@@ -18,20 +18,19 @@ BEGIN
       );
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION leave_out_run IS
+COMMENT ON FUNCTION skip_run IS
     'Makes a run no longer due, for hosts of every release. False if the schedule has moved, or the caller''s version '
     'is not in force.';
-GRANT EXECUTE ON FUNCTION leave_out_run TO waybill_recovery;
+GRANT EXECUTE ON FUNCTION skip_run TO waybill_recovery;
 
-CREATE FUNCTION forget_clashes() RETURNS trigger LANGUAGE plpgsql AS $$
+CREATE FUNCTION clear_clashes() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     UPDATE public.schedules SET since = least(since, clock_timestamp()), left_out = NULL, repeated_clash = NULL
     WHERE destination_id = NEW.destination_id AND (left_out IS NOT NULL OR since > clock_timestamp());
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION forget_clashes IS
+COMMENT ON FUNCTION clear_clashes IS
     'Another version may name its files differently, so the runs that are still to come are judged again.';
-GRANT EXECUTE ON FUNCTION forget_clashes TO PUBLIC;
 
 CREATE TRIGGER forget_clashes AFTER UPDATE OF in_force_since ON destination_versions FOR EACH ROW
-    WHEN (OLD.in_force_since IS NULL AND NEW.in_force_since IS NOT NULL) EXECUTE FUNCTION forget_clashes();
+    WHEN (OLD.in_force_since IS NULL AND NEW.in_force_since IS NOT NULL) EXECUTE FUNCTION clear_clashes();

@@ -11,7 +11,7 @@ END;
 COMMENT ON FUNCTION flag_open_periods IS
     'Sets or clears schedules.problem, by which a schedule appears among the things that wait for a person.';
 
-CREATE FUNCTION doubt_open_periods() RETURNS trigger
+CREATE FUNCTION mark_open_periods_uncertain() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     doubt text := '; a person may have sent it in the time that a restore has lost, so ask the partner';
@@ -19,9 +19,8 @@ BEGIN
     UPDATE open_periods SET why = replace(why, doubt, '') || doubt WHERE chain = NEW.chain AND closed_at IS NULL;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION doubt_open_periods IS
+COMMENT ON FUNCTION mark_open_periods_uncertain IS
     'When a schedule is resumed after a restore, adds to its open periods that they may have been sent.';
-GRANT EXECUTE ON FUNCTION doubt_open_periods TO PUBLIC;
 
 CREATE TRIGGER doubt_open_periods AFTER UPDATE OF known_system, known_timeline ON schedules
 FOR EACH ROW WHEN (
@@ -29,7 +28,7 @@ FOR EACH ROW WHEN (
     AND OLD.known_system <> 0
     AND NEW.known_system <> 0
 )
-EXECUTE FUNCTION doubt_open_periods();
+EXECUTE FUNCTION mark_open_periods_uncertain();
 
 CREATE FUNCTION close_period(period bigint, person text, job uuid, key text, parameters jsonb) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -43,7 +42,7 @@ BEGIN
     END IF;
     IF job IS NOT NULL THEN
         -- The period may have been sent in the time that a restore has lost.
-        IF installation_is_held()
+        IF installation_in_recovery_mode()
            OR EXISTS (
                SELECT FROM schedules
                WHERE chain = left_open.chain AND NOT history_is_known(NULL, known_system, known_timeline, true)

@@ -68,7 +68,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION bind_replacement_to_queries IS
     'Gives the replacement of a scheduled job its queries. A standing order repeats those of the job before it.';
-GRANT EXECUTE ON FUNCTION bind_replacement_to_queries TO PUBLIC;
 
 CREATE TRIGGER bind_replacement_to_queries AFTER INSERT ON export_jobs
     FOR EACH ROW WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION bind_replacement_to_queries();

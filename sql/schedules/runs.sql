@@ -23,7 +23,7 @@ COMMENT ON FUNCTION has_same_times IS
     'elsewhere is still the same run, so it is made up for if its new time has passed.';
 GRANT EXECUTE ON FUNCTION has_same_times TO PUBLIC;
 
-CREATE FUNCTION follow_schedules(destination uuid, definitions jsonb) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION sync_schedules(destination uuid, definitions jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     wanted record;
     former removed_schedules;
@@ -85,7 +85,7 @@ BEGIN
         -- The backup may be older than the schedule, so what appears during a hold is not known either.
         INSERT INTO schedules AS known (destination_id, name, definition, known_system, known_timeline)
         SELECT destination, wanted.name, wanted.one,
-               CASE WHEN may_have_forgotten_rules(destination) THEN 0 ELSE system END, timeline
+               CASE WHEN may_have_lost_rules(destination) THEN 0 ELSE system END, timeline
         FROM database_history()
         ON CONFLICT (destination_id, name) DO UPDATE
         SET definition = excluded.definition,
@@ -149,7 +149,7 @@ BEGIN
         END IF;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION follow_schedules IS
+COMMENT ON FUNCTION sync_schedules IS
     'Makes these the schedules of a destination. Each continues the chain of periods that it has or inherits. A '
     'retired destination gets them when it is resumed.';
 
@@ -250,7 +250,8 @@ BEGIN
         RETURN 'Moved';
     END IF;
     -- The period may have been sent in the time that a restore has lost.
-    IF installation_is_held() OR NOT history_is_known(NULL, schedule.known_system, schedule.known_timeline, true) THEN
+    IF installation_in_recovery_mode()
+        OR NOT history_is_known(NULL, schedule.known_system, schedule.known_timeline, true) THEN
         RETURN 'Held';
     END IF;
     SELECT query_digest INTO queries FROM destination_versions

@@ -257,7 +257,8 @@ BEGIN
     IF public.set_has_begun(of_set) THEN
         PERFORM public.wake_set(of_set);
         RETURN 'TooLate';
-    ELSIF EXISTS (SELECT FROM public.export_jobs AS one WHERE member_of = of_set AND public.job_is_held(one)) THEN
+    ELSIF EXISTS (SELECT FROM public.export_jobs AS one WHERE member_of = of_set
+        AND public.job_in_recovery_mode(one)) THEN
         RETURN 'HistoryUnknown';
     END IF;
     PERFORM public.cancel_part(member, person, why) FROM public.export_jobs AS member

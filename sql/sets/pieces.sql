@@ -1,6 +1,6 @@
 -- The status of the pieces of a divided run, and how they end or are canceled.
 
-CREATE FUNCTION standing_of_piece(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION status_of_piece(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF job.status <> 'Failed' THEN
         RETURN CASE WHEN job.status = 'Completed' THEN 'delivered' WHEN job.status = 'OutcomeUnknown' THEN 'unknown'
@@ -46,7 +46,7 @@ BEGIN
         ELSE 'failed'
     END;
 END $$;
-COMMENT ON FUNCTION standing_of_piece IS
+COMMENT ON FUNCTION status_of_piece IS
     'delivered, unknown, under_way, failed (it keeps its rows until a person decides), postponed (its rows go into a '
     'later piece, as when an API was busy) or unsent (given up, replaced or too late).';
 
@@ -54,7 +54,7 @@ CREATE FUNCTION is_left_to_its_run(named uuid) RETURNS boolean LANGUAGE plpgsql 
 DECLARE
     piece export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
 BEGIN
-    RETURN piece.piece_of IS NOT NULL AND standing_of_piece(piece) = 'postponed'
+    RETURN piece.piece_of IS NOT NULL AND status_of_piece(piece) = 'postponed'
        AND EXISTS (SELECT FROM jobs_of_set(piece.piece_of) WHERE (job).status IN ('Queued', 'Running'));
 END $$;
 COMMENT ON FUNCTION is_left_to_its_run IS
@@ -70,11 +70,11 @@ END $$;
 COMMENT ON FUNCTION run_of IS 'The run of a piece, or of the resend of a piece. Null for any other job.';
 GRANT EXECUTE ON FUNCTION run_of TO PUBLIC;
 
-CREATE FUNCTION is_of_piece(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION is_batch_of_piece(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (SELECT piece_of FROM public.export_jobs WHERE id = batch.job_id) IS NOT NULL;
 END $$;
-COMMENT ON FUNCTION is_of_piece IS
+COMMENT ON FUNCTION is_batch_of_piece IS
     'True of the batch of a piece. It keeps its entries when its rows return, because they lead to its debts.';
 
 CREATE FUNCTION is_queued_piece(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -133,7 +133,7 @@ BEGIN
     FOR NO KEY UPDATE;
     IF EXISTS (
         SELECT FROM public.export_jobs AS one
-        WHERE piece_of = run AND status IN ('Queued', 'Running') AND public.job_is_held(one)
+        WHERE piece_of = run AND status IN ('Queued', 'Running') AND public.job_in_recovery_mode(one)
     ) THEN
         RETURN 'HistoryUnknown';
     END IF;

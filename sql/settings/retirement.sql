@@ -84,7 +84,7 @@ BEGIN
     IF NOT is_retired(destination) THEN
         UPDATE destinations SET enabled = false WHERE id = destination;
         definitions := (SELECT jsonb_agg(definition) FROM schedules WHERE destination_id = destination);
-        PERFORM follow_schedules(destination, '[]');
+        PERFORM sync_schedules(destination, '[]');
         WITH ended AS (
             UPDATE removed_schedules SET closed = true WHERE destination_id = destination AND NOT closed RETURNING chain
         ),
@@ -111,15 +111,14 @@ BEGIN
     DELETE FROM retirements WHERE destination_id = NEW.id RETURNING * INTO ended;
     IF FOUND THEN
         UPDATE removed_schedules SET closed = false WHERE chain = ANY (ended.chains);
-        PERFORM follow_schedules(NEW.id, ended.schedules);
-        PERFORM follow_expected_files(NEW.id, ended.expected);
+        PERFORM sync_schedules(NEW.id, ended.schedules);
+        PERFORM sync_expected_files(NEW.id, ended.expected);
     END IF;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION end_retirement IS
     'Gives a destination that is enabled again its schedules and expected files back. Each schedule goes on where its '
     'last period ended.';
-GRANT EXECUTE ON FUNCTION end_retirement TO PUBLIC;
 
 CREATE TRIGGER end_retirement AFTER UPDATE OF enabled ON destinations FOR EACH ROW
     WHEN (NEW.enabled AND NOT OLD.enabled) EXECUTE FUNCTION end_retirement();

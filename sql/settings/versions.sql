@@ -152,7 +152,7 @@ COMMENT ON FUNCTION may_take_effect IS
     'comparison or reconnected.';
 GRANT EXECUTE ON FUNCTION may_take_effect TO PUBLIC;
 
-CREATE FUNCTION put_version_in_force(own_host text, own_directory text, occasion text, version jsonb,
+CREATE FUNCTION activate_version(own_host text, own_directory text, occasion text, version jsonb,
                                      OUT changes text, OUT removed text[])
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -179,7 +179,7 @@ BEGIN
     WHERE destination_id = own.destination_id AND digest = own.digest
       AND presented.signed_at >= coalesce(signed_at, '-infinity');
     IF own.in_force_since IS NOT NULL THEN
-        PERFORM follow_receiver(own, own);
+        PERFORM sync_receiver(own, own);
         IF presented.signed_by <> coalesce(own.signed_by, '{}') THEN
             PERFORM audit_version(own_host, own.destination_id, 'destination.change', 'the same settings, ' || signers);
         END IF;
@@ -207,10 +207,10 @@ BEGIN
     -- older signed copies are still refused.
     UPDATE destination_versions SET signed_by = NULL
     WHERE destination_id = own.destination_id AND digest = own.digest AND signers IS NULL AND signed_by IS NOT NULL;
-    PERFORM follow_receiver(own, former);
+    PERFORM sync_receiver(own, former);
 
     -- The row in destinations keeps the highest revision, so its trigger does not see the schedules of a lower one.
-    PERFORM follow_schedules(own.destination_id, version -> 'schedules');
+    PERFORM sync_schedules(own.destination_id, version -> 'schedules');
     -- A schedule that a newer version had removed must not come back merely because that version's hosts are away.
     -- Other schedules may have exported its rows since, so it waits for a person, as it does after a restore.
     UPDATE schedules
@@ -245,10 +245,10 @@ BEGIN
         PERFORM audit_version(own_host, own.destination_id, 'destination.change', concat_ws('; ', changes, signers));
     END IF;
 END $$;
-COMMENT ON FUNCTION put_version_in_force IS
+COMMENT ON FUNCTION activate_version IS
     'Makes a version the one in force, and writes what changed to the audit. It returns that text and the schedules '
     'that were removed.';
-GRANT EXECUTE ON FUNCTION put_version_in_force TO waybill_worker;
+GRANT EXECUTE ON FUNCTION activate_version TO waybill_worker;
 
 CREATE FUNCTION record_served_version(own_host text, own_directory text, version jsonb) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -310,22 +310,21 @@ END $$;
 COMMENT ON FUNCTION withdraw_served_versions IS 'Records that a running host no longer serves these destinations.';
 GRANT EXECUTE ON FUNCTION withdraw_served_versions TO waybill_recovery, waybill_worker;
 
-CREATE FUNCTION follow_rules() RETURNS trigger
+CREATE FUNCTION sync_rules() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     -- The backup may be older than the rule, so a counter that appears in recovery mode is not known either.
     INSERT INTO serial_numbers (destination_id, known_system, known_timeline)
-    SELECT NEW.id, CASE WHEN may_have_forgotten_rules(NEW.id) THEN 0 ELSE system END, timeline FROM database_history()
+    SELECT NEW.id, CASE WHEN may_have_lost_rules(NEW.id) THEN 0 ELSE system END, timeline FROM database_history()
     WHERE NEW.rules ? 'serial' ON CONFLICT DO NOTHING;
-    PERFORM follow_schedules(NEW.id, NEW.rules -> 'schedules');
+    PERFORM sync_schedules(NEW.id, NEW.rules -> 'schedules');
     IF OLD.rules ? 'in_order' AND NOT NEW.rules ? 'in_order' THEN
         PERFORM wake_next(NEW.id);
     END IF;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION follow_rules IS 'Keeps a row for each schedule and counter that a destination''s rules have.';
-GRANT EXECUTE ON FUNCTION follow_rules TO PUBLIC;
+COMMENT ON FUNCTION sync_rules IS 'Keeps a row for each schedule and counter that a destination''s rules have.';
 
 CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations
 FOR EACH ROW
-EXECUTE FUNCTION follow_rules();
+EXECUTE FUNCTION sync_rules();

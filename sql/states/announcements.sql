@@ -10,7 +10,7 @@ BEGIN
         jsonb_strip_nulls(jsonb_build_object(
             'status', job.status, 'failure_reason', job.failure_reason, 'delivery_key', job.delivery_key,
             'member_of', job.member_of, 'piece_of', job.piece_of, 'resends', job.resends,
-            'awaits_standing_order', CASE WHEN job.status = 'Failed' THEN awaits_standing_order(job) END)));
+            'awaits_standing_order', CASE WHEN job.status = 'Failed' THEN pending_automatic_retry(job) END)));
 END $$;
 COMMENT ON FUNCTION announce_state IS 'Writes the event for the state that a job has.';
 

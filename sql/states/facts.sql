@@ -22,10 +22,10 @@ BEGIN
             AND dismissed.raised_at >= events.recorded_at
       )
     -- A refused file of a set whose rows are sent again must not hide a refusal in another file.
-    ORDER BY is_set AND was_released_whole(one.id), events.id DESC LIMIT 1;
+    ORDER BY is_set AND is_wholly_sent_again(one.id), events.id DESC LIMIT 1;
     IF FOUND
        AND is_set
-       AND was_released_whole(disputed)
+       AND is_wholly_sent_again(disputed)
        AND EXISTS (SELECT FROM jobs_with_keys(tenant, keys) WHERE has_open_refusals(id))
     THEN
         RETURN NULL;
@@ -100,7 +100,7 @@ BEGIN
             WHEN own.status = 'Rejected' THEN 'rejected'
             WHEN is_refused(own) THEN 'refused_by_approver'
             WHEN own.status IN ('Canceled', 'Stopped') THEN 'canceled'
-            WHEN awaits_standing_order(own) IS NOT NULL THEN 'awaits_automatic_retry'
+            WHEN pending_automatic_retry(own) IS NOT NULL THEN 'awaits_automatic_retry'
             ELSE 'failed'
         END,
         'is_run', delivery.last_piece IS NOT NULL,
@@ -138,7 +138,7 @@ BEGIN
     own := leading_job(delivery, cardinality(keys) > 1);
     -- A refused file whose rows are sent again needs nobody, and must not hide another file at which its set is stuck.
     IF disputed <> own.id AND cardinality(keys) > 1 AND own.status IN ('OutcomeUnknown', 'Failed') THEN
-        IF was_released_whole(disputed)
+        IF is_wholly_sent_again(disputed)
            AND (own.status = 'OutcomeUnknown' OR set_given_up_by(delivery.original_job_id) IS NULL)
         THEN
             disputed := NULL;
@@ -208,14 +208,14 @@ BEGIN
     -- A partner may wait for the file itself: for its number, for the rest of its set, or for an empty one.
     RETURN CASE
         WHEN (
-            SELECT bool_and(is_made_up_for(one)) AND bool_or(rows_taken > 0 OR built_at IS NULL)
+            SELECT bool_and(is_accounted_for(one)) AND bool_or(rows_taken > 0 OR built_at IS NULL)
             FROM batches_of_delivery(tenant, of_key) AS one
         )
         AND NOT EXISTS (
             SELECT FROM export_jobs AS job
             WHERE tenant_id = tenant
               AND delivery_key = of_key
-              AND (fate_of_rows(job) <> 'returned' OR set_has_begun(id) OR id = turn_holder(destination_id))
+              AND (outcome_of_rows(job) <> 'returned' OR set_has_begun(id) OR id = turn_holder(destination_id))
         ) THEN 'made_up_for'
         ELSE 'none_owed'
     END;
@@ -231,7 +231,7 @@ DECLARE
 BEGIN
     -- The rows are costly to read, so each fact is read only where it can change the state.
     IF of_file = 'contradicted' THEN
-        IF NOT was_released_whole(shown) THEN
+        IF NOT is_wholly_sent_again(shown) THEN
             RETURN facts;
         END IF;
         facts := facts || '{"objection": "to_released_file"}';

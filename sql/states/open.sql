@@ -33,7 +33,7 @@ WHERE ordered.rules ? 'in_order'
 UNION ALL
 SELECT 'serial_held', destination_id, NULL, 'serial numbers'
 FROM serial_numbers
-WHERE serial_is_held(destination_id)
+WHERE serial_needs_confirmation(destination_id)
 UNION ALL
 SELECT 'schedule_stuck', destination_id, NULL, name
 FROM schedules, database_history() AS here

@@ -24,7 +24,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION update_row_sums IS
     'Adds the amounts that a statement has changed to row_sums, or subtracts them if the trigger''s argument is -1.';
-GRANT EXECUTE ON FUNCTION update_row_sums TO PUBLIC;
 
 CREATE TRIGGER add_inserted AFTER INSERT ON row_amounts REFERENCING NEW TABLE AS changed_amounts
 FOR EACH STATEMENT EXECUTE FUNCTION update_row_sums('1');

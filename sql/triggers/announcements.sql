@@ -7,7 +7,6 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION announce_job IS 'Announces a new job.';
-GRANT EXECUTE ON FUNCTION announce_job TO PUBLIC;
 
 CREATE TRIGGER announce_insert AFTER INSERT ON export_jobs FOR EACH ROW EXECUTE FUNCTION announce_job();
 
@@ -18,7 +17,6 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION announce_replacement IS 'Announces a replacement whose kept file must be approved again.';
-GRANT EXECUTE ON FUNCTION announce_replacement TO PUBLIC;
 
 CREATE TRIGGER announce_replacement AFTER INSERT ON export_jobs FOR EACH ROW
     WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION announce_replacement();

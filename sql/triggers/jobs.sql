@@ -22,13 +22,12 @@ END $$;
 COMMENT ON FUNCTION guard_delivery IS
     'Refuses cutoff 2 for a file that must not leave, and skips a change by which the partner would get accepted rows '
     'again.';
-GRANT EXECUTE ON FUNCTION guard_delivery TO PUBLIC;
 
 CREATE TRIGGER guard_delivery BEFORE UPDATE OF status, publish_intended_at ON export_jobs
 FOR EACH ROW
 EXECUTE FUNCTION guard_delivery();
 
-CREATE FUNCTION follow_job() RETURNS trigger
+CREATE FUNCTION after_job_change() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     has_new_status boolean := NEW.status <> OLD.status;
@@ -56,7 +55,7 @@ BEGIN
         PERFORM keep_order(OLD, NEW);
     END IF;
     IF OLD.status = 'Running' AND NEW.status = 'Delivering' THEN
-        PERFORM quote_job(NEW);
+        PERFORM index_identifiers_at_cutoff(NEW);
     ELSIF has_new_status
        AND (OLD.status IN ('Completed', 'Failed', 'OutcomeUnknown') OR NEW.failure_reason = 'OriginalDelivered')
     THEN
@@ -64,9 +63,8 @@ BEGIN
     END IF;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION follow_job IS 'Does what follows from a job''s new status, or from an edit.';
-GRANT EXECUTE ON FUNCTION follow_job TO PUBLIC;
+COMMENT ON FUNCTION after_job_change IS 'Does what follows from a job''s new status, or from an edit.';
 
 CREATE TRIGGER follow_job AFTER UPDATE OF status, version, destination_id ON export_jobs
 FOR EACH ROW
-EXECUTE FUNCTION follow_job();
+EXECUTE FUNCTION after_job_change();

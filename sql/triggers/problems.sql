@@ -21,7 +21,6 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION open_problem IS 'Opens a problem for the delivery that an event is about, unless one is open.';
-GRANT EXECUTE ON FUNCTION open_problem TO PUBLIC;
 
 CREATE TRIGGER open_problem AFTER INSERT ON events FOR EACH ROW
 WHEN (NEW.type IN ('job.outcome_unknown', 'job.contradicted', 'job.deadline_missed')

@@ -49,7 +49,7 @@ DECLARE
     own_file bigint := labeled_file(job);
 BEGIN
     RETURN EXISTS (
-        SELECT FROM rows_carried_by(job) AS carried,
+        SELECT FROM rows_in_file_of(job) AS carried,
                LATERAL (SELECT carried.positions * held FROM row_batches WHERE id = carried.batch_id) AS sent (places),
                LATERAL (
                    SELECT count(DISTINCT position)
@@ -68,7 +68,7 @@ COMMENT ON FUNCTION has_unlabeled_rows IS
 
 CREATE FUNCTION doubt_about_labels(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    built timestamptz := (SELECT min((SELECT began_at FROM row_batches WHERE id = batch_id)) FROM rows_carried_by(job));
+    built timestamptz := (SELECT min((SELECT began_at FROM row_batches WHERE id = batch_id)) FROM rows_in_file_of(job));
     numbering record;
 BEGIN
     IF NOT EXISTS (

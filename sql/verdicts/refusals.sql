@@ -1,26 +1,26 @@
 -- Which rows the partner has refused or returned, and which of those still need a decision.
 
-CREATE FUNCTION returning_parts(job uuid) RETURNS SETOF bigint LANGUAGE sql STABLE AS $$
+CREATE FUNCTION parts_with_returns(job uuid) RETURNS SETOF bigint LANGUAGE sql STABLE AS $$
     SELECT id FROM public.answer_parts WHERE job_id = job AND returned_at IS NOT NULL
 $$;
-COMMENT ON FUNCTION returning_parts IS 'The parts of answers that return rows of a job.';
+COMMENT ON FUNCTION parts_with_returns IS 'The parts of answers that return rows of a job.';
 
-CREATE FUNCTION has_come_back(digest uuid, batch bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION was_returned(digest uuid, batch bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
         SELECT FROM findings_about(digest) AS said,
                LATERAL (
                    SELECT job_id FROM answer_parts WHERE id = said.part_id AND returned_at IS NOT NULL LIMIT 1
                ) AS part,
-               rows_carried_by((SELECT job FROM export_jobs AS job WHERE id = part.job_id))
+               rows_in_file_of((SELECT job FROM export_jobs AS job WHERE id = part.job_id))
         WHERE said.result = 'refused' AND batch_id = batch
     );
 END $$;
-COMMENT ON FUNCTION has_come_back IS
+COMMENT ON FUNCTION was_returned IS
     'True if the partner has returned a row as it left with this batch. A change of its values does not make such a '
     'row due.';
 
-CREATE FUNCTION refusals_given_up_at(of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION refusals_written_off_at(of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         SELECT max(problem.raised_at)
@@ -31,7 +31,7 @@ BEGIN
         WHERE job.id = of_job AND closed_as = 'dismissed' AND state = 'rows_refused'
     );
 END $$;
-COMMENT ON FUNCTION refusals_given_up_at IS
+COMMENT ON FUNCTION refusals_written_off_at IS
     'A person has written off the rows of a job that were refused by this time.';
 
 -- The files of a set share one problem. Its dismissal decides only about the refusals that it listed at that time, and
@@ -66,7 +66,7 @@ GRANT EXECUTE ON FUNCTION refusals_are_written_off TO waybill_api;
 
 CREATE FUNCTION written_off_parts(of_job uuid) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    given_up timestamptz := refusals_given_up_at(of_job);
+    given_up timestamptz := refusals_written_off_at(of_job);
 BEGIN
     RETURN (
         SELECT array_agg(id) FILTER (
@@ -92,27 +92,27 @@ END $$;
 COMMENT ON FUNCTION is_refused_in IS 'True if one of these parts refuses a row.';
 
 -- A plan that was made while the tables were small would read one of them again for each row.
-CREATE FUNCTION has_unreleased_returns(job export_jobs) RETURNS boolean
+CREATE FUNCTION has_undecided_returns(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 BEGIN
     RETURN EXISTS (
-        SELECT FROM returning_parts(job.id) AS part,
+        SELECT FROM parts_with_returns(job.id) AS part,
                LATERAL (
                    SELECT row_digest FROM answer_rows WHERE part_id = part AND result = 'refused' OFFSET 0
                ) AS said,
                LATERAL (SELECT * FROM entries_of_row(said.row_digest) OFFSET 0) AS entry
         WHERE entry.released_by IS NULL
-          AND entry.batch_id = ANY (ARRAY(SELECT batch_id FROM rows_carried_by(job)))
-          AND (entry.is_current OR (holder_of_row(entry.key)).kind IS DISTINCT FROM 'skip')
+          AND entry.batch_id = ANY (ARRAY(SELECT batch_id FROM rows_in_file_of(job)))
+          AND (entry.is_current OR (delivery_of_sent_row(entry.key)).kind IS DISTINCT FROM 'skip')
           AND is_refused_in((SELECT written_off_parts(job.id)), said.row_digest) IS NOT TRUE
     );
 END $$;
-COMMENT ON FUNCTION has_unreleased_returns IS
+COMMENT ON FUNCTION has_undecided_returns IS
     'True if no person has released or written off a returned row, even if a newer version of it had left before the '
     'return came.';
 
 -- A plan that was made while the tables were small would read one of them again for each row.
-CREATE FUNCTION refused_rows_on_record(of_job uuid)
+CREATE FUNCTION refused_rows_in_ledger(of_job uuid)
 RETURNS TABLE (row_digest uuid, record_id integer, is_disputed boolean, is_current boolean)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off SET plan_cache_mode = force_generic_plan AS $$
@@ -122,10 +122,10 @@ BEGIN
         SELECT batch.id, batch.record_id, one.positions,
                ARRAY(
                    SELECT (other.job).id
-                   FROM carriers_of(batch) AS other
+                   FROM jobs_with_batch(batch) AS other
                    WHERE (other.job).id <> of_job AND other.positions && one.positions
                ) AS others
-        FROM export_jobs AS job, rows_carried_by(job) AS one, row_batches AS batch
+        FROM export_jobs AS job, rows_in_file_of(job) AS one, row_batches AS batch
         WHERE job.id = of_job AND batch.id = one.batch_id
     )
     SELECT verdict.row_digest, entry.record_id,
@@ -147,14 +147,15 @@ BEGIN
       AND NOT verdict.is_group
       AND CASE
           WHEN entry.is_current IS FALSE
-              THEN entry.released_by IS NOT NULL OR (holder_of_row(verdict.row_digest)).kind IS DISTINCT FROM 'skip'
+              THEN entry.released_by IS NOT NULL OR (delivery_of_sent_row(verdict.row_digest)).kind IS DISTINCT
+              FROM 'skip'
           ELSE is_refused_in((SELECT written_off_parts(of_job)), verdict.row_digest) IS NOT TRUE
       END;
 END $$;
-COMMENT ON FUNCTION refused_rows_on_record IS
+COMMENT ON FUNCTION refused_rows_in_ledger IS
     'The refused rows of a job, without returns that are written off. A row has no record if the job''s file has no '
     'such key, and is not current once it was released or has left again.';
-GRANT EXECUTE ON FUNCTION refused_rows_on_record TO waybill_api;
+GRANT EXECUTE ON FUNCTION refused_rows_in_ledger TO waybill_api;
 
 CREATE FUNCTION has_open_refusals(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -172,14 +173,14 @@ BEGIN
               OR (
                   (standing.refused_groups > 0 OR standing.refused_rows = 0 OR standing.counts_disagree)
                   AND (
-                      SELECT bool_or(is_current OR NOT withholds_rows(batch.record_id))
-                      FROM rows_carried_by(job) AS one
+                      SELECT bool_or(is_current OR NOT filters_sent_rows(batch.record_id))
+                      FROM rows_in_file_of(job) AS one
                       JOIN row_batches AS batch ON batch.id = one.batch_id
                       JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
                   ) IS NOT FALSE
               )
-              OR has_unreleased_returns(job)
-              OR EXISTS (SELECT FROM refused_rows_on_record(of_job) WHERE coalesce(is_current, true))
+              OR has_undecided_returns(job)
+              OR EXISTS (SELECT FROM refused_rows_in_ledger(of_job) WHERE coalesce(is_current, true))
           )
     );
 END $$;
@@ -189,7 +190,7 @@ COMMENT ON FUNCTION has_open_refusals IS
 GRANT EXECUTE ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION was_released_whole(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION is_wholly_sent_again(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
     disputed_at timestamptz := (
         SELECT max(recorded_at) FROM events WHERE job_id = of_job AND type = 'job.contradicted'
@@ -208,7 +209,7 @@ BEGIN
                 ),
             false
         )
-        FROM export_jobs AS job, rows_carried_by(job) AS carried, row_batches AS batch,
+        FROM export_jobs AS job, rows_in_file_of(job) AS carried, row_batches AS batch,
              LATERAL (
                  SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ carried.positions OFFSET 0
              ) AS entry
@@ -217,12 +218,12 @@ BEGIN
           AND batch.id = carried.batch_id
           AND batch.send <> 'all'
           AND EXISTS (
-              SELECT FROM rows_carried_by(job) AS own
+              SELECT FROM rows_in_file_of(job) AS own
               JOIN row_batches AS one ON one.id = own.batch_id
               WHERE one.was_passed
           )
     );
 END $$;
-COMMENT ON FUNCTION was_released_whole IS
+COMMENT ON FUNCTION is_wholly_sent_again IS
     'True if a person has released all rows of a delivered file since the partner last spoke against it, or if '
     'the partner has refused it and each row has a newer version.';

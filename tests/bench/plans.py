@@ -45,17 +45,17 @@ EXEMPT = {
     "They run only after a restore.": "compare_with_earlier_files journaled_rows",
     "They are about the results of an API, and read no rows.": """add_result await_unread_results keep_reply_fields
         commit_replies next_awaited_result part_for_own_job result_name add_refused_result answer_for_result
-        words_of_refused_result add_failed_import""",
-    "They follow a change of a partner's settings, and read no rows.": """add_earlier_quotes answer_question
-        begin_record_anew confirm_rows doubt_ledger has_sent_rows record_returned_to share_question take_over_record""",
-    "They are about unreadable, packed or ambiguous answers as a whole.": """delivery_quoted_by dismiss_replaced_answers
+        reason_of_refused_result add_failed_import""",
+    "They follow a change of a partner's settings, and read no rows.": """index_earlier_identifiers answer_question
+        start_new_ledger confirm_rows require_ledger_confirmation has_sent_rows ledger_to_resume share_ledger_question take_over_ledger""",
+    "They are about unreadable, packed or ambiguous answers as a whole.": """delivery_with_identifier dismiss_replaced_answers
         end_report has_unknown_age replace_unreadable_answer retire_incomplete_answer""",
     "They mask the names of some jobs, and read no rows.": "piece_masks without_value",
-    "It looks one row up by its key.": "holder_of_row",
+    "It looks one row up by its key.": "delivery_of_sent_row",
     "It reads the last entry of an index.": "rows_changed_at",
     "It lists the rows of a wholly refused file once.": "record_differences",
     "They are about jobs and batches, and not their rows.": """abandon_skip claim_balance guard_partly_accepted
-        note_dropped_rows note_earlier_files note_latest_creation has_new_ledger reach_back_to
+        note_dropped_rows note_earlier_files note_latest_creation has_new_ledger rewind_watermark
         is_numbered_differently""",
 }
 

@@ -28,13 +28,13 @@ WHOLE_SET = """keys := keys || ARRAY(
 PERFORM make_due(keys);"""
 
 MUTANTS = {
-    "a restore forgets write-offs": Mutant("return_write_off", "known.id IS NULL", "true", "once", 16),
+    "a restore forgets write-offs": Mutant("restore_write_off", "known.id IS NULL", "true", "once", 16),
     "a resent row brings old history along": Mutant("report_old_rows", "must_wait IS NOT FALSE", "false", "once", 11),
     "only failed files need a person": Mutant(
         "condition_facts", "coalesce(id = ANY (wanted), true)", "false", "green", 13
     ),
     "a return counts by its id alone": Mutant("payments_named", "sum(sent.amount)::text", "NULL::text", "sums", 503),
-    "a retry sends the whole set": Mutant("release_rows", "PERFORM make_due(keys);", WHOLE_SET, "once", 18),
+    "a retry sends the whole set": Mutant("mark_rows_to_send_again", "PERFORM make_due(keys);", WHOLE_SET, "once", 18),
     "a row that is put on hold stays owed": Mutant("withdraw_unseen_rows", "why = 'due'", "false", "quiet", 4),
     "a row that was on hold is forgotten": Mutant("balance_rows", "come_back IS NOT NULL", "false", "quiet", 4),
     "a purge forgets keys that are still read": Mutant("purge_rows", ">= read_before", "IS NULL", "once", 4),

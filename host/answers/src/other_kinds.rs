@@ -56,7 +56,7 @@ pub(crate) async fn search(
         // Blocks overlap, so that each word is whole in one of them.
         let words = words_in(&String::from_utf8_lossy(&content.read_at(offset, BLOCK_BYTES + MOST_WORD_BYTES).await?));
         let rows: Vec<_> = words.iter().map(|word| secret.key([word.as_str()])).collect();
-        if let Some(key) = reading::delivery_quoted_by(visit.pool, visit.round, &words, &rows).await? {
+        if let Some(key) = reading::delivery_with_identifier(visit.pool, visit.round, &words, &rows).await? {
             return Ok(Some(format!(
                 "{it} mentions the delivery “{key}” or one of its rows, in a kind of message that the reader does not \
                  support; check whether it refuses or returns something, and if such files never do, leave them out \

@@ -29,7 +29,7 @@ impl RoundSession {
             Ok(session) => session,
             Err(error) => {
                 let is_crowded = matches!(error, ConnectError::Credential { .. })
-                    && store::blame_other_session(visit.pool, &login).await?;
+                    && store::detect_session_limit(visit.pool, &login).await?;
                 // Further logins could get the account locked.
                 if error.needs_attention() && !is_crowded {
                     store::mark_attention(visit.pool, destination, &error.to_string()).await?;

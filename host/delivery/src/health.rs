@@ -31,7 +31,7 @@ impl DestinationHealth {
         }
         let login =
             store::RefusedLogin { destination, attempt: Some((job, &self.worker)), began, idle: self.session_idle };
-        store::blame_other_session(&self.pool, &login).await.unwrap_or_else(|error| {
+        store::detect_session_limit(&self.pool, &login).await.unwrap_or_else(|error| {
             tracing::warn!(%destination, error = error_chain(&error),
                 "could not check for other open sessions with this account");
             false

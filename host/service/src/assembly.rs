@@ -90,8 +90,8 @@ impl Assembly<'_> {
         std::fs::create_dir_all(data)
             .with_context(|| format!("the data directory {} cannot be created", data.display()))?;
         store::journal_witness(&pool).await?;
-        Box::pin(store::present_journal(&pool)).await?;
-        self.duties.every("journal_keeper", 2 * POLL, pool.clone(), |pool| Box::pin(store::present_journal(pool)));
+        Box::pin(store::register_journal(&pool)).await?;
+        self.duties.every("journal_keeper", 2 * POLL, pool.clone(), |pool| Box::pin(store::register_journal(pool)));
         let idle = Duration::from_secs(settings.session_idle_seconds);
         let sessions = SessionCache::with_logins(SessionLimits::default(), idle, logins::across_hosts(&pool));
         let spool = Spool::open(&data.join("spool"))?;

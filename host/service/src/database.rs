@@ -115,7 +115,7 @@ pub(crate) async fn report_database(config: &Config, pool: &Pool) -> anyhow::Res
             "the database runs with fsync = off: after a power failure it may forget deliveries; turn it on"
         );
     }
-    if store::installation_is_held(pool).await? {
+    if store::installation_in_recovery_mode(pool).await? {
         tracing::error!(
             "the database was restored or failed over, so all jobs are paused in recovery mode; run \
              `waybill database recover`"

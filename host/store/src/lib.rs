@@ -93,7 +93,7 @@ pub use destinations::mark_attention::mark_attention;
 pub use destinations::pause_destination::{PAUSE_CAP, PAUSE_FIRST, PauseOutcome, pause_as_asked, pause_destination};
 pub use destinations::resume_destination::{Resumed, resume_destination};
 pub use destinations::retirements;
-pub use destinations::session_slots::{RefusedLogin, SessionSlot, blame_other_session};
+pub use destinations::session_slots::{RefusedLogin, SessionSlot, detect_session_limit};
 pub use destinations::switch_destination::{Switch, SwitchOutcome, disable_destination, enable_destination};
 pub use destinations::take_probe::take_probe;
 pub use destinations::upsert_destination::{
@@ -147,18 +147,16 @@ pub use replacements::outlook::{
     DeliveryOutlook, NewerDelivery, OrderOutlook, OrderVerdict, awaiting_standing_order, delivery_outlook,
 };
 pub use replacements::possible_arrivals::{Arrival, possible_arrivals};
-pub use replacements::standing_orders::{
-    StandingOrder, carry_out_standing_orders, give_standing_order, standing_order,
-};
+pub use replacements::standing_orders::{StandingOrder, create_automatic_retries, give_standing_order, standing_order};
 pub use replacements::unsent_deliveries::{UnsentDelivery, unsent_deliveries};
 pub use restores::accept_loss::{LossAcceptance, LossAcceptanceOutcome, LossOf, accept_loss};
 pub use restores::close_held::close_held;
 pub use restores::database_state::{DatabaseState, HeldBack, database_state, forgotten_deliveries, waits_for_standby};
 pub use restores::declare_restore::declare_restore;
-pub use restores::handover::{journal_gap, present_journal};
+pub use restores::handover::{journal_gap, register_journal};
 pub use restores::hold::{
-    CounterInHold, HeldJob, Hold, OrderInHold, RowsInHold, hold_after, installation_is_held, read_hold,
-    standing_order_is_held,
+    CounterInHold, HeldJob, Hold, OrderInHold, RowsInHold, automatic_retry_in_recovery_mode, hold_after,
+    installation_in_recovery_mode, read_hold,
 };
 pub use restores::journal_entries::{journal_rows, journal_witness};
 pub use restores::recover;

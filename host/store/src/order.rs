@@ -85,7 +85,7 @@ pub async fn counter(
         Counter,
         r#"-- store::serial_counter
            SELECT (rules #>> '{serial,first}')::bigint AS "first!", coalesce(rules -> 'counting', '{}') AS "counting!: Json<Counting>",
-                  day, next.previous AS last, next.number AS next, serial_is_held(id) AS "held!", serial_day_in_doubt(id) AS day_in_doubt,
+                  day, next.previous AS last, next.number AS next, serial_needs_confirmation(id) AS "held!", serial_day_in_doubt(id) AS day_in_doubt,
                   (SELECT jsonb_build_object('day_serial', first_file, 'rows_before', earlier_rows)
                    FROM next_counts(id, coalesce($3, clock_timestamp()), next.number)) AS "counts!: Json<Counts>",
                   (manifest ->> 'serial_digits')::integer AS digits, serial_limit(rules, manifest) AS limit
@@ -158,9 +158,9 @@ pub struct Statement {
 
 pub async fn state_last(pool: &Pool, destination: Uuid, statement: &Statement) -> Result<StatedSerial, StoreError> {
     let query = sqlx::query!(
-        r#"-- store::state_last_serial
+        r#"-- store::confirm_last_serial
            SELECT obstacle, job AS "job!", delivery_key AS "delivery_key!", serial AS "serial!", is_fixed AS "is_fixed!"
-           FROM state_last_serial($1, $2, $3, $4, $5, $6)"#,
+           FROM confirm_last_serial($1, $2, $3, $4, $5, $6)"#,
         destination,
         statement.last,
         &statement.keep,
@@ -168,7 +168,7 @@ pub async fn state_last(pool: &Pool, destination: Uuid, statement: &Statement) -
         statement.day,
         statement.started_again
     );
-    let rows = run!(pool, "state_last_serial", query.fetch_all)?;
+    let rows = run!(pool, "confirm_last_serial", query.fetch_all)?;
     let obstacle = rows.first().and_then(|row| row.obstacle.clone());
     let deliveries: Vec<_> = rows
         .into_iter()

@@ -170,7 +170,7 @@ pub async fn last_delivery(pool: &Pool, state: &ScheduleState) -> Result<Option<
 
 /// Leaves out the run at this time, so that the next one covers its period. False if the schedule has moved, or if the
 /// destination's `version` is not in force.
-pub async fn leave_out_run(
+pub async fn skip_run(
     pool: &Pool,
     state: &ScheduleState,
     version: &str,
@@ -179,8 +179,8 @@ pub async fn leave_out_run(
     repeated_clash: Option<&str>,
 ) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
-        r#"-- store::leave_out_run
-           SELECT leave_out_run($1, $2, $3, $4, $5, $6, $7) AS "is_left_out!""#,
+        r#"-- store::skip_run
+           SELECT skip_run($1, $2, $3, $4, $5, $6, $7) AS "is_left_out!""#,
         state.chain,
         version,
         state.since,
@@ -189,7 +189,7 @@ pub async fn leave_out_run(
         why,
         repeated_clash
     );
-    run!(pool, "leave_out_run", query.fetch_one)
+    run!(pool, "skip_run", query.fetch_one)
 }
 
 /// The job that a person creates for a period.
@@ -286,10 +286,10 @@ pub async fn state_last(pool: &Pool, state: &ScheduleState, last: OffsetDateTime
 }
 
 /// The jobs that have newly missed their deadline.
-pub async fn judge_deadlines(pool: &Pool) -> Result<Vec<Uuid>, StoreError> {
+pub async fn report_missed_deadlines(pool: &Pool) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
-        r#"-- store::judge_deadlines
-           SELECT judge_deadlines() AS "job!""#
+        r#"-- store::report_missed_deadlines
+           SELECT report_missed_deadlines() AS "job!""#
     );
-    run!(pool, "judge_deadlines", query.fetch_all)
+    run!(pool, "report_missed_deadlines", query.fetch_all)
 }

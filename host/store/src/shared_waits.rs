@@ -27,8 +27,8 @@ pub async fn around(pool: &Pool, destination: Uuid) -> Result<Vec<Waiting>, Stor
                   (SELECT count(*) FROM export_jobs WHERE destination_id = one.id AND status = 'Queued') AS "queued_jobs!",
                   refused.is_at_source AS "refusal_at_source?", asked.other IS NOT NULL AS "has_same_question!"
            FROM destinations AS one
-           LEFT JOIN same_refusal($1) AS refused ON refused.other = id
-           LEFT JOIN (SELECT DISTINCT other FROM same_question($1)) AS asked ON asked.other = id
+           LEFT JOIN destinations_with_same_refusal($1) AS refused ON refused.other = id
+           LEFT JOIN (SELECT DISTINCT other FROM ledgers_with_same_question($1)) AS asked ON asked.other = id
            WHERE id IN ($1, refused.other, asked.other) ORDER BY name, id"#,
         destination
     );
@@ -36,14 +36,14 @@ pub async fn around(pool: &Pool, destination: Uuid) -> Result<Vec<Waiting>, Stor
 }
 
 /// Lets the other destination ask this one's question now.
-pub async fn share_question(pool: &Pool, destination: Uuid, other: Uuid) -> Result<(), StoreError> {
+pub async fn share_ledger_question(pool: &Pool, destination: Uuid, other: Uuid) -> Result<(), StoreError> {
     let query = sqlx::query!(
-        "-- store::share_question
-         SELECT FROM share_question($1, $2)",
+        "-- store::share_ledger_question
+         SELECT FROM share_ledger_question($1, $2)",
         destination,
         other
     );
-    run!(pool, "share_question", query.execute).map(drop)
+    run!(pool, "share_ledger_question", query.execute).map(drop)
 }
 
 /// Stops all destinations that read the database of this query with the same login. `version` is the digest of the caller's.

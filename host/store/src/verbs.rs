@@ -85,7 +85,7 @@ pub async fn pieces(pool: &Pool, run: Uuid, with_unsent: bool, most: u16) -> Res
     let query = sqlx::query_scalar!(
         r#"-- store::pieces_to_decide
            SELECT piece AS "piece!" FROM export_jobs AS run, LATERAL (
-               SELECT job AS piece, delivery_key, 1 AS rank FROM troubled_pieces(run, $3)
+               SELECT job AS piece, delivery_key, 1 AS rank FROM pieces_needing_attention(run, $3)
                UNION ALL
                SELECT id, delivery_key, 2 FROM export_jobs AS piece WHERE $2 AND piece_of = coalesce(run.replaces_job_id, run.id)
                  AND (status IN ('Queued', 'Running') OR (status = 'Completed' AND EXISTS (

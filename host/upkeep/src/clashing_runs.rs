@@ -64,7 +64,7 @@ pub(crate) async fn leave_out(
         schedule.zone().rfc_3339(run)
     );
     let version = &served.destination.version().digest;
-    let is_left_out = schedules::leave_out_run(pool, state, version, run, &why, repeats.then_some(REPEATED)).await?;
+    let is_left_out = schedules::skip_run(pool, state, version, run, &why, repeats.then_some(REPEATED)).await?;
     if is_left_out {
         tracing::info!(destination = state.destination_name, why, "a scheduled run was merged into the next one");
         (state.since, state.left_out) = (run, Some(why));

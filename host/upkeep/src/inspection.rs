@@ -267,7 +267,7 @@ impl Inspector {
             Ok(Err(error)) => {
                 let why = error.to_string();
                 let crowded = matches!(error, waybill_remote::ConnectError::Credential { .. })
-                    && store::blame_other_session(pool, &login).await.map_err(|error| format!("{why}; {error}"))?;
+                    && store::detect_session_limit(pool, &login).await.map_err(|error| format!("{why}; {error}"))?;
                 // Further logins could get the account locked.
                 if error.needs_attention() && !crowded {
                     tracing::error!(destination = %destination.id, why,

@@ -62,7 +62,7 @@ impl Scheduler {
             (state.last, state.left_out) = (Some(occurrence.at), None);
             pending.extend(self.due(state));
         }
-        for job in schedules::judge_deadlines(&self.pool).await? {
+        for job in schedules::report_missed_deadlines(&self.pool).await? {
             tracing::error!(%job, "the file was not known to be delivered by its deadline");
         }
         Ok(())

@@ -42,7 +42,7 @@ impl Sweeper {
             }
             woken += swept.iter().flatten().count();
             if swept.len() < usize::from(BATCH) {
-                store::carry_out_standing_orders(&self.pool, BATCH).await?;
+                store::create_automatic_retries(&self.pool, BATCH).await?;
                 return Ok(woken);
             }
         }

@@ -68,7 +68,8 @@ async fn ans_02_an_answer_that_may_be_about_another_job_needs_a_person() -> Resu
         (acme.tenant, first, "NothingToTie"),
     ] {
         assert_eq!(
-            acme.ask(&format!("tie_answer('{tenant}', '{nameless}', NULL, '{job}', 'rosa', 'asked')")).await?,
+            acme.ask(&format!("match_answer_by_hand('{tenant}', '{nameless}', NULL, '{job}', 'rosa', 'asked')"))
+                .await?,
             outcome
         );
     }

@@ -55,7 +55,7 @@ impl KeyedDestination {
             "destination_id": self.destination, "digest": digest, "revision": 1, "receiver": receiver, "query_digest": digest,
             "parameters": [], "typed_parameters": [], "description": {}, "schedules": [],
         });
-        self.ask(&format!("put_version_in_force('host', 'partners', 'edit', '{version}')")).await.map(drop)
+        self.ask(&format!("activate_version('host', 'partners', 'edit', '{version}')")).await.map(drop)
     }
 
     /// The one value of `SELECT query`, as JSON.
@@ -185,10 +185,10 @@ impl KeyedDestination {
     }
 
     pub async fn release_refused(&self, job: Uuid) -> Result<Value> {
-        self.ask(&format!("outcome FROM release_refused_rows('{}', '{job}', 'rosa', 'mended')", self.tenant)).await
+        self.ask(&format!("outcome FROM send_refused_rows_again('{}', '{job}', 'rosa', 'mended')", self.tenant)).await
     }
 
     pub async fn release(&self, row: u32) -> Result<Value> {
-        self.ask(&format!("release_rows(1, '{{{}}}', 'rosa', 'again')", key(row))).await
+        self.ask(&format!("mark_rows_to_send_again(1, '{{{}}}', 'rosa', 'again')", key(row))).await
     }
 }

@@ -18,7 +18,7 @@ async fn row_01_only_the_rows_of_a_file_that_never_arrived_are_taken_again() -> 
     assert_eq!(acme.send(&[1, 2, 3, 4], FAILED).await?.taken, [4]);
     let keys = [1, 2, 3, 4].map(|row| key(row).to_string()).join(",");
     assert_eq!(
-        acme.ask(&format!("judge_rows(1, '{{{keys}}}', '{{9,9,9,9}}')")).await?,
+        acme.ask(&format!("classify_rows(1, '{{{keys}}}', '{{9,9,9,9}}')")).await?,
         json!(["sent", "open", "open", "new"])
     );
     assert_eq!(acme.deliver(&[101, 2, 3, 4, 5]).await?.taken, [4, 5]);

@@ -14,8 +14,8 @@ use waybill_tests::SeededDatabase;
 /// They can only be read.
 const VIEWS: [&str; 12] = [
     "unread_results",
-    "answer_troubles",
-    "awaited_statements",
+    "answer_concerns",
+    "awaited_confirmations",
     "counters_running_out",
     "destination_limits",
     "event_data",
@@ -32,7 +32,7 @@ const BUT_DISPATCHER: &[Role] = &[Api, Worker, Recovery, Reconciler, Corrector, 
 /// Who may read a table: every column of it, unless columns are named.
 const SELECT: &[(&str, &[Role], &str)] = &[
     ("adopted_files", BUT_DISPATCHER, ""),
-    ("awaited_statements", BUT_DISPATCHER, ""),
+    ("awaited_confirmations", BUT_DISPATCHER, ""),
     ("uploads", BUT_DISPATCHER, ""),
     ("serial_numbers", BUT_DISPATCHER, ""),
     ("turns", BUT_DISPATCHER, ""),
@@ -78,7 +78,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("answer_folders", BUT_DISPATCHER, ""),
     ("answers", BUT_DISPATCHER, ""),
     ("job_answers", BUT_DISPATCHER, ""),
-    ("answer_troubles", BUT_DISPATCHER, ""),
+    ("answer_concerns", BUT_DISPATCHER, ""),
     ("unread_results", BUT_DISPATCHER, ""),
     ("answer_readers", BUT_DISPATCHER, ""),
     ("answer_differences", &[Api], ""),

@@ -17,7 +17,7 @@ pub enum Damage {
 
 impl World {
     pub async fn back_up(&mut self) -> Result<()> {
-        store::present_journal(&self.db.worker).await?;
+        store::register_journal(&self.db.worker).await?;
         self.answers.clear();
         self.on_each_table(
             "DROP SCHEMA IF EXISTS backup CASCADE; CREATE SCHEMA backup",
@@ -40,7 +40,7 @@ impl World {
             Damage::LatestFile => std::fs::remove_file(journal.join(latest))?,
             Damage::Everything => std::fs::remove_dir_all(journal)?,
         }
-        store::present_journal(&self.db.worker).await?;
+        store::register_journal(&self.db.worker).await?;
         let mut request = RecoveryRequest {
             confirm: None,
             host_missing: false,
@@ -62,7 +62,7 @@ impl World {
         let listed =
             "INSERT INTO answer_folders (destination_id, listed_at) SELECT id, clock_timestamp() FROM destinations";
         sqlx::raw_sql(listed).execute(&self.db.admin).await?;
-        Ok(store::present_journal(&self.db.worker).await?)
+        Ok(store::register_journal(&self.db.worker).await?)
     }
 
     async fn on_each_table(&self, first: &str, each: &str) -> Result<()> {

@@ -34,8 +34,8 @@ FROM generate_series(0, :rows - 1) AS n WHERE n % 11 <> 0;
 CREATE FUNCTION sums_row_by_row(senders export_jobs[]) RETURNS jsonb LANGUAGE sql SET enable_seqscan = off SET jit = off AS $$
     WITH sender AS MATERIALIZED (
         SELECT answers.*, carried.*, ARRAY(SELECT (part).id FROM parts_of_job(job.id)) AS parts,
-               refused_rows = 0 OR NOT EXISTS (SELECT FROM refused_rows_on_record(job.id) WHERE record_id IS NULL) AS knows_rows
-        FROM unnest(senders) AS job CROSS JOIN rows_carried_by(job) AS carried LEFT JOIN job_answers AS answers ON job_id = job.id
+               refused_rows = 0 OR NOT EXISTS (SELECT FROM refused_rows_in_ledger(job.id) WHERE record_id IS NULL) AS knows_rows
+        FROM unnest(senders) AS job CROSS JOIN rows_in_file_of(job) AS carried LEFT JOIN job_answers AS answers ON job_id = job.id
     ),
     judged AS (
         SELECT currency, amount, max(CASE

@@ -13,7 +13,7 @@ BEGIN
         SELECT part.id, n, random() < 0.05, id(row_number), (ARRAY['received', 'accepted', 'refused'])[1 + floor(random() * 3)], 'C'
         FROM answer_parts AS part, generate_series(1, 40) AS n,
              LATERAL (SELECT (ARRAY[0, 1019, 2038, 2045, 3095])[1 + n % 5] + floor(random() * 10)::integer AS row_number) AS named
-        WHERE turn % 5 = 0 OR (SELECT row_number <@ positions FROM export_jobs AS job, rows_carried_by(job) WHERE id = part.job_id);
+        WHERE turn % 5 = 0 OR (SELECT row_number <@ positions FROM export_jobs AS job, rows_in_file_of(job) WHERE id = part.job_id);
         UPDATE job_answers
         SET result = CASE WHEN random() < 0.15 THEN 'refused' ELSE 'partly_accepted' END, accepts_the_rest = random() < 0.7,
             pending_rows = (random() < 0.5)::integer, is_disputed = random() < 0.1, disputed_rows = (random() < 0.1)::integer,

@@ -11,7 +11,7 @@ fn edt_02_every_statement_that_writes_a_term_raises_the_version() -> anyhow::Res
         .filter(|statement| statement.text.contains("export_jobs") && statement.text.contains("update "))
         // Recovery from a journal restores a job's terms together with the version that they had.
         .filter(|statement| {
-            !(statement.place == "sql/restores/returning.sql" && statement.text.contains("set (status, version,"))
+            !(statement.place == "sql/restores/restoring.sql" && statement.text.contains("set (status, version,"))
         })
         .filter(|statement| writes_a_term_silently(&statement.text))
         .map(|statement| format!("{}: {}", statement.place, statement.text))

@@ -167,7 +167,7 @@ impl Operation for AcceptLoss {
             warnings = format!("{warnings}This would be refused, because {why} ");
         }
         let ends_hold = before.installation && self.all && !self.dry_run;
-        let returned = if ends_hold { store::recover::return_journaled(pool).await? } else { 0 };
+        let returned = if ends_hold { store::recover::restore_journaled(pool).await? } else { 0 };
         if returned > 0 {
             warnings = format!(
                 "{warnings}Restored {} from the hosts' journals. ",

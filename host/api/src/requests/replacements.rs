@@ -159,7 +159,7 @@ impl Operation for ReplaceUnsent {
         let jobs = jobs::replace_unsent(&context.pool, context.tenant, &request).await?;
         let count = words::counted(jobs.iter().filter(|one| one.refused.is_none()).count() as u64, "job");
         let (outcome, done) = if dry_run { ("DryRun", "would be retried") } else { ("Created", "retried") };
-        let held = if store::installation_is_held(&context.pool).await? {
+        let held = if store::installation_in_recovery_mode(&context.pool).await? {
             " Failed jobs that are blocked by recovery mode are skipped; see `waybill database show`."
         } else {
             ""
@@ -241,7 +241,7 @@ async fn order_in_force(
         order.by, order.reason
     );
     let destination = destinations::existing(&context.pool, context.tenant, destination).await?;
-    let (outcome, sentence) = if store::standing_order_is_held(&context.pool, destination).await? {
+    let (outcome, sentence) = if store::automatic_retry_in_recovery_mode(&context.pool, destination).await? {
         (
             "Held",
             format!(

@@ -156,7 +156,7 @@ impl Resume {
             }
             (_, None) => {
                 if step.subject != named {
-                    shared_waits::share_question(&context.pool, named, step.subject).await?;
+                    shared_waits::share_ledger_question(&context.pool, named, step.subject).await?;
                 }
                 take(context, ConfirmRows { destination, answer: self.answer, anyway: self.anyway, reason }).await
             }

@@ -141,7 +141,7 @@ async fn create(
     }
     notes.extend(check_it_can_send(pool, job, family, &request).await?);
     notes.extend(family.adopted_file().filter(|file| file.overtaken).map(|_| explain::adoption::OVERTAKEN.to_owned()));
-    if store::installation_is_held(pool).await? {
+    if store::installation_in_recovery_mode(pool).await? {
         notes.push(HELD.to_owned());
     }
     notes.extend(store::delivery_outlook(pool, job.id).await?.newer.as_ref().map(explain::older_over_newer));

@@ -197,7 +197,7 @@ async fn describe(pool: &Pool, created: JobRef) -> Result<(CreatedResend, String
     if waits {
         sentence.push_str(" A second person must approve it first, because the partner gets the file a second time.");
     }
-    if store::installation_is_held(pool).await? {
+    if store::installation_in_recovery_mode(pool).await? {
         sentence.push_str(" The database was restored or failed over, so the job is blocked by recovery mode.");
     }
     let resend = CreatedResend {

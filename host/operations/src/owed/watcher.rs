@@ -36,7 +36,7 @@ pub struct Watcher {
 
 impl Watcher {
     pub async fn run_once(&self) -> Result<(), StoreError> {
-        self.follow_expected_files().await?;
+        self.sync_expected_files().await?;
         for problem in problems::unannounced(&self.pool, self.unknown_for, MOST_PROBLEMS).await? {
             self.announce(&problem).await?;
         }
@@ -61,7 +61,7 @@ impl Watcher {
         Ok(findings::record(&self.pool, &examination.findings_to_announce()).await?)
     }
 
-    async fn follow_expected_files(&self) -> Result<(), StoreError> {
+    async fn sync_expected_files(&self) -> Result<(), StoreError> {
         // After an outage many due times have passed, and each round takes one for each destination.
         const MOST_ROUNDS: usize = 100;
         for _ in 0..MOST_ROUNDS {

@@ -46,7 +46,7 @@ pub async fn recover(
         OperationError::conflict("NothingLost", Message::new(text))
     };
     let before = Some(store::read_hold(pool).await?).filter(|hold| hold.installation).ok_or_else(nothing_lost)?;
-    store::present_journal(pool).await?;
+    store::register_journal(pool).await?;
     let (files, unread_folders) = match bundles {
         Ok(bundles) => Box::pin(folders::read(pool, &bundles)).await?,
         Err(error) => (Vec::new(), vec![format!("No folder was read, because the bundles are not here: {error}")]),

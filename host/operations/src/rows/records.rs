@@ -63,7 +63,7 @@ pub struct ConfirmRequest {
 
 /// Refuses an answer that contradicts the recorded one. It would change nothing, and a script would take it for done.
 pub async fn check_answer(pool: &Pool, destination: Uuid, is_yes: bool) -> Result<(), OperationError> {
-    if decisions::recorded_answer(pool, destination).await? != Some(!is_yes) {
+    if decisions::last_ledger_decision(pool, destination).await? != Some(!is_yes) {
         return Ok(());
     }
     let recorded = if is_yes {

@@ -168,7 +168,7 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
         && only.is_none()
         && !all
         && decision.is_some()
-        && !waybill_store::installation_is_held(pool).await?
+        && !waybill_store::installation_in_recovery_mode(pool).await?
     {
         let text = "Nothing was recorded. Without keys, this would also skip rows that became due since the last file, and \
              those would never be sent. List the rows that the partner has with `--keys`. If they have every \

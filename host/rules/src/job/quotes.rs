@@ -62,7 +62,7 @@ pub fn fits_of_sole_delivery(
     own.into_iter().filter(|quote| quotes.contains(quote)).map(|quote| (quote, Fit::Only)).collect()
 }
 
-/// A file's name without its last extension, and without all of them, as `add_quotes` records it. An encrypted or compressed
+/// A file's name without its last extension, and without all of them, as `index_job_identifiers` records it. An encrypted or compressed
 /// file has several extensions, each of which is a letter and up to four letters or digits. Only those of ASCII count, because
 /// the database's other letters depend on its locale.
 pub fn stems(name: &str) -> [&str; 2] {

@@ -45,11 +45,11 @@ pub enum AddOutcome {
 
 pub async fn hand_in(pool: &Pool, answer: &NewAnswer<'_>) -> Result<AddOutcome, StoreError> {
     let query = sqlx::query_scalar!(
-        r#"-- store::hand_in_answer
-           SELECT to_jsonb(done) AS "done!: Json<AddOutcome>" FROM hand_in_answer(jsonb_populate_record(NULL::answers, $1)) AS done"#,
+        r#"-- store::add_answer_file
+           SELECT to_jsonb(done) AS "done!: Json<AddOutcome>" FROM add_answer_file(jsonb_populate_record(NULL::answers, $1)) AS done"#,
         json!(answer)
     );
-    Ok(run!(pool, "hand_in_answer", query.fetch_one)?.0)
+    Ok(run!(pool, "add_answer_file", query.fetch_one)?.0)
 }
 
 #[derive(Debug, Serialize)]

@@ -38,8 +38,8 @@ pub enum TieOutcome {
 
 pub async fn tie(pool: &Pool, tie: &Tie<'_>) -> Result<TieOutcome, StoreError> {
     let query = sqlx::query_scalar!(
-        r#"-- store::tie_answer
-           SELECT to_jsonb(tie_answer($1, $2, $3, $4, $5, $6)) AS "outcome!: Json<TieOutcome>""#,
+        r#"-- store::match_answer_by_hand
+           SELECT to_jsonb(match_answer_by_hand($1, $2, $3, $4, $5, $6)) AS "outcome!: Json<TieOutcome>""#,
         tie.tenant,
         tie.answer,
         tie.part,
@@ -47,7 +47,7 @@ pub async fn tie(pool: &Pool, tie: &Tie<'_>) -> Result<TieOutcome, StoreError> {
         tie.person,
         tie.reason
     );
-    Ok(run_and_judge!(pool, "tie_answer", query)?.0)
+    Ok(run_and_judge!(pool, "match_answer_by_hand", query)?.0)
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -152,7 +152,7 @@ pub async fn release_refused_rows(
     let (person, reason) = decision.unzip();
     let query = sqlx::query_scalar!(
         r#"-- store::release_refused_rows
-           SELECT to_jsonb(done) AS "done!: Json<RefusedRows>" FROM release_refused_rows($1, $2, $3, $4, $5) AS done"#,
+           SELECT to_jsonb(done) AS "done!: Json<RefusedRows>" FROM send_refused_rows_again($1, $2, $3, $4, $5) AS done"#,
         tenant,
         job,
         person,

@@ -100,14 +100,14 @@ pub async fn note_listing(pool: &Pool, round: Round, digest: &str, files: &[Entr
     let names: Vec<String> = files.iter().map(|file| file.name.clone()).collect();
     let (sizes, times): (Vec<i64>, Vec<i64>) = files.iter().map(|file| (told(file.bytes), told(file.modified))).unzip();
     let query = sqlx::query_scalar!(
-        "-- store::pass_over_old_answers
-         SELECT pass_over_old_answers($1, $2, $3, $4)",
+        "-- store::skip_old_answers
+         SELECT skip_old_answers($1, $2, $3, $4)",
         round.destination,
         &names,
         &sizes,
         &times
     );
-    let first_job = run!(pool, "pass_over_old_answers", query.fetch_one)?;
+    let first_job = run!(pool, "skip_old_answers", query.fetch_one)?;
     let query = sqlx::query_as!(
         NewFiles,
         r#"-- store::note_answer_listing
@@ -175,10 +175,10 @@ pub async fn add_answer(
 /// Makes a look due for each job whose standing has changed.
 pub async fn request_looks(pool: &Pool) -> Result<(), StoreError> {
     let query = sqlx::query!(
-        "-- store::request_answer_looks
-         SELECT FROM request_answer_looks()"
+        "-- store::request_checks_after_answer
+         SELECT FROM request_checks_after_answer()"
     );
-    run!(pool, "request_answer_looks", query.execute).map(drop)
+    run!(pool, "request_checks_after_answer", query.execute).map(drop)
 }
 
 /// A size or a time as it is stored, where -1 means that the server tells none.

@@ -8,9 +8,9 @@ WITH verdict AS MATERIALIZED (
     ORDER BY 2, 3 NULLS FIRST OFFSET $2 LIMIT $3),
 file AS MATERIALIZED (SELECT job, refusals_are_written_off(job) AS is_given_up FROM unnest($1::uuid[]) AS job),
 recorded AS MATERIALIZED (
-    SELECT job, one.row_digest, one.is_current, one.is_current AND withholds_rows(one.record_id) AS counts_as_sent, one.is_disputed,
-           NOT one.is_current AND withholds_rows(one.record_id) AS is_retried
-    FROM unnest($1::uuid[]) AS job, refused_rows_on_record(job) AS one),
+    SELECT job, one.row_digest, one.is_current, one.is_current AND filters_sent_rows(one.record_id) AS counts_as_sent, one.is_disputed,
+           NOT one.is_current AND filters_sent_rows(one.record_id) AS is_retried
+    FROM unnest($1::uuid[]) AS job, refused_rows_in_ledger(job) AS one),
 stranger AS MATERIALIZED (SELECT job, row_digest FROM unnest($1::uuid[]) AS job, unknown_refused_rows(job) AS row_digest)
 SELECT jsonb_build_object(
            'job', verdict.job, 'about', CASE said.is_group WHEN true THEN 'group' WHEN false THEN 'row' ELSE 'file' END, 'key', said.words,

@@ -226,20 +226,20 @@ pub async fn finish(pool: &Pool, reading: Reading, end: &ReadingEnd) -> Result<b
 }
 
 /// The key of a delivery that one of these words names, or that had one of these rows.
-pub async fn delivery_quoted_by(
+pub async fn delivery_with_identifier(
     pool: &Pool,
     round: Round,
     words: &[String],
     rows: &[Uuid],
 ) -> Result<Option<String>, StoreError> {
     let query = sqlx::query_scalar!(
-        "-- store::delivery_quoted_by
-         SELECT delivery_quoted_by($1, $2, $3)",
+        "-- store::delivery_with_identifier
+         SELECT delivery_with_identifier($1, $2, $3)",
         round.destination,
         words,
         rows
     );
-    run!(pool, "delivery_quoted_by", query.fetch_one)
+    run!(pool, "delivery_with_identifier", query.fetch_one)
 }
 
 /// An unreadable answer that may be the beginning of a later one.

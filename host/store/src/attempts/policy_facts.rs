@@ -136,7 +136,7 @@ pub async fn job_conditions(pool: &Pool, job: Uuid) -> Result<Conditions, StoreE
                       SELECT coalesce(jsonb_object_agg(name, value), '{}') FROM reply_fields WHERE job_id = $1), 'open_result', (
                       SELECT id FROM answers WHERE about_job = $1 AND needs_person LIMIT 1), 'unknown_result', (
                       SELECT problem FROM unread_results WHERE job_id = $1 LIMIT 1),
-                      'refused_result', words_of_refused_result($1)) AS "conditions!: Json<Conditions>"
+                      'refused_result', reason_of_refused_result($1)) AS "conditions!: Json<Conditions>"
            FROM export_jobs AS job WHERE id = $1"#,
         job
     );

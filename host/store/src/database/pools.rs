@@ -198,7 +198,7 @@ impl Pool {
     /// Makes the pool present the witness in this directory, now and on each new connection, and record its publish
     /// fences there.
     pub async fn keep_witness(&self, directory: &Path, installation: i64) -> Result<(), StoreError> {
-        const ACT: &str = "present_witness";
+        const ACT: &str = "check_witnessed_fence";
         let witness = self.witness.get_or_init(|| Witness::new(directory, installation));
         witness.present(&mut *self.acquire(ACT).await?).await.map_err(|error| StoreError::sort(ACT, error))
     }

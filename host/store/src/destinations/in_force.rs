@@ -47,7 +47,7 @@ pub async fn list(pool: &Pool, only: Option<&[Uuid]>) -> Result<Vec<InForce>, St
                   own.revision AS "revision!", manifest AS "manifest!", rules AS "rules!", digests AS "digests!",
                   digest AS "digest?", query_digest AS "query_digest?", receiver, coalesce(description, '{}') AS "description!: _",
                   (SELECT bool_or(is_still_served(served)) FROM served_versions AS served WHERE destination_id = own.id) AS is_served,
-                  to_jsonb(why_rows_wait(id)) AS "rows_wait: _", what_has_changed(id) AS "what_has_changed: _",
+                  to_jsonb(why_rows_wait(id)) AS "rows_wait: _", describe_ledger_question(id) AS "what_has_changed: _",
                   (SELECT count(*) FROM export_jobs WHERE destination_id = own.id AND status = 'Queued' AND member_of IS NULL) AS "queued_jobs!",
                   (SELECT count(*) FROM export_jobs WHERE destination_id = own.id AND status = 'OutcomeUnknown') AS "unknown_outcomes!"
            FROM destinations AS own LEFT JOIN destination_versions ON destination_id = id AND in_force_since IS NOT NULL

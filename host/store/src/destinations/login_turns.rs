@@ -96,15 +96,15 @@ impl Ticket {
     async fn take(&self) -> Result<TurnAnswer, StoreError> {
         let query = sqlx::query_as!(
             TurnAnswer,
-            r#"-- store::take_login_turn
+            r#"-- store::acquire_login_lock
                SELECT admitted AS "admitted!", refused
-               FROM take_login_turn($1, $2, sha256(convert_to($3, 'UTF8')), $4)"#,
+               FROM acquire_login_lock($1, $2, sha256(convert_to($3, 'UTF8')), $4)"#,
             self.destination,
             self.holder,
             self.credentials,
             LEASE.as_secs_f64()
         );
-        run!(self.pool, "take_login_turn", query.fetch_one)
+        run!(self.pool, "acquire_login_lock", query.fetch_one)
     }
 
     async fn keep(self) {
@@ -118,15 +118,15 @@ impl Ticket {
 
     async fn give_back(self, refusal: Option<serde_json::Value>, is_unreadable: bool) {
         let query = sqlx::query!(
-            "-- store::end_login_turn
-             SELECT FROM end_login_turn($1, $2, sha256(convert_to($3, 'UTF8')), $4, $5)",
+            "-- store::release_login_lock
+             SELECT FROM release_login_lock($1, $2, sha256(convert_to($3, 'UTF8')), $4, $5)",
             self.destination,
             self.holder,
             self.credentials,
             refusal.map(storable::document),
             is_unreadable
         );
-        if let Err(error) = async { run!(self.pool, "end_login_turn", query.execute) }.await {
+        if let Err(error) = async { run!(self.pool, "release_login_lock", query.execute) }.await {
             tracing::warn!(destination = %self.destination, %error, "the lock on logins to the server was not released, and will expire");
         }
     }

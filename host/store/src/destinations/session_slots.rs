@@ -112,19 +112,19 @@ pub struct RefusedLogin<'a> {
 }
 
 /// True if another of our sessions with that account may be the reason. The endpoint then gets one session at a time.
-pub async fn blame_other_session(pool: &Pool, login: &RefusedLogin<'_>) -> Result<bool, StoreError> {
+pub async fn detect_session_limit(pool: &Pool, login: &RefusedLogin<'_>) -> Result<bool, StoreError> {
     let ((job, worker), asked) = (login.attempt.unzip(), Instant::now());
     loop {
         let query = sqlx::query_scalar!(
-            "-- store::blame_other_session
-            SELECT blame_other_session($1, $2, $3, $4, $5)",
+            "-- store::detect_session_limit
+            SELECT detect_session_limit($1, $2, $3, $4, $5)",
             login.destination,
             job,
             worker,
             login.began.elapsed().as_secs_f64(),
             login.idle.as_secs_f64()
         );
-        match run!(pool, "blame_other_session", query.fetch_one)? {
+        match run!(pool, "detect_session_limit", query.fetch_one)? {
             None if asked.elapsed() < OTHERS_WITHIN => tokio::time::sleep(ASK_AGAIN).await,
             None | Some(false) => return Ok(false),
             Some(true) => {

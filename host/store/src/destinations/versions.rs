@@ -105,8 +105,8 @@ pub(super) async fn put_in_force(
     version: &ServedVersion<'_>,
 ) -> sqlx::Result<Change> {
     let row = sqlx::query!(
-        r#"-- store::put_version_in_force
-           SELECT changes, removed AS "removed!" FROM put_version_in_force($1, $2, $3, $4), follow_expected_files($5, $6)"#,
+        r#"-- store::activate_version
+           SELECT changes, removed AS "removed!" FROM activate_version($1, $2, $3, $4), sync_expected_files($5, $6)"#,
         host.id,
         host.directory,
         version.occasion.as_str(),

@@ -26,7 +26,7 @@ pub async fn name_holder(
            JOIN export_jobs AS own ON (own.tenant_id, own.delivery_key) <> (held.tenant_id, held.delivery_key)
            WHERE own.id = $1 AND name_spaces_overlap(held.endpoint, $2)
              AND (held.directory, held.folded_name) IN (($3, $4), ('', name_digest($3, $4)))
-             AND (NOT $5 OR name_is_handed_on(held))
+             AND (NOT $5 OR name_is_reusable(held))
            ORDER BY name_is_busy(held) DESC, held.held_since DESC
            LIMIT 1"#,
         job,

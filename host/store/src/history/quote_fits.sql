@@ -28,6 +28,6 @@ SELECT own.arrived AS "has_arrived!",
                  AND (other.destination_id = own.destination_id OR (other.root = own.root) IS NOT FALSE)
                  AND other.arrived
                  -- A person has given the number of this refused file to a later one.
-                 AND NOT number_was_freed(other.id)) AS "is_anothers!"
+                 AND NOT serial_was_reused(other.id)) AS "is_anothers!"
 FROM own, unnest($2::text[], $3::text[]) WITH ORDINALITY AS word (kind, quote, place)
 ORDER BY word.place

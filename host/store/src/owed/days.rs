@@ -259,7 +259,7 @@ pub async fn present(pool: &Pool) -> Result<Present, StoreError> {
     let query = sqlx::query_as!(
         Present,
         r#"-- store::present
-           SELECT installation_is_held() AS "is_held!", clock_timestamp() AS "now!""#
+           SELECT installation_in_recovery_mode() AS "is_held!", clock_timestamp() AS "now!""#
     );
     run!(pool, "present", query.fetch_one)
 }

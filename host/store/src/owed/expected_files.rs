@@ -24,7 +24,7 @@ pub async fn passed(pool: &Pool) -> Result<Vec<Passed>, StoreError> {
         Passed,
         r#"-- store::passed_expected_files
            SELECT destination_id AS destination, definition AS "definition: _", since, due_at FROM expected_files
-           WHERE coalesce(due_at <= statement_timestamp(), true) AND NOT installation_is_held()"#
+           WHERE coalesce(due_at <= statement_timestamp(), true) AND NOT installation_in_recovery_mode()"#
     );
     run!(pool, "passed_expected_files", query.fetch_all)
 }

@@ -43,7 +43,7 @@ pub async fn recorded(pool: &Pool) -> Result<Vec<RecordedFinding>, StoreError> {
         r#"-- store::recorded_findings
            SELECT check_name AS "check", subject, finding, advice, destinations FROM findings
            WHERE (check_name, subject) NOT IN (SELECT check_name, subject FROM snoozes_in_force)
-             AND (check_name <> 'restore' OR installation_is_held())
+             AND (check_name <> 'restore' OR installation_in_recovery_mode())
            ORDER BY check_name, finding"#
     );
     run!(pool, "recorded_findings", query.fetch_all)

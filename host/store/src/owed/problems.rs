@@ -119,7 +119,7 @@ pub async fn unannounced(pool: &Pool, unknown_for: Duration, most: u16) -> Resul
                   (SELECT definition ->> 'time_zone' FROM expected_files WHERE destination_id = problem.destination_id) AS time_zone,
                   latest_contradiction(job_id) AS contradiction
            FROM open_problems AS problem
-           WHERE needs_person AND NOT is_announced AND state <> 'replacing' AND NOT installation_is_held()
+           WHERE needs_person AND NOT is_announced AND state <> 'replacing' AND NOT installation_in_recovery_mode()
              AND (state <> 'unknown' OR is_late OR raised_at <= statement_timestamp() - make_interval(secs => $1))
            ORDER BY opened_at LIMIT $2"#,
         unknown_for.as_secs_f64(),

@@ -1,4 +1,4 @@
-//! What becomes of a delivery after one of its jobs has failed. The SQL function `standing_order_outlook` decides it.
+//! What becomes of a delivery after one of its jobs has failed. The SQL function `automatic_retry_outlook` decides it.
 
 use serde::Deserialize;
 use sqlx::types::Json;
@@ -79,8 +79,8 @@ pub async fn delivery_outlook(pool: &Pool, job: Uuid) -> Result<DeliveryOutlook,
                       'latest_status', latest.status,
                       'is_by_order', latest.standing_order_id IS NOT NULL,
                       'was_canceled', was_canceled(latest),
-                      'is_overtaken', is_overtaken(latest),
-                      'order', (SELECT to_jsonb(outlook) FROM standing_order_outlook(latest) AS outlook),
+                      'is_overtaken', replacement_is_superseded(latest),
+                      'order', (SELECT to_jsonb(outlook) FROM automatic_retry_outlook(latest) AS outlook),
                       'newer', (SELECT jsonb_build_object(
                                            'arrived', newer.arrived,
                                            'delivery_key', CASE WHEN job.tenant_id = latest.tenant_id THEN job.delivery_key END)
@@ -98,7 +98,7 @@ pub async fn delivery_outlook(pool: &Pool, job: Uuid) -> Result<DeliveryOutlook,
 pub async fn awaiting_standing_order(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::awaiting_standing_order
-         SELECT id FROM export_jobs AS job WHERE id = ANY ($1) AND awaits_standing_order(job) IS NOT NULL",
+         SELECT id FROM export_jobs AS job WHERE id = ANY ($1) AND pending_automatic_retry(job) IS NOT NULL",
         jobs
     );
     run!(pool, "awaiting_standing_order", query.fetch_all)

@@ -56,12 +56,12 @@ pub async fn standing_order(pool: &Pool, destination: Uuid) -> Result<Option<(i6
 }
 
 /// Creates at most `most` of the replacements that are due.
-pub async fn carry_out_standing_orders(pool: &Pool, most: u16) -> Result<(), StoreError> {
-    const ACT: &str = "carry_out_standing_orders";
+pub async fn create_automatic_retries(pool: &Pool, most: u16) -> Result<(), StoreError> {
+    const ACT: &str = "create_automatic_retries";
     let mut connection = pool.acquire(ACT).await?;
     let created = sqlx::query!(
-        r#"-- store::carry_out_standing_orders
-           SELECT job AS "job!", replaces AS "replaces!", standing_order FROM carry_out_standing_orders($1)"#,
+        r#"-- store::create_automatic_retries
+           SELECT job AS "job!", replaces AS "replaces!", standing_order FROM create_automatic_retries($1)"#,
         i32::from(most)
     )
     .fetch_all(&mut *connection)

@@ -65,11 +65,11 @@ pub async fn accept_loss(pool: &Pool, acceptance: LossAcceptance) -> Result<Loss
          SELECT $1, here.system, here.timeline, $2, $3, $4, $5
          FROM database_history() AS here
          WHERE $2
-            OR ($1::uuid IS NULL AND installation_is_held())
+            OR ($1::uuid IS NULL AND installation_in_recovery_mode())
             OR EXISTS (SELECT FROM export_jobs AS job
                        WHERE ($1::uuid IS NULL OR job.id = $1)
                          AND ((job.known_system, job.known_timeline) IS DISTINCT FROM (here.system, here.timeline)
-                              OR installation_is_held()))
+                              OR installation_in_recovery_mode()))
          RETURNING system, timeline",
         job,
         standing,

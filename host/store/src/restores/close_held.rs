@@ -20,7 +20,7 @@ pub async fn close_held(
     let written = sqlx::query!(
         "-- store::close_held
          INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, detail)
-         SELECT $2, $3, 'Reconciled', $4, $5 FROM close_held_job($1, $2) AS closed WHERE closed",
+         SELECT $2, $3, 'Reconciled', $4, $5 FROM close_job_in_recovery_mode($1, $2) AS closed WHERE closed",
         tenant,
         job,
         attempt,

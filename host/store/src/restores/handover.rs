@@ -20,7 +20,7 @@ const PAGE_BYTES: usize = 1 << 20;
 
 /// Tells the database of this data directory's journal, and hands it in if a restore needs it. Only a worker begins a journal, and
 /// copies people's requests to it.
-pub async fn present_journal(pool: &Pool) -> Result<(), StoreError> {
+pub async fn register_journal(pool: &Pool) -> Result<(), StoreError> {
     let is_worker = pool.role() == Role::Worker;
     let journal = pool.witness().map(|witness| &witness.journal);
     let Some(journal) = journal.filter(|journal| is_worker || journal.folder().join("state.json").exists()) else {
@@ -28,24 +28,24 @@ pub async fn present_journal(pool: &Pool) -> Result<(), StoreError> {
     };
     let (state, end) = journal.with_files(Journal::end).await?;
     let query = sqlx::query_scalar!(
-        "-- store::present_journal
-         SELECT present_journal($1, $2, $3)",
+        "-- store::register_journal
+         SELECT register_journal($1, $2, $3)",
         state.id,
         place(journal),
         end
     );
-    if let Some(history) = run!(pool, "present_journal", query.fetch_one)? {
+    if let Some(history) = run!(pool, "register_journal", query.fetch_one)? {
         let (forgotten, has_gap) = find_forgotten(pool, journal, state).await?;
         hand_in(pool, journal, state, &forgotten).await?;
         let query = sqlx::query!(
-            "-- store::finish_handover
-             SELECT FROM finish_handover($1, $2, $3, $4)",
+            "-- store::finish_journal_import
+             SELECT FROM finish_journal_import($1, $2, $3, $4)",
             state.id,
             history,
             end,
             has_gap
         );
-        run!(pool, "finish_handover", query.execute)?;
+        run!(pool, "finish_journal_import", query.execute)?;
         if is_worker {
             tracing::info!(has_gap, "the journal was copied to the database for recovery (waybill database recover)");
         }
@@ -76,13 +76,13 @@ async fn find_forgotten(
         let (jobs, attempts, times): (Vec<_>, Vec<_>, Vec<_>) = dated.collect();
         if !jobs.is_empty() {
             let query = sqlx::query_scalar!(
-                r#"-- store::forgotten_attempts
-                   SELECT forgotten_attempts($1, $2, $3) AS "attempts!""#,
+                r#"-- store::lost_attempts
+                   SELECT lost_attempts($1, $2, $3) AS "attempts!""#,
                 &jobs,
                 &attempts,
                 &times
             );
-            forgotten.extend(run!(pool, "forgotten_attempts", query.fetch_one)?);
+            forgotten.extend(run!(pool, "lost_attempts", query.fetch_one)?);
         }
         for line in lines {
             match line {
@@ -104,7 +104,7 @@ async fn hand_in(
     state: State,
     forgotten: &HashSet<Uuid>,
 ) -> Result<(), StoreError> {
-    const ACT: &str = "hand_in_lines";
+    const ACT: &str = "import_journal_lines";
     for number in 1..=state.last_file {
         let lines = journal.with_files(move |journal| journal.read(number)).await?;
         let mut lines: Vec<Line> =
@@ -117,8 +117,8 @@ async fn hand_in(
                 page.push(text);
             }
             let query = sqlx::query!(
-                "-- store::hand_in_lines
-                 SELECT FROM hand_in_lines($1, $2)",
+                "-- store::import_journal_lines
+                 SELECT FROM import_journal_lines($1, $2)",
                 state.id,
                 &page
             );

@@ -109,19 +109,19 @@ pub async fn hold_after(pool: &Pool, acceptance: &LossAcceptance) -> Result<Hold
 }
 
 /// True from a restore or failover until it is accepted for all jobs. New jobs wait too meanwhile.
-pub async fn installation_is_held(pool: &Pool) -> Result<bool, StoreError> {
-    const ACT: &str = "installation_is_held";
+pub async fn installation_in_recovery_mode(pool: &Pool) -> Result<bool, StoreError> {
+    const ACT: &str = "installation_in_recovery_mode";
     installation(&mut *pool.acquire(ACT).await?).await.map_err(|error| StoreError::sort(ACT, error))
 }
 
 /// True if the destination's standing order replaces nothing until a person gives it again.
-pub async fn standing_order_is_held(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
+pub async fn automatic_retry_in_recovery_mode(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
-        r#"-- store::standing_order_is_held
-           SELECT standing_order_is_held($1) AS "held!""#,
+        r#"-- store::automatic_retry_in_recovery_mode
+           SELECT automatic_retry_in_recovery_mode($1) AS "held!""#,
         destination
     );
-    run!(pool, "standing_order_is_held", query.fetch_one)
+    run!(pool, "automatic_retry_in_recovery_mode", query.fetch_one)
 }
 
 pub(super) async fn read(connection: &mut Connection) -> Result<Hold, sqlx::Error> {
@@ -142,8 +142,8 @@ pub(super) async fn read(connection: &mut Connection) -> Result<Hold, sqlx::Erro
 
 async fn installation(connection: &mut Connection) -> Result<bool, sqlx::Error> {
     sqlx::query_scalar!(
-        r#"-- store::installation_is_held
-           SELECT installation_is_held() AS "held!""#
+        r#"-- store::installation_in_recovery_mode
+           SELECT installation_in_recovery_mode() AS "held!""#
     )
     .fetch_one(connection)
     .await
@@ -174,9 +174,9 @@ async fn undelivered(connection: &mut Connection) -> Result<Vec<HeldJob>, sqlx::
                 destination.name AS destination_name, job.delivery_key, job.status
          FROM export_jobs AS job
          JOIN destinations AS destination ON destination.id = job.destination_id
-         WHERE (SELECT installation_is_held())
+         WHERE (SELECT installation_in_recovery_mode())
            AND (job.status = 'Failed' OR job.status = 'OutcomeUnknown') AND job.replaces_job_id IS NULL AND job.purged_at IS NULL
-           AND job_is_held(job)
+           AND job_in_recovery_mode(job)
            AND NOT EXISTS (SELECT FROM export_jobs AS other
                            WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.status = 'Completed')
          ORDER BY destination.name, job.created_at"
@@ -199,7 +199,7 @@ async fn counters(connection: &mut Connection) -> Result<Vec<CounterInHold>, sql
     sqlx::query_as!(
         CounterInHold,
         r#"-- store::counters_in_hold
-           SELECT tenant_id AS tenant, id AS destination, name AS destination_name, last, serial_is_held(id) AS "waits!"
+           SELECT tenant_id AS tenant, id AS destination, name AS destination_name, last, serial_needs_confirmation(id) AS "waits!"
            FROM serial_numbers JOIN destinations ON id = destination_id WHERE rules ? 'serial' ORDER BY name"#
     )
     .fetch_all(connection)

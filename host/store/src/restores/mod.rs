@@ -1,6 +1,6 @@
 //! Handles a database that may have lost commits in a restore or failover.
 //!
-//! Triggers enforce the hold (`hold_job` in `sql/history/hold.sql`). To every statement of this crate, a held job is a row that
+//! Triggers enforce the hold (`guard_job_in_recovery_mode` in `sql/history/recovery_mode.sql`). To every statement of this crate, a held job is a row that
 //! does not meet its conditions: the write is refused, and `JobSnapshot::history_known` is false.
 
 pub mod accept_loss;

@@ -1,11 +1,11 @@
 -- store::orders_in_hold
 SELECT destination.tenant_id AS tenant, destination.id AS destination, destination.name AS destination_name, in_force.times,
        ARRAY(SELECT failed.delivery_key
-             FROM export_jobs AS failed, standing_order_outlook(failed) AS outlook
+             FROM export_jobs AS failed, automatic_retry_outlook(failed) AS outlook
              WHERE failed.destination_id = destination.id AND failed.status = 'Failed'
                AND outlook.verdict IN ('due', 'held', 'not_renewed', 'waits_for_newer')
              ORDER BY failed.created_at) AS "delivery_keys!",
-       standing_order_is_held(destination.id) AS "waits!"
+       automatic_retry_in_recovery_mode(destination.id) AS "waits!"
 FROM (SELECT DISTINCT ON (destination_id) * FROM standing_orders ORDER BY destination_id, id DESC) AS in_force
 JOIN destinations AS destination ON destination.id = in_force.destination_id
 WHERE in_force.times > 0

@@ -168,14 +168,14 @@ pub async fn journaled_arrivals(pool: &Pool) -> Result<Vec<JournaledArrival>, St
 }
 
 /// Puts on record what the journals have, for a person who ends the hold without a recovery. Returns the number of files.
-pub async fn return_journaled(pool: &Pool) -> Result<u64, StoreError> {
-    const ACT: &str = "return_journaled";
+pub async fn restore_journaled(pool: &Pool) -> Result<u64, StoreError> {
+    const ACT: &str = "restore_journaled";
     let sort = |error| StoreError::sort(ACT, error);
     let mut connection = pool.acquire(ACT).await?;
     connection.begin_long(LONGEST_STATEMENT).await.map_err(sort)?;
     let query = sqlx::query_scalar!(
-        r#"-- store::return_journaled
-           SELECT return_journaled() AS "files!""#
+        r#"-- store::restore_journaled
+           SELECT restore_journaled() AS "files!""#
     );
     let files = query.fetch_one(&mut *connection).await.map_err(sort)?;
     connection.commit().await.map_err(sort)?;

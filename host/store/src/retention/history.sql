@@ -6,7 +6,7 @@ WITH settled AS (
     CROSS JOIN LATERAL (
         SELECT clock_timestamp() - make_interval(secs => greatest($2, max((rate ->> 'seconds')::float8))) AS since
         FROM destination_limits WHERE destination_id = original.destination_id) AS recent
-    WHERE original.id = ANY ($1) AND original.purged_at IS NULL AND NOT installation_is_held()
+    WHERE original.id = ANY ($1) AND original.purged_at IS NULL AND NOT installation_in_recovery_mode()
       -- A purged delivery can no longer be explained or replaced.
       AND NOT EXISTS (SELECT FROM open_problems
                       WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key AND needs_person)
@@ -21,7 +21,7 @@ WITH settled AS (
                  -- A kept file goes by its own rule, and can be sent again until then.
                  OR EXISTS (SELECT FROM kept_files JOIN uploads ON uploads.id = upload_id WHERE job_id = job.id AND removed_at IS NULL)
                  OR job.id = turn_holder(job.destination_id)
-                 OR (job.status = 'Failed' AND awaits_standing_order(job) IS NOT NULL)
+                 OR (job.status = 'Failed' AND pending_automatic_retry(job) IS NOT NULL)
                  -- A purged job counts as one that may have arrived, which would put this key's rows in doubt.
                  OR (job.failure_reason = 'OriginalDelivered' AND EXISTS (SELECT FROM row_records WHERE destination_id = job.destination_id)
                      AND (SELECT state FROM delivery_state(job.tenant_id, owed_key(job))) NOT IN ('dismissed', 'delivered'))

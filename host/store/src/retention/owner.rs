@@ -23,7 +23,7 @@ impl OwnerSession {
 
     /// True after a restore or failover that nobody has accepted.
     pub async fn is_held(&mut self) -> Result<bool, StoreError> {
-        sqlx::query_scalar("SELECT installation_is_held()").fetch_one(&mut self.0).await.map_err(sort)
+        sqlx::query_scalar("SELECT installation_in_recovery_mode()").fetch_one(&mut self.0).await.map_err(sort)
     }
 
     /// Commits or undoes the batch, and begins the next.

@@ -166,7 +166,7 @@ pub async fn report_old_rows(pool: &Pool, batch: i64, keys: &[Uuid], digests: &[
 pub async fn name_rows(pool: &Pool, batch: i64, names: &BTreeMap<Uuid, Vec<&str>>) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::name_rows
-         SELECT FROM name_rows($1, $2)",
+         SELECT FROM store_row_keys($1, $2)",
         batch,
         Json(names) as _
     );

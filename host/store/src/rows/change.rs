@@ -31,7 +31,7 @@ pub struct LedgerChange {
 pub async fn read(pool: &Pool, destination: Uuid) -> Result<Option<LedgerChange>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::what_has_changed
-           SELECT what_has_changed($1) AS "change: Json<LedgerChange>""#,
+           SELECT describe_ledger_question($1) AS "change: Json<LedgerChange>""#,
         destination
     );
     Ok(run!(pool, "what_has_changed", query.fetch_one)?.map(|change| change.0))

@@ -45,22 +45,22 @@ pub struct Standing {
 pub async fn standing(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) -> Result<Standing, StoreError> {
     let query = sqlx::query_as!(
         Standing,
-        r#"-- store::standing_of_rows
+        r#"-- store::status_of_rows
            SELECT count(*) FILTER (WHERE one IN ('new', 'held')) AS "new!", count(*) FILTER (WHERE one = 'changed') AS "changed!",
                   count(*) FILTER (WHERE one = 'open') AS "open!"
-           FROM unnest(judge_rows($1, $2, $3)) AS one"#,
+           FROM unnest(classify_rows($1, $2, $3)) AS one"#,
         record,
         keys,
         digests
     );
-    run!(pool, "standing_of_rows", query.fetch_one)
+    run!(pool, "status_of_rows", query.fetch_one)
 }
 
 /// For each of these rows, whether it may still be sent.
 pub async fn unsent(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) -> Result<Vec<bool>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::unsent_rows
-           SELECT ARRAY(SELECT one <> 'sent' FROM unnest(judge_rows($1, $2, $3)) AS one) AS "unsent!""#,
+           SELECT ARRAY(SELECT one <> 'sent' FROM unnest(classify_rows($1, $2, $3)) AS one) AS "unsent!""#,
         record,
         keys,
         digests
@@ -73,7 +73,7 @@ pub async fn keys_in_file(pool: &Pool, record: i32, job: Uuid) -> Result<Vec<Uui
     let query = sqlx::query_scalar!(
         r#"-- store::row_keys_in_file
            SELECT entry.key AS "key!"
-           FROM export_jobs AS job, rows_carried_by(job) AS carried, row_batches AS batch, row_entries AS entry
+           FROM export_jobs AS job, rows_in_file_of(job) AS carried, row_batches AS batch, row_entries AS entry
            WHERE job.id = $2 AND batch.id = carried.batch_id AND batch.record_id = $1 AND entry.batch_id = batch.id
              AND entry.position <@ carried.positions AND entry.position <@ batch.held AND entry.released_by IS NULL
              -- A newer version makes up for a refused one.
@@ -88,7 +88,7 @@ pub async fn keys_in_file(pool: &Pool, record: i32, job: Uuid) -> Result<Vec<Uui
 pub async fn release(pool: &Pool, record: i32, keys: &[Uuid], by: &str, reason: &str) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::release_rows
-         SELECT FROM release_rows($1, $2, $3, $4)",
+         SELECT FROM mark_rows_to_send_again($1, $2, $3, $4)",
         record,
         keys,
         by,
@@ -101,7 +101,7 @@ pub async fn release(pool: &Pool, record: i32, keys: &[Uuid], by: &str, reason: 
 pub async fn confirm(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::confirm_rows
-           SELECT confirm_rows($1) AS "confirmed!""#,
+           SELECT confirm_ledgers($1) AS "confirmed!""#,
         destination
     );
     run!(pool, "confirm_rows", query.fetch_one)
@@ -118,7 +118,7 @@ pub async fn answer(
 ) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::answer_question
-           SELECT answer_question($1, $2::jsonb #>> '{}', $3, $4, $5) AS "answer!""#,
+           SELECT answer_ledger_question($1, $2::jsonb #>> '{}', $3, $4, $5) AS "answer!""#,
         destination,
         Json(question) as _,
         is_yes,
@@ -129,13 +129,13 @@ pub async fn answer(
 }
 
 /// True if the last question was answered with yes. `None` if there was none, or if jobs wait again.
-pub async fn recorded_answer(pool: &Pool, destination: Uuid) -> Result<Option<bool>, StoreError> {
+pub async fn last_ledger_decision(pool: &Pool, destination: Uuid) -> Result<Option<bool>, StoreError> {
     let query = sqlx::query_scalar!(
-        "-- store::recorded_answer
-         SELECT recorded_answer($1)",
+        "-- store::last_ledger_decision
+         SELECT last_ledger_decision($1)",
         destination
     );
-    run!(pool, "recorded_answer", query.fetch_one)
+    run!(pool, "last_ledger_decision", query.fetch_one)
 }
 
 /// Some deliveries that arrived in the time that a restore has lost, and whose rows nobody has skipped.
@@ -250,13 +250,13 @@ pub async fn withdraw_missing_rows(pool: &Pool, job: Uuid) -> Result<bool, Store
 /// Marks some unconfirmed rows of a set that was given up for resending. True if the call must be repeated.
 pub async fn release_unconfirmed(pool: &Pool, job: Uuid, by: &str, reason: &str) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
-        r#"-- store::release_unconfirmed_rows
-           SELECT release_unconfirmed_rows($1, $2, $3) > 0 AS "answer!""#,
+        r#"-- store::send_unconfirmed_rows_again
+           SELECT send_unconfirmed_rows_again($1, $2, $3) > 0 AS "answer!""#,
         job,
         by,
         reason
     );
-    run!(pool, "release_unconfirmed_rows", query.fetch_one)
+    run!(pool, "send_unconfirmed_rows_again", query.fetch_one)
 }
 
 /// Sends or writes off some of the rows that only a balance has found, and returns how many.
@@ -282,7 +282,7 @@ pub async fn decide_balanced_rows(
 pub async fn withheld_debts(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::withheld_debts
-           SELECT owed_among($1, false) AS "answer!""#,
+           SELECT owed_rows_among($1, false) AS "answer!""#,
         keys
     );
     run!(pool, "withheld_debts", query.fetch_one)
@@ -301,11 +301,11 @@ pub async fn unknown(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError
 /// Makes jobs wait until a person has confirmed the ledger.
 pub async fn doubt(pool: &Pool, record: i32) -> Result<(), StoreError> {
     let query = sqlx::query!(
-        "-- store::doubt_ledger
-         SELECT FROM doubt_ledger($1)",
+        "-- store::require_ledger_confirmation
+         SELECT FROM require_ledger_confirmation($1)",
         record
     );
-    run!(pool, "doubt_ledger", query.execute).map(drop)
+    run!(pool, "require_ledger_confirmation", query.execute).map(drop)
 }
 
 /// The digests of the rows of a ledger that the partner has refused with this whole file, and has accepted in no other.

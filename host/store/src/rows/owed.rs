@@ -131,11 +131,11 @@ pub struct LookedUpRow {
 /// Leaves `refused` and `change` empty. [`super::change::read`] has the facts for the latter.
 pub async fn summary(pool: &Pool, destination: Uuid) -> Result<RecordSummary, StoreError> {
     let query = sqlx::query_scalar!(
-        r#"-- store::describe_record_of
-           SELECT describe_record_of($1) AS "answer!: Json<RecordSummary>""#,
+        r#"-- store::describe_ledger_of
+           SELECT describe_ledger_of($1) AS "answer!: Json<RecordSummary>""#,
         destination
     );
-    Ok(run!(pool, "describe_record_of", query.fetch_one)?.0)
+    Ok(run!(pool, "describe_ledger_of", query.fetch_one)?.0)
 }
 
 /// The rows that need a person come first.

@@ -51,7 +51,7 @@ pub async fn record(
 pub async fn due(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) -> Result<Vec<u32>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::due_rows
-           SELECT ARRAY(SELECT place::integer - 1 FROM unnest(judge_rows($1, $2, $3)) WITH ORDINALITY AS one (standing, place)
+           SELECT ARRAY(SELECT place::integer - 1 FROM unnest(classify_rows($1, $2, $3)) WITH ORDINALITY AS one (standing, place)
                         WHERE standing IN ('new', 'changed')) AS "places!""#,
         record,
         keys,
@@ -64,7 +64,7 @@ pub async fn due(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) -> Re
 pub async fn owed(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::due_debts
-           SELECT owed_among($1, true) AS "keys!""#,
+           SELECT owed_rows_among($1, true) AS "keys!""#,
         keys
     );
     run!(pool, "due_debts", query.fetch_one)
@@ -77,7 +77,7 @@ pub async fn count_recorded(pool: &Pool, record: i32, keys: &[Uuid], digests: &[
            SELECT count(*) AS "all!", count(*) FILTER (WHERE is_recorded) AS "recorded!",
                   count(*) FILTER (WHERE is_recorded AND one.digest IS DISTINCT FROM (
                       SELECT digest FROM row_entries WHERE key = one.key AND is_current LIMIT 1)) AS "changed!"
-           FROM unnest(judge_rows($1, $2, $3), $2, $3) AS one (standing, key, digest),
+           FROM unnest(classify_rows($1, $2, $3), $2, $3) AS one (standing, key, digest),
                 LATERAL (SELECT standing NOT IN ('new', 'held') AS is_recorded) AS judged"#,
         record,
         keys,

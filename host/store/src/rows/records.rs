@@ -105,12 +105,12 @@ pub async fn entries(pool: &Pool, keys: &[Uuid]) -> Result<Vec<RowEntry>, StoreE
         r#"-- store::row_entries
            WITH entry AS MATERIALIZED (SELECT entry.* FROM unnest($1::uuid[]) AS one, entries_of_row(one) AS entry),
            carrier AS MATERIALIZED (
-               SELECT batch.id AS batch_id, positions, batch.held, (job).created_at, fate_of_rows(job) AS fate, jsonb_build_object(
+               SELECT batch.id AS batch_id, positions, batch.held, (job).created_at, outcome_of_rows(job) AS fate, jsonb_build_object(
                    'job', (job).id, 'delivery_key', (job).delivery_key, 'status', (job).status, 'is_resend', (job).resends IS NOT NULL,
                    'is_unconfirmed', is_unconfirmed_member(job),
                    'file', coalesce((job).expected_file_name, (SELECT name FROM kept_files WHERE job_id = (job).id)),
                    'at', coalesce((job).publish_intended_at, (job).delivery_authorized_at, greatest((job).created_at, batch.began_at))) AS facts
-               FROM row_batches AS batch, carriers_of(batch) WHERE batch.id IN (SELECT batch_id FROM entry)),
+               FROM row_batches AS batch, jobs_with_batch(batch) WHERE batch.id IN (SELECT batch_id FROM entry)),
            decision AS MATERIALIZED (
                SELECT id, jsonb_build_object('batch', id, 'by', decided_by, 'reason', reason, 'at', built_at) AS facts FROM row_batches
                WHERE id IN (SELECT batch_id FROM entry UNION SELECT released_by FROM entry) AND kind <> 'file' AND built_at IS NOT NULL)

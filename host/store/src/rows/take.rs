@@ -185,15 +185,15 @@ pub async fn open(
     is_behind: bool,
 ) -> Result<Opening, StoreError> {
     let query = sqlx::query_scalar!(
-        r#"-- store::open_rows
-           SELECT to_jsonb(open_rows($1, $2, $3, $4, $5)) AS "answer!: Json<Opening>""#,
+        r#"-- store::check_source_of_batch
+           SELECT to_jsonb(check_source_of_batch($1, $2, $3, $4, $5)) AS "answer!: Json<Opening>""#,
         batch,
         source,
         key_type,
         complete_until,
         is_behind
     );
-    Ok(run!(pool, "open_rows", query.fetch_one)?.0)
+    Ok(run!(pool, "check_source_of_batch", query.fetch_one)?.0)
 }
 
 /// False if the batch takes no more.
@@ -205,7 +205,7 @@ pub async fn note_bad_rows(
 ) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::note_bad_rows
-           SELECT note_bad_rows($1, $2, $3) AS "answer!""#,
+           SELECT note_invalid_rows($1, $2, $3) AS "answer!""#,
         batch,
         Json(rows) as _,
         are_left_out

@@ -117,7 +117,7 @@ async fn the_database_and_a_rehearsal_give_a_name_the_same_stems() -> anyhow::Re
     for name in names.split(' ') {
         let mut undone = admin.begin().await?;
         let add =
-            "SELECT add_quotes(jsonb_populate_record(job, jsonb_build_object('expected_file_name', 'in.d/' || $2)))
+            "SELECT index_job_identifiers(jsonb_populate_record(job, jsonb_build_object('expected_file_name', 'in.d/' || $2)))
                    FROM export_jobs AS job WHERE id = $1";
         sqlx::query(add).bind(job).bind(name).execute(&mut *undone).await?;
         let read = sqlx::query_scalar("SELECT quote FROM quotes WHERE kind = 'stem' ORDER BY length(quote)");

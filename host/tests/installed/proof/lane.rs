@@ -22,7 +22,7 @@ use super::history::{self, History, Notes, PartnerLog, Publish, stem};
 pub const PAST_THE_LEASE: Duration = Duration::from_secs(6);
 /// Statements that a worker makes whether or not it has a job, and those of a login, which a job with a kept session lacks.
 const ROUTINE: [&str; 14] = [
-    "present_journal",
+    "register_journal",
     "journal_requests",
     "note_copied_requests",
     "receive_wakeups",
@@ -34,8 +34,8 @@ const ROUTINE: [&str; 14] = [
     "compare_versions",
     "read_environment",
     "open_query_checks",
-    "take_login_turn",
-    "end_login_turn",
+    "acquire_login_lock",
+    "release_login_lock",
 ];
 
 #[derive(Debug, Clone, PartialEq)]
@@ -170,7 +170,7 @@ impl Lane {
         let statements = self.proxy.executed().into_iter().enumerate().skip_while(|(_, name)| name != "claim");
         // Those in capitals, and the witness, open a connection.
         let own = statements.filter(|(_, name)| {
-            !ROUTINE.contains(&name.as_str()) && name.starts_with(char::is_lowercase) && name != "present_witness"
+            !ROUTINE.contains(&name.as_str()) && name.starts_with(char::is_lowercase) && name != "check_witnessed_fence"
         });
         calls.extend(
             own.flat_map(|(place, name)| [false, true].map(|after| (place, Call::Database(name.clone()), after))),

@@ -1,0 +1,139 @@
+-- Before a file leaves, the words by which an answer can quote it are on record.
+
+CREATE FUNCTION is_answered(destination destinations) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+RETURN (destination).rules ? 'answers'
+    OR coalesce(jsonb_typeof((destination).contract -> 'acknowledgment') = 'object', false);
+COMMENT ON FUNCTION is_answered IS 'True if the destination has a reader of answers, or acknowledgments.';
+GRANT EXECUTE ON FUNCTION is_answered TO PUBLIC;
+
+CREATE FUNCTION reference_of(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT reference
+        FROM public.file_references
+        WHERE destination_id = job.destination_id
+          AND sha256 = coalesce(
+              job.expected_file_sha256,
+              (SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id WHERE job_id = job.id)
+          )
+    );
+END $$;
+COMMENT ON FUNCTION reference_of IS
+    'The word that the builder has reported for a job''s file, such as a message id. A kept file has it before it '
+    'leaves.';
+GRANT EXECUTE ON FUNCTION reference_of TO PUBLIC;
+
+CREATE FUNCTION index_job_identifiers(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    file_name text := regexp_replace(job.expected_file_name, '^.*/', '');
+BEGIN
+    INSERT INTO public.quotes (job_id, kind, quote, destination_id, authorized_at)
+    SELECT job.id, kind, quote, job.destination_id, job.delivery_authorized_at
+    FROM (
+        VALUES (
+            'key',
+            (
+                SELECT coalesce(partner_key, delivery_key)
+                FROM public.deliveries
+                WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+            )
+        ),
+               ('name', job.expected_file_name), ('name', file_name),
+               ('stem', regexp_replace(file_name, '\.[^.]*$', '')),
+               -- An encrypted or compressed file has several extensions.
+               ('stem', regexp_replace(file_name, '(\.[A-Za-z][A-Za-z0-9]{0,4})+$', '')),
+               (
+                   'serial',
+                   coalesce(
+                       (SELECT serial FROM public.kept_files WHERE job_id = job.id),
+                       (
+                           SELECT serial
+                           FROM public.turns
+                           WHERE original_job_id = coalesce(job.member_of, job.replaces_job_id, job.id)
+                       )
+                   )::text
+               ),
+               (
+                   'reference',
+                   (
+                       SELECT reference
+                       FROM public.file_references
+                       WHERE destination_id = job.destination_id AND sha256 = job.expected_file_sha256
+                   )
+               )
+    ) AS word (kind, quote)
+    WHERE quote <> ''
+    ON CONFLICT DO NOTHING;
+END $$;
+COMMENT ON FUNCTION index_job_identifiers IS 'Writes the quotes of a job that has passed cutoff 2.';
+
+CREATE FUNCTION serial_was_reused(of_job uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM quotes WHERE job_id = of_job AND kind = 'serial')
+        AND EXISTS (
+            SELECT FROM turns
+            WHERE original_job_id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = of_job)
+              AND serial IS NULL
+        );
+END $$;
+COMMENT ON FUNCTION serial_was_reused IS
+    'True if a person has given the serial number of this refused file to a later one, which answers then mean.';
+GRANT EXECUTE ON FUNCTION serial_was_reused TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE FUNCTION index_earlier_identifiers(destination uuid) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM public.index_job_identifiers(job)
+    FROM (
+        SELECT job FROM public.export_jobs AS job WHERE destination_id = destination ORDER BY created_at DESC LIMIT 1000
+    ) AS latest
+    WHERE (job).delivery_authorized_at IS NOT NULL;
+END $$;
+COMMENT ON FUNCTION index_earlier_identifiers IS
+    'Writes the quotes of a destination''s latest thousand jobs, whose answers may still come.';
+
+CREATE FUNCTION index_identifiers_at_cutoff(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM index_job_identifiers(changed) FROM destinations WHERE id = changed.destination_id
+        AND is_answered(destinations);
+END $$;
+COMMENT ON FUNCTION index_identifiers_at_cutoff IS 'Writes a job''s quotes at cutoff 2.';
+
+CREATE FUNCTION index_identifiers_for_new_reader() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF is_answered(NEW) AND NOT is_answered(OLD) THEN
+        PERFORM index_earlier_identifiers(NEW.id);
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION index_identifiers_for_new_reader IS
+    'Lets answers name the jobs from before the destination had any.';
+
+CREATE TRIGGER quote_earlier_jobs AFTER UPDATE OF rules, contract ON destinations
+FOR EACH ROW
+EXECUTE FUNCTION index_identifiers_for_new_reader();
+
+CREATE FUNCTION delivery_with_identifier(destination uuid, words text[], digests uuid[]) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN (
+        SELECT delivery_key
+        FROM export_jobs
+        WHERE destination_id = destination
+          AND id = coalesce(
+              (
+                  SELECT job_id
+                  FROM quotes
+                  WHERE destination_id = destination AND quote = ANY (words)
+                  ORDER BY authorized_at DESC LIMIT 1
+              ),
+              (SELECT jobs[cardinality(jobs)] FROM jobs_with_rows(digests, 'infinity') LIMIT 1)
+          )
+    );
+END $$;
+COMMENT ON FUNCTION delivery_with_identifier IS
+    'The key of a delivery that one of these words names, or that had one of these rows.';
+GRANT EXECUTE ON FUNCTION delivery_with_identifier TO waybill_worker;

@@ -1,0 +1,361 @@
+-- A forgotten delivery returns to the record as it was, with its name, its number and its period. Only
+-- restore_deliveries calls these functions, with the triggers on jobs turned off.
+-- SQLSTATE WB030 says why a delivery cannot return.
+
+CREATE FUNCTION restore_turn(turn turns) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    days date[] := (SELECT serial_period(rules, turn.day) FROM destinations WHERE id = turn.destination_id);
+    other export_jobs;
+BEGIN
+    -- This other delivery gave its number back in the lost time.
+    SELECT job.* INTO other
+    FROM turns
+    JOIN export_jobs AS job ON id = original_job_id
+    WHERE turns.destination_id = turn.destination_id
+      AND (round, serial) = (turn.round, turn.serial)
+      AND id <> turn.original_job_id
+      AND (day IS NULL AND turn.day IS NULL OR day = ANY (days || turn.day));
+    IF (
+        other.publish_intended_at IS NOT NULL
+        OR other.status = 'Completed'
+        OR (other.status = 'Queued' AND set_of(other) IS NOT NULL)
+    )
+       -- After the partner has refused a file, a person can lower the counter, so that its number is used again.
+       AND NOT EXISTS (
+           SELECT FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
+           WHERE part = 'request'
+             AND entry.action = 'destination.state_serial'
+             AND content ->> 'destination' = turn.destination_id::text
+             AND entry.recorded_at > greatest(other.publish_intended_at, last_acceptance())
+             AND other.publish_intended_at IS NOT NULL
+       )
+    THEN
+        RAISE EXCEPTION 'the delivery % has the same serial number', other.delivery_key USING ERRCODE = 'WB030';
+    ELSIF other.status IN ('Queued', 'Running') THEN
+        DELETE FROM turns WHERE original_job_id = other.id;
+        DELETE FROM kept_files WHERE job_id = other.id;
+    ELSE
+        UPDATE turns
+        SET serial = NULL, released_by = coalesce(released_by, 'a person before the restore')
+        WHERE original_job_id = other.id;
+    END IF;
+    INSERT INTO turns (original_job_id, destination_id, serial, round, day)
+    VALUES (turn.original_job_id, turn.destination_id, turn.serial, turn.round, turn.day)
+    ON CONFLICT (original_job_id) DO UPDATE
+    SET destination_id = excluded.destination_id, serial = excluded.serial, round = excluded.round, day = excluded.day;
+    UPDATE turns
+    SET (counted_on, day_serial, rows_before) = (turn.counted_on, turn.day_serial, turn.rows_before)
+    WHERE original_job_id = turn.original_job_id;
+    UPDATE serial_numbers
+    SET last = turn.serial, round = greatest(round, turn.round),
+        spent_through = CASE WHEN round = turn.round THEN spent_through END
+    WHERE destination_id = turn.destination_id
+      AND turn.serial IS NOT NULL
+      AND (turn.day IS NOT NULL OR (round, coalesce(last, -1)) < (turn.round, turn.serial));
+    -- Pieces are sent in any order, and the next counts follow from the latest turn.
+    UPDATE turns SET position = DEFAULT
+    FROM serial_numbers AS counter
+    WHERE counter.destination_id = turn.destination_id
+      AND (turns.destination_id, turns.round, serial) = (counter.destination_id, counter.round, last)
+      AND day IS NULL
+      AND (SELECT piece_of FROM export_jobs WHERE id = turn.original_job_id) IS NOT NULL;
+END $$;
+COMMENT ON FUNCTION restore_turn IS
+    'Gives a delivery its turn and its serial number again, and moves the counter past that number.';
+
+CREATE FUNCTION restore_period(job export_jobs, bound scheduled_jobs, written jsonb) RETURNS uuid LANGUAGE plpgsql AS $$
+DECLARE
+    period tstzrange := tstzrange(least((job.scope ->> 'period_start')::timestamptz, job.occurrence), job.occurrence);
+    first timestamptz := (written ->> 'first_start')::timestamptz;
+    found_one record;
+    reached timestamptz;
+BEGIN
+    -- A schedule that is newer than the backup has got another chain since.
+    SELECT * INTO found_one
+    FROM (
+        SELECT chain, name, definition, last_occurrence
+        FROM schedules
+        WHERE destination_id = job.destination_id
+        UNION ALL
+        SELECT chain, name, definition, last_occurrence
+        FROM removed_schedules
+        WHERE destination_id = job.destination_id
+    ) AS one
+    WHERE chain = bound.chain
+       OR name = written ->> 'name'
+       OR (last_occurrence IS NULL AND definition -> 'scope' = written -> 'scope')
+    ORDER BY chain = bound.chain DESC, name = written ->> 'name' DESC LIMIT 1;
+    IF NOT FOUND OR job.occurrence IS NULL THEN
+        RETURN found_one.chain;
+    END IF;
+    WITH covered AS (
+        DELETE FROM open_periods
+        WHERE chain = found_one.chain AND closed_at IS NULL AND tstzrange(period_start, period_end) && period
+        RETURNING *
+    )
+    INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
+    SELECT destination_id, chain, lower(rest), upper(rest), scope, query_digest, why
+    FROM covered, unnest(tstzmultirange(tstzrange(period_start, period_end)) - tstzmultirange(period)) AS rest;
+    reached := coalesce(found_one.last_occurrence, nullif(first, '-infinity'));
+    INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
+    SELECT job.destination_id, found_one.chain, reached, lower(period), coalesce(found_one.definition -> 'scope', '{}'),
+           bound.query_digest, 'a restore has lost its job, and the journals have no file of it'
+    FROM destination_versions
+    WHERE destination_id = job.destination_id
+      AND in_force_since IS NOT NULL
+      AND reached < lower(period)
+      -- Otherwise the later file has made up for the runs before it.
+      AND (
+          'period_start' = ANY (parameters)
+          OR NOT EXISTS (
+              SELECT FROM row_records WHERE destination_id = job.destination_id AND retired_at IS NULL AND send <> 'all'
+          )
+      );
+    UPDATE schedules
+    SET last_occurrence = greatest(last_occurrence, job.occurrence),
+        first_start = coalesce(first_start, first, '-infinity'),
+        since = CASE
+            WHEN sha256(convert_to(definition::text, 'UTF8')) = (written ->> 'definition')::bytea
+                THEN least(since, job.occurrence)
+            ELSE since
+        END
+    WHERE chain = found_one.chain;
+    UPDATE removed_schedules
+    SET last_occurrence = greatest(last_occurrence, job.occurrence)
+    WHERE chain = found_one.chain AND NOT closed;
+    PERFORM flag_open_periods(job.destination_id);
+    RETURN found_one.chain;
+END $$;
+COMMENT ON FUNCTION restore_period IS
+    'Moves a schedule past a returned job, leaves the time before that job open if no file covers it, and returns the '
+    'chain.';
+
+CREATE FUNCTION restore_files(job export_jobs, written jsonb) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    used final_name_uses := jsonb_populate_record(NULL::final_name_uses, nullif(written -> 'name', 'null'));
+BEGIN
+    -- A restore does not set a bucket back. Other content is gone.
+    INSERT INTO uploads (id, in_bucket, chunks, bytes, sha256, name, folded_name, named_at, review_at, removed_at)
+    SELECT id, in_bucket, chunks, bytes, sha256, name, folded_name, named_at, clock_timestamp(),
+           coalesce(removed_at, CASE WHEN NOT in_bucket THEN clock_timestamp() END)
+    FROM jsonb_populate_recordset(NULL::uploads, written -> 'uploads')
+    -- The backup may have been made while the file was being stored.
+    ON CONFLICT (id) DO UPDATE
+    SET (chunks, bytes, sha256, name, folded_name, named_at, review_at, removed_at) = (
+        excluded.chunks, excluded.bytes, excluded.sha256, excluded.name, excluded.folded_name, excluded.named_at,
+        excluded.review_at, coalesce(uploads.removed_at, excluded.removed_at)
+    )
+    WHERE uploads.bytes IS NULL;
+    UPDATE deliveries SET upload_id = (written #>> '{delivery,upload_id}')::uuid
+    WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND upload_id IS NULL;
+    DELETE FROM kept_files WHERE job_id = job.id;
+    INSERT INTO kept_files
+    SELECT *
+    FROM jsonb_populate_record(NULL::kept_files, nullif(written -> 'kept', 'null'))
+    WHERE job_id IS NOT NULL;
+    DELETE FROM content_digests WHERE job_id = job.id;
+    INSERT INTO content_digests
+    SELECT *
+    FROM jsonb_populate_record(NULL::content_digests, nullif(written -> 'content', 'null'))
+    WHERE job_id IS NOT NULL;
+    INSERT INTO member_sizes
+    SELECT job.id, written -> 'sizes'
+    WHERE written ->> 'sizes' IS NOT NULL
+    ON CONFLICT DO NOTHING;
+    IF used.job_id IS NULL THEN
+        RETURN;
+    END IF;
+    INSERT INTO final_name_uses SELECT used.* ON CONFLICT DO NOTHING;
+    INSERT INTO final_names AS held (
+        endpoint, directory, folded_name, tenant_id, delivery_key, job_id, reused, held_since
+    )
+    SELECT used.endpoint, used.directory, used.folded_name, job.tenant_id, job.delivery_key, job.id,
+           contract @> '{"names_reused": true}', used.used_at
+    FROM destinations
+    WHERE id = job.destination_id
+    ON CONFLICT (endpoint, directory, folded_name) DO UPDATE
+    SET (tenant_id, delivery_key, job_id, reused, held_since)
+        = (job.tenant_id, job.delivery_key, job.id, excluded.reused, used.used_at)
+    WHERE held.held_since < used.used_at;
+    INSERT INTO file_references SELECT job.destination_id, job.expected_file_sha256, written ->> 'reference'
+    WHERE written ->> 'reference' IS NOT NULL ON CONFLICT DO NOTHING;
+    PERFORM index_job_identifiers(job) FROM destinations WHERE id = job.destination_id AND is_answered(destinations);
+END $$;
+COMMENT ON FUNCTION restore_files IS
+    'Records again what a job''s file was called, how it was kept and approved, and how an answer can quote it.';
+
+CREATE FUNCTION restore_job(written jsonb) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    job export_jobs := jsonb_populate_record(NULL::export_jobs, written -> 'job');
+    known export_jobs := (SELECT one FROM export_jobs AS one WHERE id = job.id);
+    bound scheduled_jobs := jsonb_populate_record(NULL::scheduled_jobs, written -> 'scheduled');
+BEGIN
+    IF job.publish_intended_at IS NULL AND (known.publish_intended_at IS NOT NULL OR known.delivery_forgotten) THEN
+        RETURN;
+    ELSIF known.delivery_forgotten THEN
+        -- A person has learned from the partner that the file is there.
+        SELECT 'Completed', NULL INTO job.status, job.failure_reason;
+    ELSIF job.status IN ('Delivering', 'OutcomeUnknown')
+       AND known.status IN ('Completed', 'Failed')
+       AND known.attempt_id = job.attempt_id
+    THEN
+        SELECT known.status, known.failure_reason INTO job.status, job.failure_reason;
+    ELSIF job.status = 'Delivering' THEN
+        job.status := 'OutcomeUnknown';
+    ELSIF job.status = 'Running' THEN
+        SELECT 'Queued', NULL, NULL, NULL INTO job.status, job.attempt_id, job.claimed_by, job.stop_request_id;
+    END IF;
+    SELECT system, timeline, NULL
+    INTO job.known_system, job.known_timeline, job.lease_expires_at
+    FROM database_history();
+    job.standing_order_id := (
+        SELECT id FROM standing_orders WHERE id = job.standing_order_id AND recorded_at < job.created_at
+    );
+    INSERT INTO deliveries
+    SELECT *
+    FROM jsonb_populate_record(NULL::deliveries, (written -> 'delivery') - 'upload_id' - 'deadline_missed')
+    ON CONFLICT DO NOTHING;
+    -- A run has more pieces in its plan than the journals return, and so builds the others again.
+    UPDATE deliveries AS run
+    SET (last_piece, planned_pieces, pieces_built_at) = (was.last_piece, was.planned_pieces, was.pieces_built_at)
+    FROM jsonb_populate_record(NULL::deliveries, written -> 'delivery') AS was
+    WHERE run.tenant_id = job.tenant_id
+      AND run.delivery_key = job.delivery_key
+      AND was.last_piece > coalesce(run.last_piece, 0);
+    INSERT INTO export_jobs
+    SELECT job.*
+    ON CONFLICT (id) DO UPDATE
+    SET (status, version, destination_id, scope, not_before, attempt_id, attempt_count, claimed_by, lease_expires_at,
+         stop_request_id, cancellation_request_id, expected_file_name, expected_file_bytes, expected_file_sha256,
+         delivery_authorized_at, publish_intended_at, failure_reason, rejection, known_system, known_timeline,
+         delivery_forgotten, row_count, created_at, created_by, occurrence, completed_by_pieces, built_by)
+    = (
+        job.status, job.version, job.destination_id, job.scope, job.not_before, job.attempt_id, job.attempt_count,
+        job.claimed_by, NULL, job.stop_request_id, job.cancellation_request_id, job.expected_file_name,
+        job.expected_file_bytes, job.expected_file_sha256, job.delivery_authorized_at, job.publish_intended_at,
+        job.failure_reason, job.rejection, job.known_system, job.known_timeline, job.delivery_forgotten, job.row_count,
+        job.created_at, job.created_by, job.occurrence, job.completed_by_pieces, job.built_by
+    );
+    INSERT INTO cancellation_requests
+    SELECT *
+    FROM jsonb_populate_recordset(NULL::cancellation_requests, written -> 'cancellations')
+    ON CONFLICT DO NOTHING;
+    INSERT INTO export_attempt_events (job_id, attempt_id, kind, version, worker_id, observed_by, detail, recorded_at)
+    SELECT job.id, job.attempt_id, kind, version, worker_id, observed_by, detail, recorded_at
+    FROM jsonb_populate_recordset(NULL::export_attempt_events, written -> 'events') AS event
+    WHERE job.attempt_id IS NOT NULL
+      AND NOT EXISTS (
+          SELECT FROM export_attempt_events
+          WHERE job_id = job.id AND kind = event.kind AND recorded_at = event.recorded_at
+      )
+    ON CONFLICT DO NOTHING;
+    INSERT INTO idempotency_keys
+    SELECT *
+    FROM jsonb_populate_recordset(NULL::idempotency_keys, written -> 'requests')
+    ON CONFLICT DO NOTHING;
+    PERFORM keep_reply_fields(job.id, job.attempt_id, detail -> 'api') FROM export_attempt_events
+    WHERE job_id = job.id AND attempt_id = job.attempt_id AND detail ? 'api';
+    DELETE FROM name_waits WHERE job_id = job.id;
+    PERFORM restore_turn(jsonb_populate_record(NULL::turns, written -> 'turn')) WHERE written ->> 'turn' IS NOT NULL;
+    PERFORM restore_files(job, written);
+    IF bound.job_id IS NOT NULL THEN
+        bound.chain := restore_period(job, bound, written -> 'schedule');
+        INSERT INTO scheduled_jobs SELECT bound.* ON CONFLICT DO NOTHING;
+    END IF;
+    IF job.status = 'OutcomeUnknown' THEN
+        INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, detail)
+        SELECT job.id, job.attempt_id, 'ResolvedByRecovery', 'database recover',
+               '{"outcome": "OutcomeUnknown", "from_journal": true}'
+        WHERE written #>> '{job,status}' = 'Delivering'
+        ON CONFLICT DO NOTHING;
+        INSERT INTO looks (job_id, attempt_id, purpose, next_at)
+        VALUES (job.id, job.attempt_id, 'outcome', clock_timestamp())
+        ON CONFLICT DO NOTHING;
+    END IF;
+    IF job.status IS DISTINCT FROM known.status THEN
+        PERFORM announce_state(job);
+        PERFORM review_row_batch(batch_id, false) FROM rows_in_file_of(job);
+    END IF;
+END $$;
+COMMENT ON FUNCTION restore_job IS
+    'Records what journal_job has written, unless the database knows more. A job that was being delivered gets an '
+    'unknown outcome.';
+
+CREATE FUNCTION restore_delivery(line journal_lines) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    entry jsonb := line.content;
+    outcome jsonb := (SELECT content FROM journal_lines WHERE attempt_id = line.attempt_id AND part = 'outcome');
+    first export_jobs := jsonb_populate_record(
+        NULL::export_jobs, coalesce(entry #> '{relatives,0,job}', entry #> '{own,job}')
+    );
+    repeated export_jobs;
+    own export_jobs;
+BEGIN
+    IF NOT EXISTS (SELECT FROM destinations WHERE id = first.destination_id) THEN
+        RAISE EXCEPTION 'its destination is newer than the backup; start a host that serves it' USING ERRCODE = 'WB030';
+    END IF;
+    -- A program may have repeated its request during the hold.
+    -- The delivery then returns under the id that the program has now.
+    SELECT * INTO repeated
+    FROM export_jobs
+    WHERE tenant_id = first.tenant_id
+      AND delivery_key = first.delivery_key
+      AND replaces_job_id IS NULL
+      AND id <> first.id;
+    IF FOUND THEN
+        IF (repeated.destination_id, repeated.scope) <> (first.destination_id, first.scope) AND first.version = 1
+           OR (repeated.attempt_count > 0 AND repeated.created_at <> first.created_at)
+           OR EXISTS (
+               SELECT FROM deliveries
+               JOIN uploads ON id = upload_id
+               WHERE tenant_id = first.tenant_id
+                 AND delivery_key = first.delivery_key
+                 AND NOT coalesce(entry #> '{own,uploads}', '[]') @> jsonb_build_array(
+                     jsonb_build_object('sha256', sha256)
+                 )
+           )
+        THEN
+            RAISE EXCEPTION 'another job has got its key since the restore' USING ERRCODE = 'WB030';
+        END IF;
+        entry := replace(entry::text, first.id::text, repeated.id::text)::jsonb;
+    END IF;
+    SELECT job.* INTO repeated
+    FROM jsonb_populate_recordset(
+        NULL::idempotency_keys, coalesce(entry #> '{relatives,0,requests}', entry #> '{own,requests}')
+    ) AS lost
+    JOIN idempotency_keys AS again USING (tenant_id, key)
+    JOIN export_jobs AS job ON job.id = (again.answer ->> 'job')::uuid
+    WHERE job.delivery_key <> first.delivery_key AND job.status = 'Queued';
+    IF FOUND THEN
+        RAISE EXCEPTION 'its request was repeated since the restore; settle the job % as delivered, and repeat this',
+            repeated.id
+            USING ERRCODE = 'WB030';
+    END IF;
+    own := jsonb_populate_record(NULL::export_jobs, (entry #> '{own,job}') || coalesce(outcome, '{}'));
+    own.publish_intended_at := line.fenced_at;
+    -- All members are created together, and are returned with the first one.
+    IF (entry #>> '{own,delivery,position_in_set}')::integer > 1
+       AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = own.member_of AND delivery_key = own.delivery_key)
+    THEN
+        RAISE EXCEPTION 'no journal has the first file of its set' USING ERRCODE = 'WB030';
+    END IF;
+    PERFORM restore_job(relative) FROM jsonb_array_elements(entry -> 'relatives') AS relative;
+    PERFORM restore_job(
+        (entry -> 'own') || jsonb_build_object(
+            'job', own,
+            'events', (entry #> '{own,events}') || jsonb_build_object(
+                'kind', 'PublishIntended',
+                'worker_id', own.claimed_by,
+                'detail', entry -> 'fence',
+                'recorded_at', line.fenced_at
+            ) || coalesce(outcome -> 'events', '[]')
+        )
+    );
+    INSERT INTO looks (job_id, attempt_id, purpose, next_at, until)
+    SELECT own.id, own.attempt_id, 'acknowledgment', clock_timestamp(), (outcome ->> 'looks_until')::timestamptz
+    WHERE outcome ->> 'looks_until' IS NOT NULL ON CONFLICT DO NOTHING;
+    UPDATE journal_lines SET is_returned = true, job_id = own.id, lacks_rows = NOT restore_rows(own, entry -> 'batches')
+    WHERE attempt_id = line.attempt_id AND part = 'publish';
+END $$;
+COMMENT ON FUNCTION restore_delivery IS
+    'Puts one publish of a journal on record, with the outcome that its host concluded, if the journal has that.';

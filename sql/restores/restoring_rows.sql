@@ -1,0 +1,222 @@
+-- The rows of a forgotten file return to their record.
+-- Where that record is not what it was at the publish, a person must confirm it.
+
+CREATE FUNCTION restore_entries(own row_batches, content jsonb) RETURNS void
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    keys uuid[];
+    digests bigint[];
+    places integer[];
+    labels bytea := decode(content ->> 'labels', 'base64');
+    newest_batch bigint := (SELECT max(id) FROM row_batches);
+BEGIN
+    SELECT array_agg(key), array_agg(digest), array_agg(place)
+    INTO keys, digests, places
+    FROM journaled_rows(content) AS one
+    WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
+    -- A delivered row is sent again only by a person's decision, or under `changes` if its values differ.
+    PERFORM mark_rows_to_send_again(
+        own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows were sent again.'
+    )
+    FROM (
+        SELECT array_agg(key) AS held_keys, array_agg(position) AS positions, batch_id,
+               -- One file of a set may have arrived while another is not settled.
+               (
+                   SELECT arrived_rows(earlier)
+                   FROM row_batches AS earlier
+                   WHERE id = batch_id
+                     AND began_at < own.began_at
+                     AND id NOT IN (
+                         SELECT same.id
+                         FROM export_jobs AS job, batches_of_delivery(tenant_id, delivery_key) AS same
+                         WHERE job.id = own.job_id
+                     )
+               ) AS arrived
+        FROM unnest(keys, digests) AS one (key, digest),
+             LATERAL (
+                 SELECT batch_id, position
+                 FROM row_entries
+                 WHERE key = one.key
+                   AND is_current
+                   AND (own.send = 'once' OR (own.send = 'changes' AND digest = one.digest))
+                 LIMIT 1
+             ) AS entry
+        WHERE own.kind <> 'skip'
+        GROUP BY batch_id
+    ) AS holder, unnest(held_keys, positions) AS held (key, place)
+    WHERE place <@ arrived
+       -- The restore may also have lost the proof that the earlier file arrived.
+       OR (batch_id, key) IN (
+           SELECT earlier.id, resent.key
+           FROM journal_lines AS line, jsonb_populate_record(NULL::audit, line.content -> 'entry') AS noted,
+                jsonb_populate_record(NULL::row_batches, line.content #> '{write_off,batch}') AS was,
+                row_batches AS earlier, journaled_rows(line.content -> 'write_off') AS resent
+           WHERE line.part = 'request'
+             AND noted.action = 'resend_rows'
+             AND noted.recorded_at BETWEEN last_acceptance() AND own.built_at
+             AND (earlier.job_id, earlier.began_at, earlier.record_id) = (was.job_id, was.began_at, own.record_id)
+       )
+    GROUP BY batch_id;
+    -- That decision came before this file. With the time of the recovery, the second copy would look like an accident.
+    UPDATE row_batches SET built_at = own.began_at
+    WHERE id > newest_batch AND kind = 'release' AND record_id + 0 = own.record_id;
+    WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
+    UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
+    INSERT INTO row_entries (key, digest, batch_id, position)
+    SELECT key, digest, own.id, place
+    FROM unnest(keys, digests, places) AS one (key, digest, place);
+    INSERT INTO row_amounts (batch_id, position, key, amount, currency)
+    SELECT own.id, place, min(key::text)::uuid, min(amount), min(currency)
+    FROM (
+        SELECT place, key, NULL AS amount, NULL AS currency
+        FROM unnest(places, keys) AS one (place, key)
+        WHERE content -> 'amounts' <> '[]'
+        UNION ALL
+        SELECT (one ->> 0)::integer, NULL, (one ->> 1)::numeric, one ->> 2
+        FROM jsonb_array_elements(content -> 'amounts') AS one
+    ) AS half
+    GROUP BY place
+    HAVING count(*) = 2
+    ON CONFLICT DO NOTHING;
+    INSERT INTO row_labels (batch_id, label, file, position, member)
+    SELECT own.id, left(hex, 32)::uuid, ('x' || substr(hex, 33, 16))::bit(64)::bigint,
+           ('x' || substr(hex, 49, 8))::bit(32)::integer, ('x' || right(hex, 8))::bit(32)::integer
+    FROM generate_series(1, length(labels), 32) AS start, encode(substr(labels, start, 32), 'hex') AS hex
+    ON CONFLICT DO NOTHING;
+    PERFORM end_withdrawals(own.record_id, keys);
+    UPDATE row_debts SET why = 'due' WHERE key = ANY (keys);
+    PERFORM mark_owed_rows_seen(own, keys, digests) WHERE FOUND;
+END $$;
+COMMENT ON FUNCTION restore_entries IS
+    'Gives a batch one part of its rows again, whichever batch has them in the backup.';
+
+CREATE FUNCTION restore_ledger(destination uuid, written jsonb) RETURNS row_records LANGUAGE plpgsql AS $$
+DECLARE
+    was row_records := jsonb_populate_record(NULL::row_records, written);
+    known row_records;
+BEGIN
+    -- A ledger that is newer than the backup was made again, with another secret.
+    SELECT * INTO known
+    FROM row_records AS one
+    WHERE destination_id = destination
+      AND (
+          secret = was.secret
+          OR (
+              (query, row_key) = (was.query, was.row_key)
+              AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = one.id)
+          )
+      )
+    ORDER BY secret = was.secret DESC LIMIT 1;
+    UPDATE row_records
+    SET (secret, receiver, sources, key_type, checked_since, scopes_past_purge, lacks_earlier_files, question) = (
+        was.secret, was.receiver, was.sources, was.key_type,
+        greatest(was.checked_since, CASE WHEN secret = was.secret THEN checked_since END), was.scopes_past_purge,
+        was.lacks_earlier_files, CASE WHEN question = 'takeover' THEN question END
+    )
+    WHERE id = known.id;
+    RETURN known;
+END $$;
+COMMENT ON FUNCTION restore_ledger IS
+    'Finds the ledger that a journal describes, and gives it the state that it had then. Null if there is none.';
+
+CREATE FUNCTION restore_batch(job export_jobs, written jsonb) RETURNS integer LANGUAGE plpgsql AS $$
+DECLARE
+    taken row_batches := jsonb_populate_record(NULL::row_batches, written -> 'batch');
+    parts text[] := ARRAY(SELECT jsonb_array_elements_text(written -> 'parts'));
+    known row_records := restore_ledger(job.destination_id, written -> 'record');
+    own row_batches;
+    keys uuid[];
+BEGIN
+    IF known.id IS NULL THEN
+        RETURN NULL;
+    END IF;
+    SELECT * INTO own
+    FROM row_batches
+    WHERE job_id = taken.job_id
+      AND attempt_id = taken.attempt_id
+      AND record_id = known.id
+      AND began_at = taken.began_at;
+    IF NOT FOUND THEN
+        INSERT INTO row_batches (
+            record_id, kind, job_id, attempt_id, send, began_at, scope_digest, since, counts_debts, period_end, max_rows
+        )
+        VALUES (
+            known.id, 'file', taken.job_id, taken.attempt_id, taken.send, taken.began_at, taken.scope_digest,
+            taken.since, taken.counts_debts, taken.period_end, taken.max_rows
+        )
+        RETURNING * INTO own;
+    END IF;
+    IF own.built_at IS NULL THEN
+        -- The backup may have caught the build halfway.
+        WITH begun AS (DELETE FROM row_entries WHERE batch_id = own.id RETURNING key)
+        SELECT array_agg(key)
+        INTO keys
+        FROM begun;
+        DELETE FROM row_amounts WHERE batch_id = own.id;
+        PERFORM choose_current(keys), link_owed_rows(known.id, keys);
+        -- Without covers_until, the next query reaches back to the backup.
+        -- So it finds the rows of lost files that never left.
+        UPDATE row_batches
+        SET (
+            covers_until, built_at, rows_read, rows_taken, rows_deferred, rows_left, rows_dropped, has_debts,
+            source_time, is_whole, latest_creation
+        ) = (
+            NULL, taken.built_at, taken.rows_read, taken.rows_taken, taken.rows_deferred, taken.rows_left,
+            taken.rows_dropped, has_debts OR taken.rows_dropped > 0, taken.source_time, taken.is_whole,
+            taken.latest_creation
+        )
+        WHERE id = own.id
+        RETURNING * INTO own;
+        PERFORM add_owed_rows(own, array_agg((debt ->> 0)::uuid), array_agg((debt ->> 1)::bigint), why)
+        FROM jsonb_array_elements(written -> 'debts') AS debt,
+             -- A build fails if it has only bad rows, unless it knows them to be bad.
+             CAST(CASE debt ->> 2 WHEN 'bad' THEN 'bad' ELSE 'due' END AS text) AS why
+        GROUP BY why;
+    END IF;
+    INSERT INTO row_files
+    SELECT upload_id, own.id, positions
+    FROM jsonb_populate_recordset(NULL::row_files, written -> 'files')
+    WHERE EXISTS (SELECT FROM uploads WHERE id = upload_id)
+    ON CONFLICT DO NOTHING;
+    PERFORM restore_entries(own, content) FROM journal_lines WHERE attempt_id = job.attempt_id AND part = ANY (parts);
+    RETURN CASE
+        WHEN cardinality(parts) = (
+            SELECT count(*) FROM journal_lines WHERE attempt_id = job.attempt_id AND part = ANY (parts)
+        )
+        -- The journals may lack a write-off, and those of 0.4.0 have none.
+        AND (
+            written ->> 'last_skip' IS NULL
+            OR EXISTS (
+                SELECT FROM row_batches
+                WHERE record_id = known.id AND kind = 'skip' AND built_at >= (written ->> 'last_skip')::timestamptz
+            )
+        )
+        -- If a journal comes late, an older version of a row has just taken the place of a newer one.
+        AND NOT (
+            own.send = 'changes'
+            AND EXISTS (
+                SELECT FROM row_batches
+                WHERE record_id = known.id
+                  AND coalesce(built_at, 'infinity') > job.publish_intended_at
+                  AND began_at > job.publish_intended_at
+                  AND kind = 'file'
+            )
+        ) THEN known.id
+    END;
+END $$;
+COMMENT ON FUNCTION restore_batch IS
+    'Puts one of journal_batches on record. It returns the id of the record, unless that record still lacks something.';
+
+CREATE FUNCTION restore_rows(job export_jobs, batches jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    whole integer[] := ARRAY(SELECT restore_batch(job, written) FROM jsonb_array_elements(batches) AS written);
+BEGIN
+    RETURN job.resends IS NOT NULL
+        OR ARRAY(
+            SELECT id
+            FROM row_records
+            WHERE destination_id = job.destination_id AND retired_at IS NULL AND send <> 'all'
+        ) <@ whole;
+END $$;
+COMMENT ON FUNCTION restore_rows IS
+    'Puts the rows of a returned job on record. True if every record in force then has all that it had at the publish.';

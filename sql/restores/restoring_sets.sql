@@ -1,0 +1,43 @@
+-- The publish of one file of a set also tells of the set's other files, whose own journal may be lost.
+
+CREATE FUNCTION restore_rest_of_set(of_set uuid) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    closed export_jobs;
+BEGIN
+    -- One approval covers all files.
+    UPDATE kept_files AS kept
+    SET (approved_by, approved_at, approved_by_second_person, token_issued_by)
+        = (whole.approved_by, whole.approved_at, whole.approved_by_second_person, whole.token_issued_by)
+    FROM (
+        SELECT one.*
+        FROM export_jobs AS member
+        JOIN kept_files AS one ON job_id = id
+        WHERE (member_of = of_set OR id = of_set) AND replaces_job_id IS NULL AND approved_by IS NOT NULL
+        ORDER BY approved_at LIMIT 1
+    ) AS whole
+    WHERE kept.approved_by IS NULL
+      AND kept.job_id = ANY (ARRAY(SELECT id FROM members_of(of_set)));
+    -- A file leaves only after all files before it are delivered.
+    FOR closed IN
+        WITH file AS (SELECT * FROM jobs_of_set(of_set))
+        UPDATE export_jobs
+        SET status = 'Completed', delivery_forgotten = true, lease_expires_at = NULL, failure_reason = NULL
+        WHERE status IN ('Queued', 'Running', 'Delivering', 'Failed')
+          AND id = ANY (ARRAY(
+              SELECT (job).id
+              FROM file
+              WHERE place < (
+                  SELECT max(place)
+                  FROM file
+                  JOIN journal_lines ON attempt_id = (job).attempt_id
+                  WHERE is_returned AND fenced_at > last_acceptance()
+              )
+          ))
+        RETURNING *
+    LOOP
+        PERFORM announce_state(closed);
+        PERFORM review_row_batch(batch_id, false) FROM rows_in_file_of(closed);
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION restore_rest_of_set IS
+    'Gives all files of a set its returned approval, and records those before a returned file as delivered.';

@@ -1,0 +1,64 @@
+-- A row that the builder fails on, or passes over, stays owed and visible.
+
+CREATE FUNCTION note_invalid_rows(named bigint, bad jsonb, leaves_out boolean) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own row_batches;
+    one record;
+    entry row_entries;
+BEGIN
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    SELECT * INTO own FROM row_batches WHERE id = named AND is_open AND built_at IS NULL AND counts_debts;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    FOR one IN SELECT * FROM jsonb_to_recordset(bad) AS listed (key uuid, words text[], cause text) LOOP
+        SELECT * INTO STRICT entry FROM entries_of_row(one.key) WHERE batch_id = named;
+        PERFORM add_owed_rows(own, ARRAY[entry.key], ARRAY[entry.digest], 'bad');
+        UPDATE row_debts SET why = 'bad', words = one.words, cause = one.cause, carried_by = NULL, position = NULL,
+                             owed_by = CASE WHEN leaves_out THEN owed_by ELSE owed_by + id_range_of(own) END
+        WHERE key = one.key;
+        -- A bad row is the problem of a file, also if a balance has found it first.
+        WITH moved AS (
+            UPDATE row_debts AS debt
+            SET owed_by = owed_by + id_range_of(own),
+                batch_id = (
+                    SELECT min(id)
+                    FROM row_batches
+                    WHERE record_id = own.record_id
+                      AND id > debt.batch_id
+                      AND kind = 'file'
+                      AND (id = named OR owed_by @> id)
+                )
+            WHERE key = one.key
+              AND batch_id < named
+              AND (SELECT job_id IS NULL FROM row_batches WHERE id = debt.batch_id)
+            RETURNING batch_id
+        )
+        UPDATE row_batches
+        SET has_debts = true
+        WHERE id = (TABLE moved);
+        CONTINUE WHEN NOT leaves_out;
+        DELETE FROM row_entries WHERE key = one.key AND is_current AND batch_id + 0 = named;
+        DELETE FROM row_amounts WHERE batch_id = named AND position = entry.position;
+        PERFORM choose_current(ARRAY[one.key]);
+    END LOOP;
+    UPDATE row_batches
+    SET rows_taken = rows_taken - jsonb_array_length(bad), rows_left = rows_left + jsonb_array_length(bad)
+    WHERE id = named AND leaves_out;
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION note_invalid_rows IS
+    'Records the rows on which the builder fails. With leaves_out, the batch goes on without them. False if the batch '
+    'takes no more.';
+GRANT EXECUTE ON FUNCTION note_invalid_rows TO waybill_worker;
+
+CREATE FUNCTION note_dropped_rows(named bigint, dropped integer) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE row_batches
+    SET rows_dropped = dropped, has_debts = true
+    WHERE id = named AND counts_debts AND built_at IS NULL
+$$;
+COMMENT ON FUNCTION note_dropped_rows IS
+    'Records that the builder has reported fewer rows than it got. The file is sent, and then needs attention.';
+GRANT EXECUTE ON FUNCTION note_dropped_rows TO waybill_worker;

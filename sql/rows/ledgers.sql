@@ -1,0 +1,172 @@
+-- The ledger is valid only while its key, source and receiver are unchanged. Otherwise a person must confirm it.
+
+CREATE FUNCTION sync_ledgers() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    queries jsonb := coalesce(NEW.rules #> '{rows,queries}', '{}');
+    renamed record;
+BEGIN
+    -- If one query with a certain key has gone and one has appeared, it was renamed.
+    FOR renamed IN
+        SELECT min(known.query) AS former, min(rule.key) AS name, known.row_key
+        FROM row_records AS known
+        JOIN jsonb_each(queries) AS rule ON rule.value -> 'row_key' = to_jsonb(known.row_key)
+        WHERE destination_id = NEW.id
+          AND retired_at IS NULL
+          AND NOT queries ? known.query
+          AND NOT EXISTS (
+              SELECT FROM row_records WHERE destination_id = NEW.id AND query = rule.key AND row_key = known.row_key
+          )
+        GROUP BY known.row_key
+        HAVING count(*) = 1
+    LOOP
+        UPDATE row_records
+        SET query = renamed.name
+        WHERE destination_id = NEW.id AND query = renamed.former AND row_key = renamed.row_key;
+        UPDATE row_records
+        SET former_query = renamed.name
+        WHERE destination_id = NEW.id AND former_query = renamed.former;
+        UPDATE answers
+        SET rules = rules || jsonb_build_object('query', renamed.name)
+        WHERE destination_id = NEW.id AND rules ->> 'query' = renamed.former;
+    END LOOP;
+    UPDATE row_records
+    SET retired_at = clock_timestamp()
+    WHERE destination_id = NEW.id
+      AND retired_at IS NULL
+      AND queries #> ARRAY[query, 'row_key'] IS DISTINCT FROM to_jsonb(row_key);
+    -- The times of one column say nothing about those of another.
+    UPDATE row_batches
+    SET latest_creation = NULL
+    WHERE latest_creation IS NOT NULL
+      AND record_id IN (
+          SELECT id
+          FROM row_records
+          WHERE destination_id = NEW.id
+            AND queries #> ARRAY[query, 'created']
+                IS DISTINCT FROM OLD.rules #> ARRAY['rows', 'queries', query, 'created']
+      );
+    -- A running job may pass cutoff 2 before this commits.
+    -- The backup may be older than a rule that appears during a hold.
+    INSERT INTO row_records AS known (
+        destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline
+    )
+    SELECT NEW.id, rule.key, ARRAY(SELECT jsonb_array_elements_text(rule.value -> 'row_key')), rule.value ->> 'send',
+           EXISTS (
+               SELECT FROM export_jobs
+               WHERE destination_id = NEW.id AND status IN ('Running', 'Delivering', 'Completed', 'OutcomeUnknown')
+           )
+               OR former_write_offs(NEW.id) > 0,
+           CASE WHEN may_have_lost_rules(NEW.id) THEN 0 ELSE system END, timeline
+    FROM jsonb_each(queries) AS rule, database_history()
+    ON CONFLICT (destination_id, query, row_key) DO UPDATE
+    SET send = excluded.send, retired_at = NULL,
+        lacks_earlier_files = known.lacks_earlier_files
+            OR (
+                known.retired_at IS NOT NULL
+                AND EXISTS (
+                    SELECT FROM export_jobs
+                    WHERE destination_id = NEW.id AND (status = 'Running' OR delivery_authorized_at > known.retired_at)
+                    UNION ALL
+                    SELECT FROM row_records AS other
+                    JOIN row_batches ON record_id = other.id
+                    WHERE other.destination_id = NEW.id AND kind = 'skip' AND built_at > known.retired_at
+                )
+            );
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION sync_ledgers IS
+    'Gives each query with a row_key its record, and retires the records of the others.';
+
+CREATE TRIGGER begin_row_rules AFTER INSERT ON destinations
+FOR EACH ROW WHEN (NEW.rules ? 'rows')
+EXECUTE FUNCTION sync_ledgers();
+
+CREATE TRIGGER follow_row_rules AFTER UPDATE OF rules ON destinations FOR EACH ROW
+    WHEN (NEW.rules -> 'rows' IS DISTINCT FROM OLD.rules -> 'rows') EXECUTE FUNCTION sync_ledgers();
+
+CREATE FUNCTION written_off_rows(of_record integer) RETURNS bigint LANGUAGE sql STABLE AS $$
+    SELECT (
+        SELECT coalesce(
+            sum(
+                CASE
+                    WHEN was_passed THEN (SELECT count(*) FROM row_entries WHERE batch_id = id AND is_current)
+                    ELSE rows_taken
+                END
+            ),
+            0
+        )
+        FROM row_batches
+        WHERE record_id = of_record AND kind = 'skip' AND built_at IS NOT NULL
+    ) + (
+        SELECT count(*)
+        FROM status_of_rows(ARRAY(
+            SELECT DISTINCT entry.key
+            FROM problems, batches_of_delivery(tenant_id, delivery_key) AS batch,
+                 LATERAL (SELECT key FROM row_entries WHERE batch_id = batch.id AND is_current OFFSET 0) AS entry
+            WHERE closed_as = 'dismissed'
+              AND state IN ('rows_refused', 'contradicted')
+              AND batch.record_id = of_record
+              AND destination_id = (SELECT destination_id FROM row_records WHERE id = of_record)
+        ))
+        WHERE standing = 'written_off'
+    )
+$$;
+COMMENT ON FUNCTION written_off_rows IS
+    'How many rows of a ledger people have skipped or written off, including refused ones.';
+
+CREATE FUNCTION former_write_offs(destination uuid) RETURNS bigint LANGUAGE sql STABLE AS $$
+    SELECT coalesce(sum(written_off_rows(id)), 0)
+    FROM row_records
+    WHERE destination_id = destination
+      AND retired_at IS NOT NULL
+      AND coalesce(receiver = receiver_in_force(destination), true)
+$$;
+COMMENT ON FUNCTION former_write_offs IS 'The same for the former ledgers of a destination''s receiver.';
+
+CREATE FUNCTION require_ledger_confirmation(of_record integer) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE row_records SET lacks_earlier_files = true WHERE id = of_record
+$$;
+COMMENT ON FUNCTION require_ledger_confirmation IS 'Makes jobs wait until a person has confirmed the ledger.';
+GRANT EXECUTE ON FUNCTION require_ledger_confirmation TO waybill_worker;
+
+CREATE FUNCTION confirm_ledgers(destination uuid) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF installation_in_recovery_mode() THEN
+        RETURN false;
+    END IF;
+    -- A withdrawn row may have come back and been sent in the time that the ledger lacks.
+    UPDATE withdrawn_rows
+    SET needs_decision = true
+    WHERE batch_id = ANY (ARRAY(
+        SELECT origin.id
+        FROM (SELECT * FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE) AS known
+        JOIN row_batches AS origin ON record_id = known.id AND withdrawn_at IS NOT NULL
+        WHERE why_rows_wait(destination) IN ('restored', 'earlier_files')
+    ));
+    UPDATE row_records AS known
+    SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline,
+        checked_since = CASE
+            WHEN why_ledger_waits(known) IN ('restored', 'earlier_files') THEN 'infinity'
+            ELSE checked_since
+        END,
+        restored_after = CASE
+            WHEN why_ledger_waits(known) = 'restored' THEN (SELECT max(id) FROM row_batches)
+            ELSE restored_after
+        END
+    FROM database_history() AS here
+    WHERE destination_id = destination AND retired_at IS NULL;
+    PERFORM wake_job(id)
+    FROM (
+        SELECT id
+        FROM export_jobs
+        WHERE destination_id = destination AND status = 'Queued'
+        ORDER BY created_at LIMIT 1000
+    ) AS waiting;
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION confirm_ledgers IS
+    'Records a person''s word that the records of a destination lack no row that has left. False during a hold.';
+GRANT EXECUTE ON FUNCTION confirm_ledgers TO waybill_api;

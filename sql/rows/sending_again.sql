@@ -1,0 +1,165 @@
+-- A row that may have arrived leaves again only after a person has released it.
+
+-- A plan that was made while the tables were small would read one of them again for each row.
+CREATE FUNCTION mark_rows_to_send_again(of_record integer, keys uuid[], person text, why text) RETURNS integer
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    release bigint;
+    holders bigint[];
+    released integer;
+    places int4multirange[];
+BEGIN
+    PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open, counts_debts)
+    SELECT id, 'release', person, why, send, clock_timestamp(), false, true
+    FROM row_records
+    WHERE id = of_record
+    RETURNING id
+    INTO release;
+    -- A debt whose row has arrived is over. The release begins a new one.
+    DELETE FROM row_debts AS debt USING batches_delivering_owed_rows(of_record)
+    WHERE key = ANY (keys) AND carried_by + 0 = payer AND debt.position <@ arrived;
+    DELETE FROM changed_rows WHERE key = ANY (keys);
+    PERFORM make_due(keys);
+    PERFORM CASE
+        WHEN filters_sent_rows(of_record) THEN owe_again(batch, latest.owed, latest.digests)
+        ELSE rewind_watermark(batch)
+    END
+    FROM (
+        SELECT batch_id, array_agg(key) AS owed, array_agg(digest) AS digests
+        FROM unnest(keys) AS one, LATERAL (SELECT *
+        FROM active_entries_of_row(one) ORDER BY batch_id DESC LIMIT 1) AS holder
+        GROUP BY batch_id
+    ) AS latest
+    JOIN row_batches AS batch ON batch.id = latest.batch_id;
+    WITH freed AS (
+        UPDATE row_entries AS entry
+        SET released_by = release, is_current = false
+        WHERE ctid = ANY (ARRAY(
+            SELECT found.ctid
+            FROM unnest(keys) AS one,
+                 LATERAL (
+                     SELECT ctid
+                     FROM row_entries
+                     WHERE key = one AND is_current
+                     UNION ALL
+                     SELECT ctid
+                     FROM row_entries
+                     WHERE key = one AND NOT is_current
+                     OFFSET 0
+                 ) AS found
+        ))
+          AND released_by IS NULL
+          AND position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id)
+        RETURNING key, batch_id, position
+    )
+    SELECT array_agg(batch_id), array_agg(positions), (SELECT count(DISTINCT key) FROM freed)
+    INTO holders, places, released
+    FROM (
+        SELECT batch_id, range_agg(int4range(position, position + 1)) AS positions FROM freed GROUP BY batch_id
+    ) AS holder;
+    -- A recovery only repeats what the journals have already.
+    PERFORM note_write_off(holder, positions, person, why, true)
+    FROM unnest(holders, places) AS one (holder, positions)
+    WHERE NOT installation_in_recovery_mode();
+    UPDATE row_batches SET was_passed = true WHERE id = ANY (holders);
+    -- A build that is under way may have withheld these rows already, and must not call them missing.
+    UPDATE row_debts SET seen_by = release, carried_by = NULL, position = NULL WHERE key = ANY (keys);
+    UPDATE row_batches SET rows_taken = released WHERE id = release;
+    RETURN released;
+END $$;
+COMMENT ON FUNCTION mark_rows_to_send_again IS
+    'Lets rows be sent again, by a person''s decision, and returns how many counted as already sent.';
+GRANT EXECUTE ON FUNCTION mark_rows_to_send_again TO waybill_api;
+
+CREATE FUNCTION send_refused_rows_again(
+    tenant uuid, of_job uuid, person text, why text, selected uuid[] DEFAULT NULL, OUT outcome text,
+    OUT released bigint, OUT released_before bigint, OUT disputed bigint, OUT not_on_record bigint
+)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE tenant_id = tenant AND id = of_job);
+    standing job_answers;
+    label_doubt text;
+BEGIN
+    -- No build takes a row, and no answer changes one, between the choice of the rows and their release.
+    PERFORM FROM row_records WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
+    SELECT * INTO standing FROM job_answers WHERE job_id = job.id;
+    SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
+           count(*) FILTER (WHERE is_current AND is_disputed), count(*) FILTER (WHERE is_current IS NULL)
+    INTO released, released_before, disputed, not_on_record FROM refused_rows_in_ledger(job.id)
+    WHERE selected IS NULL OR row_digest IN (SELECT unnest(selected));
+    label_doubt := doubt_about_labels(job);
+    outcome := CASE
+        WHEN answer_with_differences(job.id) IS NOT NULL THEN 'ReadDifferently'
+        WHEN standing.result = 'refused' THEN 'WhollyRefused'
+        WHEN standing.is_disputed THEN 'Disputed'
+        WHEN EXISTS (SELECT FROM refused_rows_in_ledger(job.id) WHERE NOT filters_sent_rows(record_id)) THEN 'SendsAll'
+        WHEN released = 0 THEN 'NothingToRelease'
+        WHEN job.status <> 'Completed' THEN 'NotCompleted'
+        WHEN label_doubt IS NOT NULL THEN label_doubt
+        -- The rows may have been released, and have left again, in the lost time.
+        WHEN was_lost_since(job.publish_intended_at) THEN 'BeforeLoss'
+        ELSE 'Released'
+    END;
+    IF outcome <> 'Released' THEN
+        released := 0;
+    ELSIF person IS NOT NULL THEN
+        PERFORM mark_rows_to_send_again(record_id, digests, person, why)
+        FROM (
+            SELECT record_id, array_agg(row_digest) AS digests
+            FROM refused_rows_in_ledger(job.id)
+            WHERE is_current AND NOT is_disputed AND (selected IS NULL OR row_digest IN (SELECT unnest(selected)))
+            GROUP BY record_id
+        ) AS one;
+    END IF;
+END $$;
+COMMENT ON FUNCTION send_refused_rows_again IS
+    'Marks the refused rows of this job, or the selected ones, for resending. If person is null, it only counts them.';
+GRANT EXECUTE ON FUNCTION send_refused_rows_again TO waybill_api;
+
+CREATE FUNCTION cancel_sending_again(job export_jobs, keys uuid[], accepted_times timestamptz[]) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    UPDATE public.row_entries AS entry
+    SET released_by = NULL, is_current = true
+    WHERE ctid = ANY (ARRAY(
+        SELECT found.ctid
+        FROM unnest(keys, accepted_times) AS one (key, accepted_at), public.rows_in_file_of(job) AS carried,
+             LATERAL (SELECT ctid, * FROM public.row_entries WHERE key = one.key AND NOT is_current OFFSET 0) AS found
+        WHERE found.batch_id = carried.batch_id
+          AND found.position <@ carried.positions
+          AND (SELECT built_at FROM public.row_batches WHERE id = found.released_by) < accepted_at
+    ))
+      AND NOT EXISTS (
+          SELECT FROM public.entries_of_row(entry.key) AS other
+          WHERE other.is_current OR other.batch_id > entry.batch_id
+      );
+    PERFORM link_owed_rows(batch.record_id, keys)
+    FROM public.rows_in_file_of(job)
+    JOIN public.row_batches AS batch ON batch.id = batch_id
+    WHERE FOUND;
+END $$;
+COMMENT ON FUNCTION cancel_sending_again IS
+    'Takes back the releases of these rows from before each of these times, unless a build has taken the row.';
+
+CREATE FUNCTION send_unconfirmed_rows_again(named uuid, person text, why text) RETURNS integer
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
+    RETURN (
+        SELECT coalesce(sum(mark_rows_to_send_again(record_id, keys, person, why)), 0)
+        FROM (
+            SELECT (SELECT record_id FROM row_batches WHERE id = batch_id), array_agg(key) AS keys
+            FROM (SELECT * FROM unconfirmed_entries(own) LIMIT 16384) AS entry
+            GROUP BY batch_id
+        ) AS chosen
+        WHERE NOT set_can_be_completed(set_of(own))
+    );
+END $$;
+COMMENT ON FUNCTION send_unconfirmed_rows_again IS
+    'Marks some unconfirmed rows of a set that was given up for resending. It is called until it returns 0.';
+GRANT EXECUTE ON FUNCTION send_unconfirmed_rows_again TO waybill_api;
