@@ -5,14 +5,14 @@ use maud::{Markup, html};
 use serde_json::json;
 use uuid::Uuid;
 use waybill_api::requests::installation::{AcknowledgeFindings, ListHosts};
-use waybill_api::requests::job_reads::{ExplainJob, ShowJob, TaggedJob};
+use waybill_api::requests::job_reads::ExplainJob;
 use waybill_api::verbs::Resume;
 use waybill_operations::owed::attention::Attention;
 use waybill_operations::owed::inbox::{self, About, Item};
 use waybill_operations::{OperationError, row_words};
 use waybill_store::health::Concern;
 
-use super::job_actions::{Actions, dismiss};
+use super::job_actions::{dismiss, in_a_row};
 use crate::visit::{Result, Visit};
 use crate::widgets::days::state_badge;
 use crate::widgets::form::Form;
@@ -59,12 +59,13 @@ async fn row_with_action(visit: &Visit<'_>, item: &Item<'_>) -> Result<Markup> {
         let form = form_without_job(item.about).filter(|form| form.is_allowed(own));
         return Ok(row(visit, item, None, form.map(|form| form.about(&item.title).button(own))));
     };
-    match futures::try_join!(own.ask(ShowJob { job: job.to_string() }), own.ask(ExplainJob { job: job.to_string() })) {
-        Ok((TaggedJob { job, .. }, story)) => {
-            let amount = job.keyed_rows.as_ref().and_then(|rows| row_words::total(&rows.sums));
-            let button = Actions { visit: own, job: &job, story: &story, destinations: &[] }.in_a_row(&item.title);
-            Ok(row(visit, item, amount.as_deref(), button))
-        }
+    let explained = async {
+        let story = own.ask(ExplainJob { job: job.to_string() }).await?;
+        let amount = story.keyed_rows.as_ref().and_then(|rows| row_words::total(&rows.sums));
+        Ok((amount, in_a_row(own, job, &story, &item.title).await?))
+    };
+    match explained.await {
+        Ok((amount, button)) => Ok(row(visit, item, amount.as_deref(), button)),
         // The job's page says why it cannot be shown, and the other rows are still wanted.
         Err(OperationError::Refused(_)) => Ok(row(visit, item, None, None)),
         Err(error) => Err(error),

@@ -2,7 +2,9 @@
 
 use maud::{Markup, html};
 use serde_json::json;
+use uuid::Uuid;
 use waybill_api::requests::fields::job_tag;
+use waybill_api::requests::job_reads::ShowJob;
 use waybill_api::requests::{holds, job_changes, partners, periods, replacements};
 use waybill_api::verbs::{GiveUp, Resend, Resume, Retry, Settle};
 use waybill_operations::destinations::DestinationSummary;
@@ -14,7 +16,7 @@ use waybill_rules::access::AccessRole;
 use waybill_store::rows::owed::WhyOwed;
 
 use super::kept_files;
-use crate::visit::Visit;
+use crate::visit::{Result, Visit};
 use crate::widgets::form::{Form, optional};
 use crate::widgets::text::{label, place_of, prose};
 
@@ -44,33 +46,13 @@ impl Actions<'_> {
             @if let Some(recommended) = recommended.filter(|one| !matches!(one.action, Some(Action::Approve { checksum: Some(_), .. })) || self.job.comparison.is_none()) { p { (prose(self.visit, &recommended.advice)) } }
             div.buttons {
                 @if let Some((recommended, action)) = recommended.and_then(|one| Some((one, one.action.as_ref()?))) { div.recommended {
-                    @if let Some(form) = self.first_sending() { (self.at_once("send", &form)) }
-                    @else if let Some(form) = self.settlement() { (form.button(self.visit)) }
+                    @if let Some(form) = first_sending(self.story) { (self.at_once("send", &form)) }
+                    @else if let Some(form) = settlement(self.visit, self.story) { (form.button(self.visit)) }
                     @else { (self.button(action, &self.meaning(action).unwrap_or_else(|| recommended.advice.clone()))) }
                 } }
                 @if let Some(form) = way_out { (form.button(self.visit)) }
             }
         } } }
-    }
-
-    /// The one button of the job's row in the inbox. `None` if the person has to see the job's page first.
-    pub fn in_a_row(&self, title: &str) -> Option<Markup> {
-        let recommended = self.story.recommended.as_ref()?;
-        let form = match (recommended.action.as_ref()?, self.first_sending().or_else(|| self.settlement())) {
-            // Nobody should approve a file, or pay a refused row again, without having seen it.
-            (Action::Approve { .. } | Action::ReleaseRefusedRows { .. }, _) => {
-                return Some(html! { a.button href=(self.visit.job_link(self.job.job)) { "Review" } });
-            }
-            (Action::Look(_), _) => return None,
-            // The row has no room for the advice, so the dialog has it.
-            (_, Some(form)) => form.means(&recommended.advice),
-            (action, None) => {
-                form(self, action, false)?.means(&self.meaning(action).unwrap_or_else(|| recommended.advice.clone()))
-            }
-        };
-        let is_about_rows = matches!(recommended.action, Some(Action::ReleaseRows { .. }));
-        let form = if is_about_rows { form.titled("Retry rows") } else { form };
-        form.is_allowed(self.visit).then(|| form.about(title).button(self.visit))
     }
 
     /// True if the page's table of rows has the buttons, in place of those that treat all rows alike.
@@ -90,32 +72,6 @@ impl Actions<'_> {
 
     fn meaning(&self, action: &Action) -> Option<String> {
         self.story.next.iter().find(|step| step.action.as_ref() == Some(action)).map(means)
-    }
-
-    /// The retry of a file of which nothing has reached the partner, if that is recommended.
-    fn first_sending(&self) -> Option<Form> {
-        let recommended = self.story.recommended.as_ref().filter(|one| one.is_first_sending)?;
-        let Some(Action::Replace { job, .. }) = &recommended.action else { return None };
-        let known = json!({ "job": job.id, "reason": FIRST_SENDING, "only_if_unsent": true });
-        Some(Form::new::<Retry>(RETRY, known))
-    }
-
-    /// One form for both outcomes, if settling is recommended. Neither is chosen at first.
-    fn settlement(&self) -> Option<Form> {
-        let recommended = self.story.recommended.as_ref()?;
-        let Some(Action::Reconcile { job, attempt, .. }) = &recommended.action else { return None };
-        let outcomes = self.story.next.iter().filter_map(|step| match &step.action {
-            Some(Action::Reconcile { job: its, outcome, .. }) if its == job => Some((*outcome, means(step))),
-            _ => None,
-        });
-        let choice = html! { fieldset.choices {
-            legend { "What has happened?" }
-            @for (outcome, means) in outcomes { label.check {
-                input type="radio" name="outcome" required value=(json!(outcome).as_str().unwrap_or_default());
-                span { b { "It was " (said(outcome)) } small { (prose(self.visit, &means)) } }
-            } }
-        } };
-        Some(decision(Form::new::<Settle>("Settle", json!({ "job": job.id, "attempt": attempt })).with(choice)))
     }
 
     /// The buttons for a delivered file that the partner cannot find.
@@ -165,7 +121,7 @@ impl Actions<'_> {
         let is_elsewhere = |action: &Action| {
             Some(action) == recommended
                 || (gives_up(action) && self.story.way_out.is_some())
-                || (matches!(action, Action::Reconcile { .. }) && self.settlement().is_some())
+                || (matches!(action, Action::Reconcile { .. }) && settlement(self.visit, self.story).is_some())
         };
         html! {
             ul.rows {
@@ -199,6 +155,59 @@ impl Actions<'_> {
     fn at_once(&self, id: &str, form: &Form) -> Markup {
         html! { div.action id=(id) data-direct { (form.inline(self.visit)) } }
     }
+}
+
+/// The one button of a job's row in the inbox. `None` if the person has to see the job's page first.
+pub(super) async fn in_a_row(visit: &Visit<'_>, job: Uuid, story: &Story, title: &str) -> Result<Option<Markup>> {
+    let Some((advice, action)) = story.recommended.as_ref().and_then(|one| Some((&one.advice, one.action.as_ref()?)))
+    else {
+        return Ok(None);
+    };
+    let form = match (action, first_sending(story).or_else(|| settlement(visit, story))) {
+        // Nobody should approve a file, or pay a refused row again, without having seen it.
+        (Action::Approve { .. } | Action::ReleaseRefusedRows { .. }, _) => {
+            return Ok(Some(html! { a.button href=(visit.job_link(job)) { "Review" } }));
+        }
+        (Action::Look(_), _) => None,
+        // The row has no room for the advice, so the dialog has it.
+        (_, Some(form)) => Some(form.means(advice)),
+        // Only these forms need the job's details, which take nearly as long to read as its explanation.
+        (_, None) => {
+            let job = visit.ask(ShowJob { job: job.to_string() }).await?.job;
+            let actions = Actions { visit, job: &job, story, destinations: &[] };
+            form(&actions, action, false)
+                .map(|form| form.means(&actions.meaning(action).unwrap_or_else(|| advice.clone())))
+        }
+    };
+    let form =
+        form.map(|form| if matches!(action, Action::ReleaseRows { .. }) { form.titled("Retry rows") } else { form });
+    Ok(form.filter(|form| form.is_allowed(visit)).map(|form| form.about(title).button(visit)))
+}
+
+/// The retry of a file of which nothing has reached the partner, if that is recommended.
+fn first_sending(story: &Story) -> Option<Form> {
+    let recommended = story.recommended.as_ref().filter(|one| one.is_first_sending)?;
+    let Some(Action::Replace { job, .. }) = &recommended.action else { return None };
+    let known = json!({ "job": job.id, "reason": FIRST_SENDING, "only_if_unsent": true });
+    Some(Form::new::<Retry>(RETRY, known))
+}
+
+/// One form for both outcomes, if settling is recommended. Neither is chosen at first.
+fn settlement(visit: &Visit<'_>, story: &Story) -> Option<Form> {
+    let recommended = story.recommended.as_ref()?;
+    let Some(Action::Reconcile { job, attempt, .. }) = &recommended.action else { return None };
+    let outcomes = story.next.iter().filter_map(|step| match &step.action {
+        Some(Action::Reconcile { job: its, outcome, .. }) if its == job => Some((*outcome, means(step))),
+        _ => None,
+    });
+    let choice = html! { fieldset.choices {
+        legend { "What has happened?" }
+        @for (outcome, means) in outcomes { label.check {
+            input type="radio" name="outcome" required value=(json!(outcome).as_str().unwrap_or_default());
+            span { b { "It was " (said(outcome)) } small { (prose(visit, &means)) } }
+        } }
+    } };
+    Some(decision(Form::new::<Settle>("Settle", json!({ "job": job.id, "attempt": attempt })).with(choice)))
 }
 
 /// True if this person's give-up of a file that awaits an approval is a refusal.
@@ -310,6 +319,6 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
 }
 
 /// Gives up a missing file, or a delivery of which nothing can leave, blocks or is owed. It only has to close the problem.
-pub(super) fn dismiss(id: uuid::Uuid) -> Form {
+pub(super) fn dismiss(id: Uuid) -> Form {
     Form::new::<GiveUp>(GIVE_UP, json!({ "job": id })).reason()
 }

@@ -288,7 +288,7 @@ impl Record {
             Some((sending, words)) => {
                 let fields = kept_file::reply_fields(&self.conditions).filter(|_| job.id == self.job.id);
                 let fields = fields.map(|fields| format!(" Your API gave it the {fields}.")).unwrap_or_default();
-                format!("{words} {}{fields}\"", sending.sentence("your", &self.zone, self.conditions.now))
+                format!("{words} {}{fields}\"", sending.sentence_for_partner(&self.zone, self.conditions.now))
             }
             None => to_the_partner,
         }

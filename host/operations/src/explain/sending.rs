@@ -63,13 +63,22 @@ impl Sending {
         Some(format!("{}/{}", self.folder.as_ref()?.trim_end_matches('/'), bounded(name, PLACE)))
     }
 
-    /// What the partner needs in order to find the file. `whose` is `your` or `their`.
-    pub fn sentence(&self, whose: &str, zone: &Zone, now: OffsetDateTime) -> String {
+    /// When the file was sent, and how large it is.
+    pub fn sentence(&self, zone: &Zone, now: OffsetDateTime) -> String {
+        self.sentence_with("", zone, now)
+    }
+
+    /// The same with the folder, which the partner needs in order to find the file.
+    pub fn sentence_for_partner(&self, zone: &Zone, now: OffsetDateTime) -> String {
         let place = match self.folder.as_deref() {
-            Some("" | "/") => format!(" to {whose} top folder"),
+            Some("" | "/") => " to your top folder".to_owned(),
             Some(folder) => format!(" to {folder}"),
             None => String::new(),
         };
+        self.sentence_with(&place, zone, now)
+    }
+
+    fn sentence_with(&self, place: &str, zone: &Zone, now: OffsetDateTime) -> String {
         let rows = self.rows.map(|rows| counted(rows, "row") + ", ").unwrap_or_default();
         format!(
             "We sent it{place} on {} ({rows}{}).",

@@ -229,7 +229,7 @@ fn reasons(record: &Record) -> Vec<String> {
     let events = record.family.events(job.id);
     let sending = Sending::of(job, events).filter(|_| is_unknown);
     [
-        sending.map(|sending| sending.sentence("their", &record.zone, record.conditions.now)),
+        sending.map(|sending| sending.sentence(&record.zone, record.conditions.now)),
         cause(job, events),
         // The recorded text says so where the database's own message was withheld.
         (events.last().and_then(|event| text(event, "/cause")).filter(|cause| cause.contains(SERVER_LOG))).map(|_| {
