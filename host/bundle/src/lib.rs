@@ -19,6 +19,7 @@ mod world;
 
 pub use conflicts::{BundleIdentity, check_conflicts};
 pub use destinations::calendar::{WrittenCalendar, calendar_file_names};
+pub use destinations::list::declared_tenants;
 pub use destinations::list::{DatabaseFacts, DestinationList, parse as parse_destinations};
 pub use destinations::refused::RefusedDestination;
 pub use destinations::sharing::with_shared_table;
@@ -40,7 +41,7 @@ pub use manifest::pins::repinned;
 pub use manifest::{FILE as MANIFEST_FILE, Manifest, NamePatterns};
 pub use part::Part;
 pub use protection::{Protection, UncheckedBundle};
-pub use read::{ComponentBytes, DocumentTexts, declared_tenants, read_component, read_text};
+pub use read::{ComponentBytes, DocumentTexts, read_component, read_text};
 pub use shared_components::{is_components_folder, shared_component_files};
 pub use text_template::{JobValues, TextTemplate};
 pub use world::World;

@@ -10,18 +10,13 @@ use crate::document::{Document, DocumentError};
 use crate::error::BundleFault;
 use crate::files::{self, ReadError};
 use crate::manifest::component_file::ComponentFile;
-use crate::{DestinationTexts, DestinationVersion, destinations, manifest, shared_components};
+use crate::{DestinationTexts, DestinationVersion, manifest, shared_components};
 
 /// Reads one of the two TOML files, in any encoding that editors save.
 pub fn read_text(directory: &Path, file: &'static str) -> Result<String, BundleFault> {
     let bytes = files::read(&directory.join(file), files::DOCUMENT_BYTES).map_err(|error| unreadable(file, &error))?;
     text::decode(bytes)
         .map_err(|fault| BundleFault::Document(DocumentError { file, line: fault.line, what: fault.what.to_owned() }))
-}
-
-/// The id and name of the tenant of each destination in a bundle. A bundle that cannot be read has none.
-pub fn declared_tenants(directory: &Path) -> Vec<(uuid::Uuid, Option<String>)> {
-    DestinationTexts::read(directory).map(|texts| destinations::list::tenants_in(&texts)).unwrap_or_default()
 }
 
 pub(crate) fn unreadable(file: &str, error: &ReadError) -> BundleFault {

@@ -1,14 +1,5 @@
 //! What a database's catalog says about a query's columns. `partner add` proposes a key and a watermark from it.
 
-use std::time::Duration;
-
-use futures::future::BoxFuture;
-use uuid::Uuid;
-
-use crate::dialect::Drivers;
-use crate::driver::Settings;
-use crate::{Database, Dialect, SourceError, address, query};
-
 #[derive(Debug, Clone, Default)]
 pub struct Layout {
     pub columns: Vec<LayoutColumn>,
@@ -38,23 +29,6 @@ pub enum ColumnKind {
 }
 
 impl Layout {
-    /// Asks the database without running the query. `name` names the query in errors.
-    pub fn read<'a>(
-        name: &'a str,
-        sql: &'a str,
-        dialect: Dialect,
-        database: &'a Database,
-        within: Duration,
-    ) -> BoxFuture<'a, Result<Self, SourceError>> {
-        Box::pin(async move {
-            let bound = query::bind_nothing(dialect.lexer(), name, sql, Uuid::nil())?;
-            let settings = Settings { within: Some(within), one_query: true, ..Settings::default() };
-            let snapshot = Drivers::default().of(dialect).snapshot(address::url(name, database)?, settings);
-            let layout = tokio::time::timeout(within, snapshot.layout(name, bound)).await;
-            layout.unwrap_or_else(|_| Err(SourceError::NotDescribed { query: name.to_owned(), within }))
-        })
-    }
-
     /// The unique columns that the query returns, under the names that it gives them.
     pub fn unique_columns(&self) -> impl Iterator<Item = &str> {
         let is_unique =

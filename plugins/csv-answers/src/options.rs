@@ -20,7 +20,9 @@
 use waybill_guest::answers::{Meaning, Settings, Verdict};
 use waybill_guest::{Declaration, Failure};
 
-use crate::summary::COUNTS;
+/// The settings that locate the partner's counts, each with the verdict of the rows that it counts.
+pub const COUNTS: [(&str, Option<Verdict>); 3] =
+    [("total_count", None), ("accepted_count", Some(Verdict::Accepted)), ("refused_count", Some(Verdict::Refused))];
 
 pub struct Options {
     pub row_columns: Vec<String>,

@@ -1,13 +1,11 @@
 //! The lines before and after the table: the partner's counts, and the trailer that shows that the file is whole.
 
 use waybill_guest::Failure;
-use waybill_guest::answers::{Count, Settings, Verdict, Word};
+use waybill_guest::answers::{Count, Settings, Word};
 
-use crate::options::column_index;
+use crate::options::{COUNTS, column_index};
 use crate::records::Record;
 
-pub const COUNTS: [(&str, Option<Verdict>); 3] =
-    [("total_count", None), ("accepted_count", Some(Verdict::Accepted)), ("refused_count", Some(Verdict::Refused))];
 /// What may stand around a label and its number.
 const PADDING: &[u8] = b" \t,;|:=\"";
 

@@ -9,7 +9,7 @@ use minijinja::value::{Rest, ValueKind, ValueOrKwargs};
 use minijinja::{Environment, Error, State, Value, tests};
 
 use crate::compare::{contains, holds};
-use crate::escape::wrong;
+use crate::error::wrong;
 use crate::exact::Exact;
 use crate::number::{Number, as_text, exact, is_number, refuse_zero, required};
 use crate::sorting;

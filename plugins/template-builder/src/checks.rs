@@ -10,7 +10,8 @@ use minijinja::value::ValueKind;
 use minijinja::{Environment, Error, State, Value};
 use regex_lite::Regex;
 
-use crate::escape::{text, wrong};
+use crate::error::wrong;
+use crate::escape::text;
 
 /// Gives the value as it is to be written, or why it is wrong.
 type Check = fn(&str) -> Result<String, &'static str>;

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use minijinja::value::ValueKind;
 use minijinja::{Error, Value};
 
-use crate::escape::wrong;
+use crate::error::wrong;
 use crate::number::{Number, as_text, exact, is_float, is_number, number_or_text, required};
 
 /// The result of `==`, `!=`, `<`, `<=`, `>` or `>=`.

@@ -3,7 +3,8 @@
 use minijinja::{Environment, Error, Value};
 use waybill_guest::{Calendar, add_days, format_time};
 
-use crate::escape::{text, wrong};
+use crate::error::wrong;
+use crate::escape::text;
 use crate::number::operand;
 
 pub fn add(environment: &mut Environment<'_>, calendar: Calendar) {

@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 
 use minijinja::value::ValueKind;
-use minijinja::{Error, ErrorKind, Value};
+use minijinja::{Error, Value};
 use waybill_guest::{Failure, Job};
 
 use crate::edi::Separators;
+use crate::error::wrong;
 use crate::number::as_text;
 
 #[expect(clippy::indexing_slicing, reason = "the compiler evaluates it")]
@@ -128,8 +129,4 @@ pub fn text(value: &Value) -> Result<String, Error> {
         ValueKind::Undefined => Err(wrong("there is no such value: check the name of the column or variable")),
         _ => Err(wrong("this is not a single value: loop over it, or name one of its columns")),
     }
-}
-
-pub fn wrong(why: impl Into<String>) -> Error {
-    Error::new(ErrorKind::InvalidOperation, why.into())
 }

@@ -3,7 +3,8 @@
 use minijinja::value::{Kwargs, Rest, ValueOrKwargs};
 use minijinja::{Environment, Error, Value};
 
-use crate::escape::{text, wrong};
+use crate::error::wrong;
+use crate::escape::text;
 use crate::exact::Exact;
 use crate::number::{Number, as_text, operand};
 

@@ -7,7 +7,8 @@ use minijinja::value::Kwargs;
 use minijinja::{Environment, Error, Value};
 use waybill_guest::{Failure, Label, Output};
 
-use crate::escape::{text, wrong};
+use crate::error::wrong;
+use crate::escape::text;
 use crate::row::RowSource;
 
 /// The labels that the template has given since it last wrote something.

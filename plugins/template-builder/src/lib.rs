@@ -20,6 +20,7 @@ mod checks;
 mod compare;
 mod dates;
 mod edi;
+mod error;
 mod escape;
 mod exact;
 mod filters;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use minijinja::value::{DynObject, Object, ObjectRepr, ValueKind};
 use minijinja::{Error, Value};
 
-use crate::escape::wrong;
+use crate::error::wrong;
 use crate::exact::Exact;
 
 pub struct Number {

@@ -6,7 +6,7 @@ use minijinja::value::{Rest, ValueKind};
 use minijinja::{Environment, Error, State, Value};
 
 use crate::compare::{contains, find, holds};
-use crate::escape::wrong;
+use crate::error::wrong;
 use crate::exact::Exact;
 use crate::number::{
     Number, as_text, exact, is_number, is_zero, number_or_text, operand, refuse_zero, required, zero_as_condition,

@@ -14,7 +14,7 @@ use minijinja::syntax::SyntaxConfig;
 use minijinja::{AutoEscape, Environment, Error, Value};
 
 use crate::builtins;
-use crate::escape::wrong;
+use crate::error::wrong;
 use crate::exact::Exact;
 use crate::number::exact;
 use crate::operators::{AFTER_AND, BEFORE_AND, CONDITION, KEEP_RIGHT, OPERATE};

@@ -4,7 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use minijinja::{Environment, Value};
 
-use crate::escape::{text, wrong};
+use crate::error::wrong;
+use crate::escape::text;
 
 /// The word that the template has marked.
 pub struct Reference(Arc<OnceLock<String>>);

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use minijinja::value::{Enumerator, Kwargs, Object, ObjectRepr, ValueKind, from_args};
 use minijinja::{Error, State, Value};
 
-use crate::escape::wrong;
+use crate::error::wrong;
 use crate::number::{Number, as_text, exact, is_number, number_or_text};
 
 /// What the values of one key have been.

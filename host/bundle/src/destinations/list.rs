@@ -1,6 +1,7 @@
 //! Finds the destinations in a bundle's files, and reads each by itself, so that a faulty one does not affect the others.
 
 use std::collections::{BTreeSet, HashMap};
+use std::path::Path;
 
 use uuid::Uuid;
 use waybill_rules::environment::Environment;
@@ -76,9 +77,10 @@ pub fn parse(
     Ok(DestinationList { entries, refused })
 }
 
-/// The id and name of the tenant of each destination, as far as they can be read.
-pub(crate) fn tenants_in(texts: &DestinationTexts) -> Vec<(Uuid, Option<String>)> {
-    let all = find(texts).into_iter().flat_map(|found| found.all);
+/// The id and name of the tenant of each destination in a bundle, as far as they can be read.
+pub fn declared_tenants(directory: &Path) -> Vec<(Uuid, Option<String>)> {
+    let Ok(texts) = DestinationTexts::read(directory) else { return Vec::new() };
+    let all = find(&texts).into_iter().flat_map(|found| found.all);
     all.filter_map(|one| Some((one.uuid("tenant")?, one.text("tenant_name").map(str::to_owned)))).collect()
 }
 

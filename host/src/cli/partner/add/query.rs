@@ -237,12 +237,13 @@ impl Query {
 
     /// Reads the database's catalog, and writes the query for a table.
     pub async fn read_layout(&mut self, table: Option<&str>, prompt: Prompt) -> Result<(), OperationError> {
-        let layout = match Layout::read("rows", &self.sql, self.dialect, &self.place, DESCRIBE_WITHIN).await {
-            Ok(layout) => layout,
-            Err(error) if table.is_some() => return Err(refusal(&error, prompt)),
-            // A query can do without a proposal, and its errors are reported when it is described.
-            Err(_) => return Ok(()),
-        };
+        let layout =
+            match waybill_source::read_layout("rows", &self.sql, self.dialect, &self.place, DESCRIBE_WITHIN).await {
+                Ok(layout) => layout,
+                Err(error) if table.is_some() => return Err(refusal(&error, prompt)),
+                // A query can do without a proposal, and its errors are reported when it is described.
+                Err(_) => return Ok(()),
+            };
         self.whole_table = WholeTable::of_query(&self.sql);
         if let Some(table) = table {
             self.sql = self.whole_table.insert(WholeTable::of_table(table, &layout, self.dialect)).sql();
