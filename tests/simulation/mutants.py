@@ -31,7 +31,7 @@ MUTANTS = {
     "a restore forgets write-offs": Mutant("restore_write_off", "known.id IS NULL", "true", "once", 16),
     "a resent row brings old history along": Mutant("report_old_rows", "must_wait IS NOT FALSE", "false", "once", 11),
     "only failed files need a person": Mutant(
-        "condition_facts", "coalesce(id = ANY (wanted), true)", "false", "green", 13
+        "condition_facts", "destinations_among(tenants, wanted)", "destinations_among(tenants, '{}')", "green", 13
     ),
     "a return counts by its id alone": Mutant("payments_named", "sum(sent.amount)::text", "NULL::text", "sums", 503),
     "a retry sends the whole set": Mutant("mark_rows_to_send_again", "PERFORM make_due(keys);", WHOLE_SET, "once", 18),
