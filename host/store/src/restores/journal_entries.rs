@@ -14,7 +14,7 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 
 /// `journal_requests` ends a page after this many write-offs.
-const FEWEST_IN_FULL_PAGE: usize = 16;
+const FEWEST_IN_FULL_PAGE: usize = 15;
 
 /// Writes the digests of the rows in a job's file. Call it before the publish fence, so that the publish follows that at once.
 pub async fn journal_rows(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), StoreError> {
