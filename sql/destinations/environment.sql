@@ -1,4 +1,7 @@
--- A database in use keeps its environment. A copy that gets another one leaves the destinations of its original alone.
+-- The environment that a database belongs to, such as production or staging (`database_environment`).
+--
+-- A database that is in use keeps its environment. A restored copy, which is in recovery mode, can be given another
+-- one. Its destinations are then disabled, so that the copy sends nothing to the partners of the original database.
 
 CREATE FUNCTION set_environment(wanted text, OUT environment text, OUT disabled integer)
 LANGUAGE plpgsql SET search_path = pg_catalog, public, pg_temp AS $$
@@ -18,7 +21,8 @@ BEGIN
     END IF;
     original := coalesce(former.name, 'production');
     IF installation_in_recovery_mode() AND original <> wanted THEN
-        -- Their names become free for this environment's destinations, although they may have open jobs.
+        -- The id is appended to each name, which frees the name for a destination of the new environment even if the
+        -- copied destination still has open jobs.
         WITH changed AS (
             UPDATE destinations
             SET enabled = false, name = format('%s (%s)', replace(name, format(' (%s)', id), ''), id)
@@ -41,5 +45,6 @@ BEGIN
     environment := wanted;
 END $$;
 COMMENT ON FUNCTION set_environment IS
-    'Names the database''s environment, unless it is in use for another. It returns the one that it has then, and how '
-    'many destinations of a copy it disabled.';
+    'Sets the database''s environment to wanted. It changes nothing if a destination was written since the environment '
+    'was last set, unless the database is in recovery mode. Returns the environment that the database has afterwards, '
+    'and the number of copied destinations that were disabled.';

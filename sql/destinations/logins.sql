@@ -1,6 +1,11 @@
--- Hosts try a doubtful login one at a time, so that they do not lock the account at the partner.
+-- Logins to a partner's server. Repeated failed logins can lock our account there, so all hosts together try one login
+-- at a time for each endpoint, and do not try a refused credential again.
+--
+-- `logins` has a row for each destination. `holder` and `expires_at` are the login lock, and `refusal` is the error
+-- with which the server last refused the login. `cause` identifies the credential that stopped the destination, so that
+-- all destinations with the same cause can be resumed together.
 
--- The function is volatile, so each statement after the lock sees what the lock's last holder committed.
+-- The function is volatile, so each statement after the advisory lock sees what its previous holder committed.
 CREATE FUNCTION acquire_login_lock(destination uuid, who uuid, presented bytea, seconds float8,
                                 OUT admitted boolean, OUT refused jsonb)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -8,7 +13,8 @@ DECLARE
     account text := (SELECT lower(endpoint) FROM destinations WHERE id = destination);
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended(account, 2));
-    -- A refusal stands while its destination needs attention. Whoever was refused needs a few seconds to record that.
+    -- A refusal applies for as long as its destination needs attention. It also applies for the first 15 seconds,
+    -- because the host that was refused needs a moment to mark the destination.
     SELECT login.refusal
     INTO refused
     FROM destinations AS member
@@ -32,14 +38,16 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION acquire_login_lock IS
-    'Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead.';
+    'Acquires or renews the login lock of the destination''s endpoint for the holder "who". presented is a digest that '
+    'identifies the credential. If the server is known to have refused this destination or credential, the lock is not '
+    'acquired, and the stored error is returned in refused.';
 GRANT EXECUTE ON FUNCTION acquire_login_lock TO waybill_recovery, waybill_worker;
 
 CREATE FUNCTION release_login_lock(destination uuid, who uuid, presented bytea, refused jsonb, is_unreadable boolean)
 RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- With this lock, nobody sees the turn free without also seeing the refusal.
+    -- The advisory lock ensures that a host which finds the login lock free also sees the refusal.
     PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 2)) FROM destinations WHERE id = destination;
     UPDATE logins
     SET holder = NULL, expires_at = NULL, refusal = refused,
@@ -52,14 +60,15 @@ BEGIN
     WHERE destination_id = destination AND holder = who;
 END $$;
 COMMENT ON FUNCTION release_login_lock IS
-    'Gives the turn back, and records it if the server refused the login or the credential could not be read.';
+    'Releases the login lock. It records the error in refused if the server refused the login, and with is_unreadable '
+    'that the credential could not be read.';
 GRANT EXECUTE ON FUNCTION release_login_lock TO waybill_recovery, waybill_worker;
 
 CREATE FUNCTION clear_refused_login() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- The refusal is over for all who share the login, or it would stop this destination again. The others may belong
-    -- to another tenant, so they still wait to be resumed.
+    -- Clear the refusal for all destinations that share the credential, or their copy of it would stop this destination
+    -- again. They may belong to another tenant, so each of them still has to be resumed.
     UPDATE logins SET credentials = NULL, refusal = NULL, refused_at = NULL
     WHERE OLD.attention_since IS NOT NULL
       AND refusal IS NOT NULL
@@ -69,8 +78,8 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION clear_refused_login IS
-    'Allows a new login when a person resumes the destination, or when another of our sessions turns out to have '
-    'caused the refusal.';
+    'Clears a recorded refusal, so that hosts try to log in again. It runs when a person resumes the destination, or '
+    'when it turns out that the server refused the login only because we had another session open.';
 
 CREATE TRIGGER forget_refused_login AFTER UPDATE OF attention_since, one_session_until ON destinations
 FOR EACH ROW WHEN (NEW.attention_since IS NULL) EXECUTE FUNCTION clear_refused_login();
@@ -81,5 +90,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     WHERE attention_since IS NOT NULL AND cause = (SELECT cause FROM logins WHERE destination_id = destination)
 $$;
 COMMENT ON FUNCTION destinations_with_same_refusal IS
-    'The destinations that wait for the same refused or unreadable credential as this one, which is among them.';
+    'Returns the destinations that are stopped by the same refused or unreadable credential as this one, including '
+    'this one. is_at_source is true if the credential is for a source database, and not for the partner''s server.';
 GRANT EXECUTE ON FUNCTION destinations_with_same_refusal TO waybill_api;

@@ -1,4 +1,8 @@
--- No host sends a file with less encryption, signing or approval than is in force, or than a running host asks for.
+-- A destination's protection is the encryption, signing and approval that it applies to its files.
+--
+-- Hosts can serve different versions of a destination, for example during a rollout. No host may send a file with less
+-- protection than the active version has, or than another running host asks for. The active version is the row of
+-- `destination_versions` that has `in_force_since`, and `served_versions` lists the version that each host serves.
 
 CREATE FUNCTION protection_of(description jsonb) RETURNS text[] LANGUAGE sql IMMUTABLE
     RETURN array_remove(ARRAY[
@@ -8,14 +12,16 @@ CREATE FUNCTION protection_of(description jsonb) RETURNS text[] LANGUAGE sql IMM
         CASE WHEN description ?| '{signing_key_file,signing_key_env}' THEN 'signing' END,
         CASE WHEN description ->> 'rules.approval' = 'true' THEN 'approval' END
     ], NULL);
-COMMENT ON FUNCTION protection_of IS 'Which of encryption, signing and approval a version has, by its description.';
+COMMENT ON FUNCTION protection_of IS
+    'Returns which of encryption, signing and approval a version of a destination has. description holds its settings '
+    'as flat keys, as in destination_versions.';
 GRANT EXECUTE ON FUNCTION protection_of TO PUBLIC;
 
 CREATE FUNCTION protection_gaps(destination uuid) RETURNS TABLE (version_digest text, missing text[])
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
-    WITH in_force AS (
+    WITH active AS (
         SELECT description, chosen_at, own.revision, own.rules
         FROM public.destination_versions JOIN public.destinations AS own ON own.id = destination_id
         WHERE destination_id = destination AND in_force_since IS NOT NULL
@@ -26,35 +32,40 @@ BEGIN
         JOIN public.destination_versions USING (destination_id, digest)
         LEFT JOIN public.hosts ON hosts.id = served.host_id
         WHERE destination_id = destination AND stopped_at IS NULL AND coalesce('worker' = ANY (roles), true)
-    ), asked (kind) AS (
-        SELECT unnest(array_remove(public.protection_of(description), 'approval')) FROM in_force
+    ), required (kind) AS (
+        SELECT unnest(array_remove(public.protection_of(description), 'approval')) FROM active
         UNION
-        -- No host can have a file approved on its own, so a replaced version that asked for it would stop them all.
-        SELECT kind FROM in_force, at_workers AS other, unnest(protection) AS kind
+        -- Protection that a running worker's version has. Approval is a special case: only the active version can turn
+        -- it on, so an outdated version that asked for it would stop every host. It therefore counts only for a version
+        -- that was never active and does not have a lower revision.
+        SELECT kind FROM active, at_workers AS other, unnest(protection) AS kind
         WHERE is_running
           AND (kind <> 'approval'
-               OR (other.chosen_at IS NULL AND other.revision NOT BETWEEN 1 AND in_force.revision - 1))
+               OR (other.chosen_at IS NULL AND other.revision NOT BETWEEN 1 AND active.revision - 1))
         UNION
+        -- Protection that a running worker has found in bundle files that it refused to load.
         SELECT jsonb_array_elements_text(report -> 'refused_protection' -> destination::text)
         FROM public.hosts
         WHERE stopped_at IS NULL AND seen_at > statement_timestamp() - interval '30 seconds' AND 'worker' = ANY (roles)
     )
     SELECT own.digest, ARRAY(
-        SELECT kind FROM asked
+        SELECT kind FROM required
         WHERE NOT CASE
             -- The database enforces approvals for every host.
             WHEN kind = 'approval' THEN rules @> '{"keeping": {"approval": true}}'
-            -- A description does not show the members, so each host compares them with those in force itself.
+            -- This kind names one file of a set. A description does not list those files, so each host compares its own
+            -- with those of the active version.
             WHEN kind LIKE 'encryption of %' THEN 'encryption' = ANY (own.protection)
                 OR coalesce(rules #> '{protection,encrypted_members}' ? substring(kind FROM ' of (.*)'), false)
             ELSE kind = ANY (own.protection)
         END
         ORDER BY kind
     )
-    FROM in_force, at_workers AS own;
+    FROM active, at_workers AS own;
 END $$;
 COMMENT ON FUNCTION protection_gaps IS
-    'For the version of each worker that has not stopped, the protection that is asked for and that it lacks.';
+    'Returns a row for each worker that serves the destination and has not stopped: the digest of its version, and the '
+    'required kinds of protection that this version lacks.';
 GRANT EXECUTE ON FUNCTION protection_gaps TO PUBLIC;
 
 CREATE FUNCTION missing_protection(destination uuid) RETURNS text[]
@@ -66,6 +77,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         ORDER BY cardinality(missing), missing LIMIT 1
     ), '{}')
 $$;
-COMMENT ON FUNCTION missing_protection IS 'The protection that jobs wait for, because no running worker provides it.';
+COMMENT ON FUNCTION missing_protection IS
+    'Returns the protection that the destination''s jobs wait for, which is what the best-equipped running worker '
+    'still lacks. It is empty if a running worker lacks nothing, or if none is running.';
 GRANT EXECUTE ON FUNCTION missing_protection TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

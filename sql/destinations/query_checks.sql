@@ -1,5 +1,7 @@
--- A query that cannot run is reported from the moment its version is in force, until it could run once.
--- It stops no job.
+-- Whether the queries of a destination's active version can run, as checked against their source databases.
+--
+-- A query that cannot run is reported from the moment its version becomes active until one check succeeds. The report
+-- does not stop any job. In `query_checks`, `fault` is the error, and is null after a success.
 
 CREATE FUNCTION note_query_check(destination uuid, checked text, why text, certain boolean) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -9,17 +11,19 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     WHERE destination_id = destination AND digest = checked AND in_force_since IS NOT NULL
     ON CONFLICT (destination_id) DO UPDATE
     SET digest = excluded.digest, fault = excluded.fault, is_certain = excluded.is_certain
-    -- A success stays, so that hosts which disagree do not take turns. An outage does not hide a known fault.
+    -- A success is never overwritten for the same version, so the result does not flip between hosts that disagree. Nor
+    -- does a failure to reach the database overwrite a definite error.
     WHERE known.digest <> excluded.digest
        OR (known.fault IS NOT NULL AND (excluded.is_certain OR NOT known.is_certain));
 $$;
 COMMENT ON FUNCTION note_query_check IS
-    'Records what the databases have said about the queries of a version, if that is in force.';
+    'Records the result of checking the queries of the version with the digest "checked", if that is the active '
+    'version. why is the error, or null on success. certain is false if the database could not be asked.';
 GRANT EXECUTE ON FUNCTION note_query_check TO waybill_worker;
 
 CREATE FUNCTION query_errors() RETURNS SETOF query_checks LANGUAGE sql STABLE AS $$
     SELECT known.* FROM public.query_checks AS known JOIN public.destination_versions USING (destination_id, digest)
     WHERE fault IS NOT NULL AND in_force_since IS NOT NULL
 $$;
-COMMENT ON FUNCTION query_errors IS 'The failed checks of versions that are in force.';
+COMMENT ON FUNCTION query_errors IS 'Returns the failed query checks of all active versions.';
 GRANT EXECUTE ON FUNCTION query_errors TO PUBLIC;

@@ -1,7 +1,7 @@
--- A request about one tenant or destination must not read all the others.
+-- Selects destinations by tenant or id, so that a request about one of them does not have to read all the others.
 
--- PostgreSQL inlines this, and runs only one of the branches. A single condition that allows for a null could use no
--- index.
+-- PostgreSQL inlines this function, and runs only the branch that applies. A single condition of the form "is null or
+-- matches" could not use an index.
 CREATE FUNCTION destinations_among(tenants uuid[], wanted uuid[]) RETURNS SETOF destinations LANGUAGE sql STABLE AS $$
     SELECT * FROM public.destinations WHERE id = ANY (wanted) AND coalesce(tenant_id = ANY (tenants), true)
     UNION ALL
@@ -9,5 +9,6 @@ CREATE FUNCTION destinations_among(tenants uuid[], wanted uuid[]) RETURNS SETOF 
     UNION ALL
     SELECT * FROM public.destinations WHERE wanted IS NULL AND tenants IS NULL
 $$;
-COMMENT ON FUNCTION destinations_among IS 'The wanted destinations of these tenants. A null array stands for all.';
+COMMENT ON FUNCTION destinations_among IS
+    'Returns the destinations whose id is in wanted and whose tenant is in tenants. A null array does not filter.';
 GRANT EXECUTE ON FUNCTION destinations_among TO PUBLIC;

@@ -1,4 +1,5 @@
--- Whether a destination is still served, is retired, or was disabled by a recovery.
+-- Whether a destination is still in service: it can be retired, no longer served by a host, or disabled by the recovery
+-- after a database restore.
 
 CREATE FUNCTION is_retired(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -15,7 +16,8 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_retired IS
-    'Refuses to queue a job for a retired destination. The files of a set that is being built are no new jobs.';
+    'Refuses to queue a job for a retired destination. The jobs that an existing job creates for the files of its set, '
+    'or for its pieces, are exempt.';
 
 CREATE TRIGGER guard_retired_insert BEFORE INSERT ON export_jobs
 FOR EACH ROW WHEN (
@@ -31,7 +33,8 @@ CREATE FUNCTION is_still_served(served served_versions) RETURNS boolean LANGUAGE
                      FROM hosts WHERE id = served.host_id),
                     served.recorded_at > statement_timestamp() - interval '30 seconds');
 COMMENT ON FUNCTION is_still_served IS
-    'True if the host has not stopped, and gave a sign of life in the last 30 seconds.';
+    'True if the host that serves this version has not stopped, and was seen in the last 30 seconds. A host that is '
+    'not yet in the table hosts counts from the time when it recorded the version.';
 GRANT EXECUTE ON FUNCTION is_still_served TO PUBLIC;
 
 CREATE FUNCTION disabled_by_recovery(destination uuid) RETURNS text
@@ -42,6 +45,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     ORDER BY id DESC LIMIT 1
 $$;
 COMMENT ON FUNCTION disabled_by_recovery IS
-    'Why a recovery has disabled a destination, until a person disables or retires it too.';
+    'Returns the reason why the recovery after a restore disabled a destination. Null if it did not, or if a person '
+    'has disabled or retired the destination since.';
 GRANT EXECUTE ON FUNCTION disabled_by_recovery TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -1,4 +1,8 @@
--- What builds have noticed about their sources, and which destinations share one.
+-- A source is the database that a destination's query reads. This file stores the warnings that builds have about their
+-- sources, and handles a source credential that several destinations share.
+--
+-- `logins.cause` identifies the credential that stopped a destination. Destinations with the same cause are resumed
+-- together (see logins.sql).
 
 CREATE FUNCTION note_sources(destination uuid, notes jsonb) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -6,14 +10,15 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     INSERT INTO source_notes SELECT destination, key, value FROM jsonb_each_text(notes)
     ON CONFLICT (destination_id, kind) DO UPDATE SET note = excluded.note;
 $$;
-COMMENT ON FUNCTION note_sources IS 'Replaces the notes about a destination''s sources.';
+COMMENT ON FUNCTION note_sources IS
+    'Replaces the warnings about a destination''s sources. notes maps the name of a doctor''s check to its text.';
 GRANT EXECUTE ON FUNCTION note_sources TO waybill_worker;
 
 CREATE FUNCTION readers_of_source(of_destination uuid, of_query text)
 RETURNS TABLE (destination uuid, query text, address text)
 LANGUAGE sql STABLE AS $$
     WITH reader AS MATERIALIZED (
-        -- A relative path begins in its bundle.
+        -- A relative path is resolved within its bundle, so the partner's name is part of the address.
         SELECT destination_id, part[1] AS query,
                concat_ws(
                    ' ', part[2], value, CASE WHEN part[2] = 'url_file' AND value !~ '^"?/' THEN partner END
@@ -30,8 +35,9 @@ LANGUAGE sql STABLE AS $$
     WHERE address = (SELECT address FROM reader WHERE destination_id = of_destination AND query = of_query)
 $$;
 COMMENT ON FUNCTION readers_of_source IS
-    'The queries that have the same url_file or url_env as this one, which is among them. A url is stored as a digest '
-    'that no two destinations share.';
+    'Returns the queries of all active versions that have the same url_file or url_env as this query, including '
+    'itself. A literal url never matches another destination''s, because it is stored as a digest that differs for '
+    'each destination.';
 
 CREATE FUNCTION note_refused_source(of_destination uuid, of_query text, version text, why text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -46,7 +52,7 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     stopped AS (
         UPDATE destinations
         SET attention_since = clock_timestamp(),
-            -- Each gets the name of its own query, because the refused one may be another tenant's.
+            -- Each destination's message names its own query, because the refused query may be another tenant's.
             attention_why = replace(
                 why, to_json(of_query)::text, (SELECT to_json(query)::text FROM reader WHERE destination = id)
             )
@@ -67,7 +73,9 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     SET cause = excluded.cause
 $$;
 COMMENT ON FUNCTION note_refused_source IS
-    'Stops all destinations that share a source whose login was refused, so that none tries it again.';
+    'After a source database has refused a login, marks all destinations that share the source as needing attention, '
+    'so that none of them tries the credential again. Does nothing unless version is the digest of the active version. '
+    'why is the error message.';
 GRANT EXECUTE ON FUNCTION note_refused_source TO waybill_worker;
 
 CREATE FUNCTION note_unusable_source(of_destination uuid, of_query text) RETURNS void
@@ -80,6 +88,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     SET cause = excluded.cause
 $$;
 COMMENT ON FUNCTION note_unusable_source IS
-    'Records that a destination waits for an address that cannot be used, so that all who do are resumed together. '
-    'Trying it locks no account, so the other destinations are not stopped.';
+    'Records that a destination is stopped by a source address that cannot be used, so that all destinations stopped '
+    'by it are resumed together. It does not stop the others, because trying such an address cannot lock an account.';
 GRANT EXECUTE ON FUNCTION note_unusable_source TO waybill_worker;
