@@ -1,4 +1,10 @@
--- A file that needs an approval leaves only with the bytes that were approved, by somebody who is not its author.
+-- Approval of files before they are sent. A file that needs approval is sent only with the bytes that were approved.
+--
+-- The built file waits in `kept_files`, where `is_fixed` means that the job must send exactly this file. It can need
+-- approval for two reasons:
+-- - The destination has `approval = true`. This takes a second person, who has not created or edited the job.
+-- - The file is suspicious, because it is small or repeats another delivery (`waits_because`). Its author may approve
+--   it.
 
 CREATE FUNCTION kept_file_rules_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -13,8 +19,8 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION kept_file_rules_of IS
-    'The rules of a job''s destination for keeping and approving files, and any need for an approval that the job has '
-    'brought along.';
+    'Returns the rules of a job''s destination for keeping and approving files. If the job was moved from a '
+    'destination that requires approval, that requirement (carried_rules) is included.';
 GRANT EXECUTE ON FUNCTION kept_file_rules_of TO PUBLIC;
 
 CREATE FUNCTION needs_second_person(kept kept_files) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -26,7 +32,8 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION needs_second_person IS
-    'True if the destination asked for approvals when the file was built, or does so now.';
+    'True if the file must be approved by someone other than its authors, because the destination required approval '
+    'when the file was built, or requires it at present.';
 GRANT EXECUTE ON FUNCTION needs_second_person TO PUBLIC;
 
 CREATE FUNCTION authors_of(own export_jobs) RETURNS text[]
@@ -45,7 +52,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION authors_of IS
-    'Everyone who has created or edited a job of this delivery, and so is no second person.';
+    'Returns everyone who has created or edited a job of this delivery. None of them counts as a second person.';
 
 CREATE FUNCTION checksum_to_approve(own export_jobs) RETURNS bytea LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -72,7 +79,7 @@ BEGIN
     RETURN kept.is_fixed AND CASE WHEN public.needs_second_person(kept) THEN NOT kept.approved_by_second_person
                                   ELSE kept.waits_because IS NOT NULL AND kept.approved_by IS NULL END;
 END $$;
-COMMENT ON FUNCTION awaits_approval IS 'True if a kept file must not leave before a person has approved it.';
+COMMENT ON FUNCTION awaits_approval IS 'True if a kept file needs an approval that it does not have yet.';
 GRANT EXECUTE ON FUNCTION awaits_approval TO PUBLIC;
 
 CREATE FUNCTION approve_with_token(named uuid, person text, is_identified boolean, checksum bytea, token uuid)
@@ -92,7 +99,8 @@ BEGIN
         RETURN 'NotWaiting';
     END IF;
     is_second := needs_second_person(kept);
-    -- Where the token is not known, every token with that name counts.
+    -- Find an author of the job who issued the approver's token, and so could have used it. If the caller does not say
+    -- which token was used, every token with the approver's name is considered.
     SELECT author
     INTO issuing_author
     FROM api_tokens AS used, unnest(issuers_of(used)) AS issuer, unnest(authors_of(own)) AS author
@@ -109,6 +117,7 @@ BEGIN
     ELSIF checksum <> checksum_to_approve(own) THEN
         RETURN 'OtherChecksum';
     END IF;
+    -- The approval covers the job's own file and the waiting files of its set.
     UPDATE kept_files
     SET approved_by = person, approved_at = clock_timestamp(), approved_by_second_person = is_second,
         token_issued_by = issuing_author
@@ -122,12 +131,16 @@ BEGIN
         )
     );
     PERFORM wake_set(coalesce(set_of(own), own.replaces_job_id, own.id));
-    -- Beside an unknown outcome, a replacement is not the job that says how its delivery stands.
+    -- If an earlier job of the delivery has an unknown outcome, wake_set looks at that job and misses the replacement.
     PERFORM wake_job(own.id) WHERE own.replaces_job_id IS NOT NULL;
     RETURN 'Approved';
 END $$;
 COMMENT ON FUNCTION approve_with_token IS
-    'Approves a kept file, or all files of a set. Any other result than Approved has changed nothing.';
+    'Approves the kept file of the job "named", or all files of its set. is_identified says that the person is signed '
+    'in or used a token, and checksum is the SHA-256 of what they reviewed. Returns Approved, or else changes nothing '
+    'and returns NotWaiting (no file awaits approval), NotIdentified, SamePerson (the approver is an author), '
+    'TokenFromAuthor (an author issued the token, which independent_approver forbids), ChecksumMissing or '
+    'OtherChecksum.';
 GRANT EXECUTE ON FUNCTION approve_with_token TO waybill_api;
 
 CREATE FUNCTION guard_kept_file(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -146,7 +159,7 @@ BEGIN
         IF kept.is_fixed THEN
             RAISE EXCEPTION 'job % must send its kept file, and no other', changed.id USING ERRCODE = 'WB009';
         END IF;
-        -- An earlier attempt kept a file that is not the one that leaves.
+        -- The kept file is from an earlier attempt, and this attempt sends a different one.
         DELETE FROM kept_files WHERE job_id = changed.id;
     ELSIF awaits_approval(kept) THEN
         RAISE EXCEPTION 'the file of job % is not approved', changed.id USING ERRCODE = 'WB009';
@@ -160,7 +173,9 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION guard_kept_file IS
-    'Refuses cutoff 2 for a file that is not the approved one, or that would follow a missing file of its set.';
+    'Refuses cutoff 2 (the authorization to send) if the file lacks a required approval or is not the file that the '
+    'job must send. For a set, it also refuses if the set cannot be completed, or an earlier file is not delivered '
+    'yet.';
 
 CREATE FUNCTION announce_wait_for_approval(named uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -172,4 +187,5 @@ BEGIN
     JOIN kept_files AS kept ON kept.job_id = job.id
     WHERE job.id = named AND awaits_approval(kept);
 END $$;
-COMMENT ON FUNCTION announce_wait_for_approval IS 'Announces a job if its file needs an approval.';
+COMMENT ON FUNCTION announce_wait_for_approval IS
+    'Emits the event job.awaits_approval if the job''s file needs an approval.';

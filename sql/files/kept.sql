@@ -1,4 +1,8 @@
--- A kept file is stored once, and whatever is sent again has the same bytes.
+-- Kept files are built files that Waybill stores, so that they can be approved, downloaded or sent again with the same
+-- bytes. `kept_files` links a job to the content, which is stored once in `uploads`.
+--
+-- If `is_fixed` is set, the job must send exactly that file. Otherwise each attempt builds a new one. A member is a job
+-- that sends one file of a set (see sql/sets/members.sql).
 
 CREATE FUNCTION note_content(named uuid, attempt uuid, content bytea) RETURNS TABLE (earlier_job uuid, earlier_key text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -10,7 +14,7 @@ BEGIN
     IF own.id IS NULL THEN
         RETURN;
     END IF;
-    -- Of two jobs that have the same content at the same moment, the second sees the first.
+    -- If two jobs record the same content at the same moment, this lock makes the second one see the first.
     PERFORM pg_advisory_xact_lock(hashtextextended(content::text, 3));
     INSERT INTO content_digests AS noted (job_id, destination_id, digest)
     VALUES (own.id, own.destination_id, content)
@@ -26,8 +30,8 @@ BEGIN
     ORDER BY other.noted_at DESC LIMIT 1;
 END $$;
 COMMENT ON FUNCTION note_content IS
-    'Records what a job''s builder was given, and returns the latest earlier delivery with the same content that has '
-    'left or still can.';
+    'Detects duplicate content. It records the digest of the input of a job''s builder, and returns the latest earlier '
+    'delivery to the destination that has the same digest and was sent or may still be sent.';
 GRANT EXECUTE ON FUNCTION note_content TO waybill_worker;
 
 CREATE FUNCTION keep_files(named uuid, attempt uuid, files jsonb, keep_for interval, second_person boolean, why text)
@@ -42,7 +46,8 @@ DECLARE
     fixed boolean;
     file kept_files;
 BEGIN
-    -- A cancellation takes this lock too, so it either finds the members or prevents them.
+    -- A cancellation takes this lock too. So it either sees the member jobs that are created below, or commits first
+    -- and prevents their creation.
     SELECT * INTO own
     FROM export_jobs
     WHERE id = named AND attempt_id = attempt AND status = 'Running'
@@ -52,7 +57,7 @@ BEGIN
     ELSIF own.stop_request_id IS NOT NULL THEN
         RETURN 'StopRecorded';
     ELSIF EXISTS (SELECT FROM kept_files WHERE job_id = named AND is_fixed) THEN
-        -- This call is repeated, because the answer to the first one was lost.
+        -- The worker is repeating its call, because the reply to the first one was lost.
         RETURN 'Waits';
     ELSIF cardinality(stored) <> (
         SELECT count(*)
@@ -85,8 +90,10 @@ BEGIN
     RETURN CASE WHEN fixed THEN 'Waits' ELSE 'Leaves' END;
 END $$;
 COMMENT ON FUNCTION keep_files IS
-    'Ties stored files to the job that built them, and creates a member for each but the last. After Waits, the job '
-    'returns to the queue.';
+    'Records the stored files that an attempt has built. The job "named" gets the last file, and a member job is '
+    'created for each of the others. why is the reason why a suspicious file needs approval, or null. Returns Leaves '
+    'if the attempt may go on to send the file, and Waits if the job must go back to the queue to wait for an approval '
+    'or for its members. NotOwner and StopRecorded (a stop was requested) mean that nothing was recorded.';
 GRANT EXECUTE ON FUNCTION keep_files TO waybill_worker;
 
 CREATE FUNCTION file_for_replacement(tenant uuid, key text) RETURNS SETOF kept_files
@@ -102,9 +109,10 @@ BEGIN
     ) AS latest
     JOIN public.kept_files AS kept ON kept.job_id = (one).id
     WHERE (SELECT removed_at FROM public.uploads WHERE id = kept.upload_id) IS NULL
-      -- A replacement has the scope of the original, and the job before it may have been edited.
+      -- A replacement gets the original job's scope. If the latest job was edited to another scope, its file does not
+      -- fit.
       AND (one).scope = (SELECT scope FROM public.export_jobs WHERE id = coalesce((one).replaces_job_id, (one).id))
-      -- Its rows may be in another file by now.
+      -- The file cannot be reused if its rows must not be sent, for example because another file has them.
       AND NOT EXISTS (
           SELECT FROM public.row_files
           WHERE upload_id = kept.upload_id
@@ -112,19 +120,22 @@ BEGIN
       )
       AND NOT public.set_is_superseded(one)
       AND NOT public.must_be_rebuilt(tenant, key)
-      -- A run that is called canceled has sent nothing, and never will.
+      -- A run that is reported as canceled has sent nothing, and retrying one of its pieces must not change that.
       AND (
           (one).piece_of IS NULL
           OR NOT EXISTS (SELECT FROM public.jobs_of_set((one).piece_of) WHERE (job).status IN ('Canceled', 'Stopped'))
       )
-      -- The file or its name may be what failed. A set and a resend have no other file to send.
+      -- After a failed build, the file or its name may be the cause, so it is built again. A set or a resend cannot be
+      -- built again, and keeps its file.
       AND (
           (one).failure_reason IS DISTINCT FROM 'BuildFailed'
           OR (one).resends IS NOT NULL
           OR public.set_of(one) IS NOT NULL
       );
 END $$;
-COMMENT ON FUNCTION file_for_replacement IS 'The kept file that a replacement of this delivery would send.';
+COMMENT ON FUNCTION file_for_replacement IS
+    'Returns the kept file that a replacement of this delivery would send. No row if there is none, or if it cannot be '
+    'reused.';
 GRANT EXECUTE ON FUNCTION file_for_replacement TO PUBLIC;
 
 CREATE FUNCTION discard_kept_file(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -155,8 +166,9 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION discard_kept_file IS
-    'Discards the kept file, and its approval, when an edit changes what the file was built from. The need for an '
-    'approval follows the job to another destination.';
+    'Called when a job is edited. If the scope or destination has changed, it discards the kept file and its approval. '
+    'A job that moves to another destination still needs approval if it did before. Raises an error for a resend, set, '
+    'run or piece, whose files are already built.';
 
 CREATE FUNCTION kept_until(upload uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -173,7 +185,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION kept_until IS
-    'When keep_files lets stored content go, counted from its last sending. Null if it has not been sent.';
+    'Returns when stored content may be removed under the keep_files setting, counted from the last time that it was '
+    'sent. Null if it has not been sent.';
 GRANT EXECUTE ON FUNCTION kept_until TO PUBLIC;
 
 CREATE FUNCTION describe_kept_file(named uuid) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
@@ -192,7 +205,8 @@ BEGIN
         WHERE job_id = named
     );
 END $$;
-COMMENT ON FUNCTION describe_kept_file IS 'A job''s kept file, with its approval.';
+COMMENT ON FUNCTION describe_kept_file IS
+    'Returns a job''s kept file as JSON, with its stored content and its approval status.';
 GRANT EXECUTE ON FUNCTION describe_kept_file TO PUBLIC;
 
 CREATE FUNCTION follows_resend(later export_jobs, earlier export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -200,8 +214,9 @@ BEGIN
     RETURN later.resends = earlier.resends
         AND later.delivery_key <> earlier.delivery_key
         AND later.created_at > earlier.created_at
-        -- The last file of a set does not stand for all of them.
+        -- Resending only the last file of a set does not supersede a resend of the whole set.
         AND (public.set_of(later) IS NOT NULL OR public.set_of(earlier) IS NULL OR earlier.member_of IS NOT NULL);
 END $$;
-COMMENT ON FUNCTION follows_resend IS 'True if a later resend has taken the place of an earlier one.';
+COMMENT ON FUNCTION follows_resend IS
+    'True if both jobs resend the same delivery, and the later one supersedes the earlier.';
 GRANT EXECUTE ON FUNCTION follows_resend TO PUBLIC;

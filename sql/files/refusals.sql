@@ -1,4 +1,7 @@
--- An approver's refusal ends a job, and leaves its delivery owed. A retry builds the file again under the same key.
+-- Files that an approver has refused. (Refusals by the partner are in sql/verdicts/.)
+--
+-- A refusal is stored as a cancellation request with `is_refusal`. It cancels the job, but the delivery is still owed.
+-- A retry then builds the file again under the same delivery key.
 
 CREATE FUNCTION is_refused(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -41,8 +44,9 @@ CREATE FUNCTION separate_retry_of(job export_jobs) RETURNS SETOF export_jobs LAN
     LIMIT 1
 $$;
 COMMENT ON FUNCTION separate_retry_of IS
-    'Version 0.5.0 rebuilt an unapproved file as a new delivery, under one of these two keys. Building it once more '
-    'would send its data twice.';
+    'Returns the job, if any, that retried this canceled job as a separate delivery. Version 0.5.0 rebuilt an '
+    'unapproved file that way, under one of the two keys above. If such a job exists, another rebuild would send the '
+    'data twice.';
 
 CREATE FUNCTION ended_unapproved(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -57,14 +61,17 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION ended_unapproved IS
-    'True if a job was refused or canceled while it awaited an approval, and its file came from queries.';
+    'True if a job was refused or canceled while it awaited approval, and its file was built from queries. False for '
+    'an uploaded file, a member of a set, a piece or a resend.';
 
 CREATE FUNCTION can_be_rebuilt(original export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN ended_unapproved(original) AND NOT EXISTS (SELECT FROM separate_retry_of(original));
 END $$;
-COMMENT ON FUNCTION can_be_rebuilt IS 'True of a canceled original that a person may replace nevertheless.';
+COMMENT ON FUNCTION can_be_rebuilt IS
+    'True if a person may retry this job although it is canceled, because its file was never approved and no separate '
+    'retry exists.';
 GRANT EXECUTE ON FUNCTION can_be_rebuilt TO waybill_api, waybill_corrector;
 
 CREATE FUNCTION must_be_rebuilt(tenant uuid, key text) RETURNS boolean
@@ -90,7 +97,7 @@ BEGIN
         WHERE tenant_id = job.tenant_id AND id = job.cancellation_request_id AND is_refusal
     );
 END $$;
-COMMENT ON FUNCTION describe_refusal IS 'Who has refused a job''s file, and why. Null if nobody has.';
+COMMENT ON FUNCTION describe_refusal IS 'Returns as JSON who refused a job''s file, and why. Null if nobody did.';
 GRANT EXECUTE ON FUNCTION describe_refusal TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -122,11 +129,13 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION describe_unapproved_file IS
-    'What a file of this job''s delivery that was not approved adds to the job''s conditions.';
+    'Returns the part of a job''s conditions that concerns unapproved files of its delivery: the latest refusal, and '
+    'whether the file can or must be rebuilt. Null if the delivery has no canceled job.';
 GRANT EXECUTE ON FUNCTION describe_unapproved_file TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
--- A plan that was made while the tables were small would read one of them again for each row.
+-- Sequential scans are off, because a plan that was cached while the tables were small would scan one of them for each
+-- row.
 CREATE FUNCTION compare_with_refused_files(named uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
@@ -177,5 +186,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION compare_with_refused_files IS
     'Compares what a running job has built with the last refused file of its delivery, and with the refused files of '
-    'its destination that still need attention.';
+    'its destination that still need attention. Returns a JSON array of up to five refusals. Each says whether the '
+    'content is the same, and how many of the refused rows the new file repeats, in all and without a change.';
 GRANT EXECUTE ON FUNCTION compare_with_refused_files TO waybill_worker;

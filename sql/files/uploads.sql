@@ -1,4 +1,5 @@
--- No job gets a stored file that was removed.
+-- `uploads` holds stored content: finished files that were uploaded for delivery, and kept files. Content can be
+-- removed later, so a new delivery checks that its content still exists.
 
 CREATE FUNCTION guard_upload() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -9,7 +10,9 @@ BEGIN
     END IF;
     RETURN NEW;
 END $$;
-COMMENT ON FUNCTION guard_upload IS 'No job is accepted without its content.';
+COMMENT ON FUNCTION guard_upload IS
+    'Refuses a new delivery whose uploaded file is incomplete or was removed. The row lock keeps the file from being '
+    'removed until the delivery commits.';
 
 CREATE TRIGGER guard_upload BEFORE INSERT ON deliveries
 FOR EACH ROW WHEN (NEW.upload_id IS NOT NULL)
@@ -23,5 +26,5 @@ BEGIN
         WHERE id = upload
     );
 END $$;
-COMMENT ON FUNCTION describe_upload IS 'What a host needs in order to read stored content.';
+COMMENT ON FUNCTION describe_upload IS 'Returns as JSON what a host needs in order to read stored content.';
 GRANT EXECUTE ON FUNCTION describe_upload TO PUBLIC;
