@@ -1,4 +1,9 @@
--- A job takes only the transitions that are allowed to the role, and its history never contradicts itself.
+-- Constraints and triggers that protect jobs and their events, whichever statement changes them.
+--
+-- Each part of a host connects with its own database role. `allowed_transitions` lists the status changes that each
+-- role may make, and `allowed_event_kinds` the events that it may record. A job's "terms" are the fields that a person
+-- can edit: destination, scope and not_before. `delivery_forgotten` marks a job that a person closed as delivered after
+-- a restore had lost its attempt.
 
 CREATE FUNCTION job_is_consistent(job export_jobs) RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
@@ -21,7 +26,8 @@ DECLARE
                 OR num_nonnulls(job.attempt_id, job.lease_expires_at, job.delivery_authorized_at) > 0
             THEN 'pieces'
         END
-        -- An attempt owns the row exactly while it works; a terminal state keeps its id for audit.
+        -- A job has a lease exactly while an attempt works on it. A job that has ended keeps the attempt's id for the
+        -- audit.
         WHEN (job.status IN ('Running', 'Delivering')) <> (job.lease_expires_at IS NOT NULL) THEN 'lease'
         WHEN CASE
             WHEN job.status IN ('Queued', 'Canceled', 'Rejected')
@@ -33,7 +39,7 @@ DECLARE
         WHEN job.status = 'Stopped' AND job.stop_request_id IS NULL THEN 'stopped'
         WHEN job.stop_request_id IS NOT NULL AND job.status IN ('Queued', 'Canceled', 'Rejected', 'Delivering')
             THEN 'stop_queued'
-        -- Cutoff 2 records all expected facts at once; nothing past it exists without them.
+        -- Cutoff 2 (the authorization to send) records these four columns together, and every later status needs them.
         WHEN num_nonnulls(
             job.expected_file_name, job.expected_file_bytes, job.expected_file_sha256, job.delivery_authorized_at
         ) NOT IN (0, 4)
@@ -56,7 +62,8 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION job_is_consistent IS
-    'What holds for every row of export_jobs. Raises check_violation with the name of the broken rule.';
+    'Checks the rules that every row of export_jobs must satisfy. Returns true, or raises check_violation with the '
+    'name of the broken rule.';
 GRANT EXECUTE ON FUNCTION job_is_consistent TO PUBLIC;
 
 CREATE FUNCTION event_is_consistent(kind text, version integer, worker_id text, observed_by text, detail jsonb)
@@ -72,11 +79,17 @@ BEGIN
         ELSE kind IN ('DeliveryAuthorized', 'Stopped', 'Failed', 'ReleasedByWorker', 'AttemptsExhausted')
     END;
 END $$;
-COMMENT ON FUNCTION event_is_consistent IS 'The kinds of export_attempt_events, and what each must record.';
+COMMENT ON FUNCTION event_is_consistent IS
+    'True if kind is a known kind of export_attempt_events, and the event has the fields that this kind requires.';
 GRANT EXECUTE ON FUNCTION event_is_consistent TO PUBLIC;
 
--- SQLSTATE class WB is ours: WB001 edge, WB002 identity, WB003 facts of an attempt, WB004 terms, WB005 event kind,
--- WB006 final name held.
+-- Waybill's own errors have the SQLSTATE class WB:
+-- - WB001: the role may not make this status transition.
+-- - WB002: the job's identity would change.
+-- - WB003: a field that describes the attempt is written at the wrong step.
+-- - WB004: the job's terms may not change in this way.
+-- - WB005: the role may not record this kind of event.
+-- - WB006: the final name belongs to another delivery.
 CREATE FUNCTION guard_export_jobs_insert() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF NOT EXISTS (
@@ -90,7 +103,9 @@ BEGIN
     END IF;
     RETURN NEW;
 END $$;
-COMMENT ON FUNCTION guard_export_jobs_insert IS 'Refuses a new job that the login may not create.';
+COMMENT ON FUNCTION guard_export_jobs_insert IS
+    'Refuses a new job that the current database role may not create, or whose version and counters do not have their '
+    'initial values.';
 
 CREATE TRIGGER guard_insert BEFORE INSERT ON export_jobs
 FOR EACH ROW WHEN (
@@ -137,7 +152,7 @@ BEGIN
         RAISE EXCEPTION 'replacement % keeps the destination of its original', OLD.id USING ERRCODE = 'WB004';
     END IF;
 
-    -- An attempt begins with a claim, and its id leaves the row only with a requeue.
+    -- Only a claim sets the attempt's id, and only a requeue clears it.
     IF NEW.attempt_id IS DISTINCT FROM OLD.attempt_id
        AND NOT (OLD.status = 'Queued' AND NEW.status = 'Running')
        AND NOT (OLD.status = 'Running' AND NEW.status = 'Queued') THEN
@@ -151,7 +166,7 @@ BEGIN
         RAISE EXCEPTION 'only a claim records the database of job % anew', OLD.id USING ERRCODE = 'WB003';
     END IF;
 
-    -- The first stop request stands.
+    -- A stop request is set once, and a later one does not replace it.
     IF NEW.stop_request_id IS DISTINCT FROM OLD.stop_request_id
        AND NOT (
            OLD.stop_request_id IS NULL
@@ -185,7 +200,8 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_export_jobs_update IS
-    'Refuses edges that the login may not take, and changes of what never changes.';
+    'Refuses a status transition that the current database role may not make, and any change to a column outside the '
+    'step that is allowed to write it.';
 
 CREATE TRIGGER guard_update BEFORE UPDATE ON export_jobs
     FOR EACH ROW WHEN (NEW.delivery_forgotten = OLD.delivery_forgotten AND NEW.purged_at IS NULL
@@ -200,7 +216,7 @@ BEGIN
     END IF;
     RETURN NEW;
 END $$;
-COMMENT ON FUNCTION guard_export_attempt_events IS 'Refuses event kinds that the login may not record.';
+COMMENT ON FUNCTION guard_export_attempt_events IS 'Refuses event kinds that the current database role may not record.';
 
 CREATE TRIGGER guard_insert BEFORE INSERT ON export_attempt_events
 FOR EACH ROW
@@ -209,21 +225,21 @@ EXECUTE FUNCTION guard_export_attempt_events();
 CREATE FUNCTION guard_purged() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- The purge itself goes on to mask a piece's value.
+    -- After marking a job as purged, the purge still has to mask a piece's value in the file name.
     IF NEW.expected_file_name <> OLD.expected_file_name
        AND NEW.expected_file_name LIKE '%***%'
        AND to_jsonb(NEW) - 'expected_file_name' = to_jsonb(OLD) - 'expected_file_name'
     THEN
         RETURN NEW;
     END IF;
-    -- A person's replacement has locked its original, so it and a purge take turns.
+    -- A person's retry has locked the original job, so it cannot run at the same time as a purge of that job.
     IF TG_OP = 'UPDATE' OR (SELECT purged_at FROM export_jobs WHERE id = NEW.replaces_job_id) IS NOT NULL THEN
         RAISE EXCEPTION 'the history of this delivery was purged' USING ERRCODE = 'WB007';
     END IF;
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_purged IS
-    'Refuses to change or replace a purged job: its scope, and the evidence for a decision, are gone.';
+    'Refuses to change or replace a purged job, because its scope and the evidence needed for a decision are gone.';
 
 CREATE TRIGGER guard_purged_update BEFORE UPDATE ON export_jobs
     FOR EACH ROW WHEN (OLD.purged_at IS NOT NULL) EXECUTE FUNCTION guard_purged();

@@ -1,4 +1,9 @@
--- All hosts together stay within the rates and sessions of a destination and of its endpoint.
+-- Limits on the rate of jobs and on concurrent sessions, which apply to all hosts together. A limit is set for one
+-- destination, or for an endpoint that several destinations share.
+--
+-- `session_slots` has a row for each holder that has a session or waits for one, and its column `turn` orders them. A
+-- slot expires unless its holder renews it. `destinations.one_session_until` temporarily limits an endpoint to one
+-- session.
 
 CREATE VIEW destination_limits AS
 SELECT own.id AS destination_id, ARRAY[own.id] AS members, (own.rules ->> 'sessions')::bigint AS sessions,
@@ -8,13 +13,13 @@ WHERE own.rules ?| '{sessions,rate}'
 UNION ALL
 SELECT own.id, ARRAY(SELECT id FROM destinations WHERE lower(endpoint) = lower(own.endpoint)),
        CASE
-           WHEN ruling.one_session_until > statement_timestamp() THEN 1
-           ELSE (ruling.rules ->> 'endpoint_sessions')::bigint
+           WHEN limiting.one_session_until > statement_timestamp() THEN 1
+           ELSE (limiting.rules ->> 'endpoint_sessions')::bigint
        END,
-       ruling.rules -> 'endpoint_rate'
+       limiting.rules -> 'endpoint_rate'
 FROM destinations AS own
-JOIN destinations AS ruling ON lower(ruling.endpoint) = lower(own.endpoint)
-WHERE ruling.rules ?| '{endpoint_sessions,endpoint_rate}' OR ruling.one_session_until > statement_timestamp();
+JOIN destinations AS limiting ON lower(limiting.endpoint) = lower(own.endpoint)
+WHERE limiting.rules ?| '{endpoint_sessions,endpoint_rate}' OR limiting.one_session_until > statement_timestamp();
 COMMENT ON VIEW destination_limits IS
     'Each limit that applies to a destination, with the destinations that count against it.';
 GRANT SELECT ON destination_limits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
@@ -33,7 +38,8 @@ BEGIN
     WHERE bound.destination_id = destination;
 END $$;
 COMMENT ON FUNCTION exhausted_rates IS
-    'The rates of a destination and of its endpoint that leave no room for a claim now.';
+    'Returns the rate limits of a destination and of its endpoint that allow no claim at present, each with the time '
+    'at which it allows one again.';
 GRANT EXECUTE ON FUNCTION exhausted_rates TO PUBLIC;
 
 CREATE FUNCTION exhausted_sessions(destination uuid, who uuid) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
@@ -52,7 +58,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION exhausted_sessions IS
-    'The limit of sessions that those before this holder have used up, or null if there is room.';
+    'Returns the lowest session limit that is used up by the slots ahead of the holder "who", or null if the holder '
+    'may open a session.';
 
 CREATE FUNCTION admit_claim(destination uuid, attempt uuid, seconds float8) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
@@ -66,10 +73,11 @@ BEGIN
     RETURN coalesce(public.take_session_slot(destination, attempt, seconds, false), true);
 END $$;
 COMMENT ON FUNCTION admit_claim IS
-    'True if rates and sessions leave room for a claim. Claims at a limited endpoint take turns until they commit.';
+    'True if the rate and session limits allow a claim. If sessions are limited, it takes a slot for the attempt for '
+    'this many seconds. Other claims at a limited endpoint wait until the caller commits.';
 GRANT EXECUTE ON FUNCTION admit_claim TO PUBLIC;
 
--- These functions are volatile, so each statement after the lock sees what the lock's last holder committed.
+-- These functions are volatile, so each statement after the advisory lock sees what its previous holder committed.
 CREATE FUNCTION take_session_slot(destination uuid, who uuid, seconds float8, waits boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -89,17 +97,20 @@ BEGIN
     RETURN admitted;
 END $$;
 COMMENT ON FUNCTION take_session_slot IS
-    'Takes or renews a slot. Null: sessions are not limited. False: it is not this holder''s turn; one that waits '
-    'keeps its place.';
+    'Takes or renews a session slot for the holder "who". Returns true if the holder may open a session, false if the '
+    'limit is reached, and null if sessions are not limited. With waits, a holder that gets false keeps its place in '
+    'the queue.';
 GRANT EXECUTE ON FUNCTION take_session_slot TO waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION pass_session_slot(destination uuid, who uuid, successor uuid, seconds float8) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- If a crash loses this commit, the slot only expires later. A claim that relies on it commits durably afterwards.
+    -- This commit need not be durable. If a crash loses it, the slot merely stays with its previous holder until it
+    -- expires. A claim that relies on the change commits durably afterwards, which flushes this commit too.
     PERFORM set_config('synchronous_commit', 'off', true);
     PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1)) FROM destinations WHERE id = destination;
-    -- The claims of other destinations do not queue, so nobody would see them waiting.
+    -- Give up the slot if others are queued for one. Also give it up if the limit is shared with other destinations,
+    -- because their claims do not queue, so there is no way to see that they are waiting.
     IF EXISTS (
         SELECT FROM destination_limits AS bound
         WHERE bound.destination_id = destination
@@ -115,8 +126,8 @@ BEGIN
     ) THEN
         RETURN false;
     END IF;
-    -- The server may allow an account only one session without any rule saying so.
-    -- Its other destinations would then be refused.
+    -- The server may allow only one session for an account even though no rule says so. An idle session would then lock
+    -- out the account's other destinations, so it is kept only if a new job is ready to use it.
     IF EXISTS (
         SELECT FROM destinations AS own
         JOIN destinations AS other ON lower(other.endpoint) = lower(own.endpoint)
@@ -136,8 +147,8 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION pass_session_slot IS
-    'Keeps a slot for an idle session, or gives it to the next attempt of the same host. False if the slot has '
-    'expired, or if anybody else may need it.';
+    'Transfers the slot of the holder "who" to successor, which is the next attempt of the same host, or the same '
+    'holder if it keeps an idle session open. Returns false if the slot has expired, or if anybody else may need it.';
 GRANT EXECUTE ON FUNCTION pass_session_slot TO waybill_worker;
 
 CREATE FUNCTION detect_session_limit(
@@ -148,9 +159,12 @@ DECLARE
     was_open boolean;
     may_be_open boolean;
 BEGIN
+    -- An attempt that has passed cutoff 2 has certainly logged in. Its session counts as open if it is still running,
+    -- or finished so recently that the session overlapped with the refused login.
     SELECT bool_or(job.delivery_authorized_at IS NOT NULL
                    AND (job.lease_expires_at > clock_timestamp()
-                        -- A worker uses its own idle session of a destination again; any other one is in the way.
+                        -- A worker reuses its own idle session with a destination, so that one cannot have caused the
+                        -- refusal. Any other session may have stayed open for idle_seconds.
                         OR finished.recorded_at > clock_timestamp() - make_interval(secs =>
                             CASE WHEN job.claimed_by = worker AND job.destination_id = destination THEN login_seconds
                                  ELSE login_seconds + idle_seconds END))),
@@ -172,8 +186,11 @@ BEGIN
     RETURN CASE WHEN may_be_open THEN NULL ELSE false END;
 END $$;
 COMMENT ON FUNCTION detect_session_limit IS
-    'After a refused login: true if that account had just let another of our attempts in, which limits it to one '
-    'session. Null: others are still trying.';
+    'Called after a refused login, to find out whether the server allows only one session. Returns true if another of '
+    'our attempts had a session with the same account at that time, and then limits the endpoint to one session for a '
+    'day. Returns null if other attempts are still running, so that it is too early to tell. asking is the job that '
+    'was refused, login_seconds the time since its login began, and idle_seconds how long workers keep an unused '
+    'session.';
 GRANT EXECUTE ON FUNCTION detect_session_limit TO waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION pause_as_asked(destination uuid, wait interval) RETURNS void
@@ -187,6 +204,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     WHERE id = destination
 $$;
 COMMENT ON FUNCTION pause_as_asked IS
-    'Pauses a destination whose server has asked us to wait. Afterwards its jobs go one by one for a while, so that '
-    'the server can turn away only one of them.';
+    'Pauses a destination whose server has asked us to wait (Retry-After). For ten minutes after the pause, its jobs '
+    'are sent one at a time, so that the server can turn away at most one of them.';
 GRANT EXECUTE ON FUNCTION pause_as_asked TO waybill_worker;

@@ -1,4 +1,5 @@
--- No job stays in the queue without a wake-up. Wake-ups are sent at least once.
+-- A wake-up is a message that tells a worker to look at a job. Every queued job needs one, or no worker would pick it
+-- up. Wake-ups are written to the outbox in the transaction that queues the job, and are delivered at least once.
 
 CREATE FUNCTION add_wakeup(job uuid, of_priority integer, ready timestamptz) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -9,7 +10,8 @@ BEGIN
     INSERT INTO public.outbox_claims (message_id, priority, ready_at) VALUES (message, of_priority, ready);
 END $$;
 COMMENT ON FUNCTION add_wakeup IS
-    'Adds a wake-up for a job to the outbox, with the rights of its caller. Nothing else writes one.';
+    'Adds a wake-up for a job to the outbox, to be published no earlier than ready. It runs with the privileges of its '
+    'caller. All wake-ups are written through this function.';
 GRANT EXECUTE ON FUNCTION add_wakeup TO PUBLIC;
 
 CREATE FUNCTION wake_job(job uuid) RETURNS void LANGUAGE plpgsql AS $$
