@@ -1,4 +1,8 @@
--- The files of a day and the rows of all files are counted along with the serial number, and are given back with it.
+-- Two running counts that a delivery gets together with its serial number: the number of its file within the day
+-- (`day_serial`), and the total of rows in all earlier files (`rows_before`).
+--
+-- Both are stored in the delivery's row of `turns`, and are computed from the previous row that has a serial number. So
+-- when a serial number is freed, the counts are freed with it.
 
 CREATE FUNCTION size_of_turn(original uuid, OUT files bigint, OUT row_total bigint) LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -20,7 +24,8 @@ BEGIN
              WHERE (job.tenant_id, job.delivery_key) = (file.tenant_id, file.delivery_key)
          ) AS sent;
 END $$;
-COMMENT ON FUNCTION size_of_turn IS 'The data files and the rows of a delivery, which may be a set.';
+COMMENT ON FUNCTION size_of_turn IS
+    'Returns the number of data files and of rows in the delivery of this original job, which may be a set.';
 GRANT EXECUTE ON FUNCTION size_of_turn TO PUBLIC;
 
 CREATE FUNCTION next_counts(
@@ -37,7 +42,7 @@ DECLARE
         ORDER BY position DESC LIMIT 1
     );
     size record := size_of_turn(previous.original_job_id);
-    lacking bigint := greatest(number - coalesce(previous.serial, 0) - 1, 0);
+    skipped_serials bigint := greatest(number - coalesce(previous.serial, 0) - 1, 0);
 BEGIN
     BEGIN
         of_date := (moment AT TIME ZONE zone)::date;
@@ -59,19 +64,22 @@ BEGIN
         ),
         1
     );
-    -- Nothing tells the size of the files that no journal had, so both counts leave room for them.
+    -- A restore may have lost deliveries that no journal has, and their sizes are unknown. Both counts jump ahead by a
+    -- generous estimate, so that they do not repeat a value that the partner has seen.
     IF was_lost_since(coalesce(
         (SELECT coalesce(delivery_authorized_at, created_at) FROM export_jobs WHERE id = previous.original_job_id),
         '-infinity'
     ))
     THEN
-        earlier_rows := earlier_rows + (least(lacking, 100) + 1) * greatest(10 * size.row_total, 10000);
+        earlier_rows := earlier_rows + (least(skipped_serials, 100) + 1) * greatest(10 * size.row_total, 10000);
         first_file := first_file + CASE
-            WHEN was_lost_since(of_date::timestamp AT TIME ZONE zone) THEN least(lacking, 10) * size.files
+            WHEN was_lost_since(of_date::timestamp AT TIME ZONE zone) THEN least(skipped_serials, 10) * size.files
             ELSE 0
         END;
     END IF;
 END $$;
-COMMENT ON FUNCTION next_counts IS 'The counts for a job of this moment that is about to get this serial number.';
+COMMENT ON FUNCTION next_counts IS
+    'Returns the counts for a job that is about to get the serial number "number", and whose file names show the time '
+    '"moment": its date, the number of its first file on that date, and the total of rows in earlier deliveries.';
 GRANT EXECUTE ON FUNCTION next_counts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

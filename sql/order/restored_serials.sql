@@ -1,4 +1,9 @@
--- After a restore, no serial number is given out until a person has stated the last one that the partner has.
+-- Serial numbers after a database restore. The restored counter may be behind the numbers that the partner has
+-- received, so no number is assigned until a person has confirmed the last one that the partner has.
+--
+-- A counter with `reset` needs a confirmation for each period in which numbers may have been lost, up to
+-- `serial_numbers.doubted_until`. `turns` holds each delivery's number. See serials.sql for periods, rounds and
+-- `spent_serials`.
 
 CREATE FUNCTION serial_needs_confirmation(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -13,7 +18,8 @@ BEGIN
           )
     );
 END $$;
-COMMENT ON FUNCTION serial_needs_confirmation IS 'True after a restore, until a person has stated the last number.';
+COMMENT ON FUNCTION serial_needs_confirmation IS
+    'True after a restore, until a person has confirmed the destination''s last serial number.';
 GRANT EXECUTE ON FUNCTION serial_needs_confirmation TO PUBLIC;
 
 CREATE FUNCTION serial_day_in_doubt(destination uuid) RETURNS date LANGUAGE plpgsql STABLE AS $$
@@ -49,8 +55,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION serial_day_in_doubt IS
-    'Today, or the date of the next job, if a restore may have lost numbers of its period and nobody has stated the '
-    'last.';
+    'For a counter with `reset`, returns the earliest date whose period still needs a confirmation after a restore. It '
+    'considers today and the dates of the jobs that are next. Null if none needs one.';
 GRANT EXECUTE ON FUNCTION serial_day_in_doubt TO PUBLIC;
 
 CREATE FUNCTION numbered_deliveries(destination uuid)
@@ -94,7 +100,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION number_was_refused IS
-    'True if a delivery has ended, and the partner has refused each of its files that they may have received.';
+    'True if the delivery of this original job has ended, and the partner has refused each of its files that may have '
+    'arrived.';
 
 CREATE FUNCTION confirm_last_serial(
     destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean
@@ -105,10 +112,10 @@ DECLARE
     days date[];
     stated_round integer;
     was_restored boolean;
-    above uuid[];
+    above_stated uuid[];
     refused uuid[];
 BEGIN
-    -- The lock of claims, so that no job takes a number meanwhile.
+    -- Claims take this lock too, so no job gets a number meanwhile.
     PERFORM pg_advisory_xact_lock(hashtextextended(destination::text, 2));
     SELECT serial_day(rules, clock_timestamp()),
            serial_period(rules, coalesce(of_day, serial_day(rules, clock_timestamp()))), round + started_again::integer,
@@ -118,7 +125,7 @@ BEGIN
     JOIN destinations ON id = destination_id
     WHERE id = destination;
     stated_round := coalesce((SELECT in_round FROM highest_serial(destination, days)), stated_round);
-    above := ARRAY(
+    above_stated := ARRAY(
         SELECT original_job_id
         FROM turns AS turn
         WHERE destination_id = destination
@@ -131,14 +138,15 @@ BEGIN
     refused := ARRAY(
         SELECT original_job_id
         FROM (
-            SELECT original_job_id FROM turns AS turn WHERE original_job_id = ANY (above) ORDER BY turn.serial DESC
-            LIMIT 1000
+            SELECT original_job_id FROM turns AS turn WHERE original_job_id = ANY (above_stated)
+            ORDER BY turn.serial DESC LIMIT 1000
         ) AS highest
         WHERE number_was_refused(original_job_id)
     );
     RETURN QUERY
     SELECT 'too_low', one.job, one.delivery_key, one.serial, one.is_fixed FROM numbered_deliveries(destination) AS one
-    WHERE one.job IN (SELECT unnest(above)) AND one.job <> ALL (refused) AND (one.is_fixed OR NOT one.is_open)
+    WHERE one.job IN (SELECT unnest(above_stated)) AND one.job <> ALL (refused)
+      AND (one.is_fixed OR NOT one.is_open)
     ORDER BY one.serial DESC LIMIT 1;
     IF FOUND THEN
         RETURN;
@@ -146,21 +154,23 @@ BEGIN
     RETURN QUERY
     SELECT 'undecided', one.job, one.delivery_key, one.serial, one.is_fixed
     FROM numbered_deliveries(destination) AS one JOIN turns ON original_job_id = one.job
-    WHERE one.job <> ALL (above) AND one.is_open
+    WHERE one.job <> ALL (above_stated) AND one.is_open
       AND CASE WHEN one.job = ANY (renumber) THEN one.is_fixed
                ELSE one.in_doubt AND one.job <> ALL (keep) AND (days IS NULL OR day = ANY (days)) END
     ORDER BY one.serial;
     IF FOUND THEN
         RETURN;
     END IF;
-    -- These deliveries can no longer be retried under their keys, because other files get their numbers and names.
+    -- Free the numbers and names of the refused deliveries. Other files will get them, so these deliveries cannot be
+    -- retried under their keys. Setting `released_by` prevents that.
     UPDATE turns
     SET serial = NULL, released_by = coalesce(released_by, 'the person who freed its serial number')
     WHERE original_job_id = ANY (refused);
     DELETE FROM final_names AS held
     USING unnest(refused) AS original, jobs_of_set(original) AS file
     WHERE NOT held.reused AND (held.tenant_id, held.delivery_key) = ((file.job).tenant_id, (file.job).delivery_key);
-    -- What appears under those names from now on is about the later files. A refusal must have been announced first.
+    -- End their checks of the partner's server (`looks`), because whatever appears under those names from here on
+    -- concerns the later files. The check of a Completed job goes on until its refusal has been announced.
     UPDATE looks SET ended_at = clock_timestamp(), owner = NULL, token = NULL, expires_at = NULL
     FROM unnest(refused) AS original, jobs_of_set(original) AS file,
          jobs_with_keys((file.job).tenant_id, ARRAY[(file.job).delivery_key]) AS one
@@ -172,7 +182,7 @@ BEGIN
     -- These deliveries take a new number with their next claim.
     RETURN QUERY
     UPDATE turns SET serial = NULL FROM numbered_deliveries(destination) AS one
-    WHERE original_job_id = one.job AND one.is_open AND one.job = ANY (above || renumber)
+    WHERE original_job_id = one.job AND one.is_open AND one.job = ANY (above_stated || renumber)
     RETURNING NULL::text, one.job, one.delivery_key, one.serial, one.is_fixed;
     IF days IS NOT NULL THEN
         UPDATE spent_serials SET is_confirmed = false WHERE destination_id = destination AND was_restored;
@@ -188,6 +198,10 @@ BEGIN
     PERFORM wake_next(destination);
 END $$;
 COMMENT ON FUNCTION confirm_last_serial IS
-    'Records a person''s word on the last number that was used, in the period of a day if the counter has `reset`. It '
-    'returns the deliveries that are in the way, or else those that lose their numbers.';
+    'Records a person''s confirmation that "stated" is the last serial number used. With `reset`, it applies to the '
+    'period of of_day, or of today. started_again says that the counter has wrapped around since the backup. keep and '
+    'renumber are the person''s decisions about open deliveries whose number is in doubt. If any returned row has an '
+    'obstacle, nothing was changed: too_low means that a delivery has a higher number that it cannot give up, and '
+    'undecided that a delivery needs a decision or cannot be renumbered. Otherwise the rows are the deliveries that '
+    'will get a new number.';
 GRANT EXECUTE ON FUNCTION confirm_last_serial TO waybill_api;

@@ -1,4 +1,9 @@
--- No two files that may have arrived have the same serial number in one period.
+-- Serial numbers of a destination's files. Within a period, no two files that may have arrived have the same number.
+--
+-- `serial_numbers` is the destination's counter, and `turns` records the number that each delivery got. The rules under
+-- `counting` are optional: with `reset`, numbering starts again in each period (a day, month or year), and with `last`,
+-- it wraps around. `round` increases whenever numbers may repeat for another reason than a new period. `spent_serials`
+-- has the highest number of a period that must not be reused although no row of `turns` has it.
 
 CREATE FUNCTION time_in_names(job uuid) RETURNS timestamptz
 LANGUAGE sql STABLE
@@ -9,7 +14,8 @@ RETURN (
     WHERE own.id = job
 );
 COMMENT ON FUNCTION time_in_names IS
-    'The time that {date} and {time} show in the names of a job. The claim gives plugins the same.';
+    'Returns the time that {date} and {time} show in a job''s file names: the scheduled time of the original job, or '
+    'else its creation time. The claim passes the same time to plugins.';
 GRANT EXECUTE ON FUNCTION time_in_names TO PUBLIC;
 
 CREATE FUNCTION serial_day(rules jsonb, moment timestamptz) RETURNS date
@@ -17,7 +23,8 @@ LANGUAGE sql STABLE
 RETURN CASE
     WHEN rules -> 'counting' ? 'reset' THEN (moment AT TIME ZONE coalesce(rules ->> 'time_zone', 'UTC'))::date
 END;
-COMMENT ON FUNCTION serial_day IS 'The date of a moment at a destination. Null unless its counter has `reset`.';
+COMMENT ON FUNCTION serial_day IS
+    'Returns the date of a moment in the destination''s time zone. Null unless its counter has `reset`.';
 GRANT EXECUTE ON FUNCTION serial_day TO PUBLIC;
 
 CREATE FUNCTION serial_period(rules jsonb, day date) RETURNS date[] LANGUAGE sql STABLE
@@ -27,7 +34,7 @@ RETURN (SELECT array_agg(one::date ORDER BY one)
              generate_series(start, start + ('1 ' || unit)::interval - interval '1 day', interval '1 day') AS one
         WHERE reset = rules #>> '{counting,reset}');
 COMMENT ON FUNCTION serial_period IS
-    'The days that share their numbers with this one. Null unless the counter has `reset`.';
+    'Returns all days of the period (day, month or year) that contains this day. Null unless the counter has `reset`.';
 GRANT EXECUTE ON FUNCTION serial_period TO PUBLIC;
 
 CREATE FUNCTION serial_limit(rules jsonb, manifest jsonb) RETURNS bigint
@@ -59,7 +66,9 @@ LANGUAGE sql STABLE AS $$
     WHERE destination_id = destination AND day = ANY (days)
     ORDER BY 1 DESC, 2 DESC LIMIT 1
 $$;
-COMMENT ON FUNCTION highest_serial IS 'The last number that a period has used, or nulls.';
+COMMENT ON FUNCTION highest_serial IS
+    'Returns the highest number used in the period that has these days, and its round. Both are null if the period has '
+    'used none.';
 GRANT EXECUTE ON FUNCTION highest_serial TO PUBLIC;
 
 CREATE FUNCTION next_serial(destination uuid, of_day date, OUT in_round integer, OUT number bigint, OUT previous bigint)
@@ -93,7 +102,8 @@ BEGIN
             number := NULL;
         END IF;
     END IF;
-    -- A period never repeats a number. So it goes round only if it began high, which happens when `reset` is new.
+    -- A period never repeats a number. The counter can therefore wrap around only in a period that began above the
+    -- first number, which happens when `reset` was added during that period.
     IF EXISTS (
         SELECT FROM public.turns
         WHERE destination_id = destination AND day = ANY (days) AND round = in_round - 1 AND serial = number
@@ -102,8 +112,8 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION next_serial IS
-    'The number for the next job of a day, which is null if its period has none left. of_day is what serial_day '
-    'returns.';
+    'Returns the next serial number with its round, and the previous number. It does not advance the counter. number '
+    'is null if the period has no numbers left. of_day is the result of serial_day for the job.';
 GRANT EXECUTE ON FUNCTION next_serial TO PUBLIC;
 
 CREATE FUNCTION give_back_serial(turn turns) RETURNS boolean LANGUAGE plpgsql AS $$
@@ -115,9 +125,11 @@ BEGIN
     ELSIF set_has_begun(turn.original_job_id)
           OR EXISTS (SELECT FROM export_jobs AS original JOIN export_jobs AS job USING (tenant_id, delivery_key)
                      WHERE original.id = turn.original_job_id
-                       -- Whoever wrote a file under this name, the partner has seen its number.
+                       -- If a file with this name was already on the server, the partner has seen the number, whoever
+                       -- wrote that file.
                        AND ((arrival_of(job)).arrival <> 'never' OR job.failure_reason = 'FinalNameOccupied')) THEN
-        -- A period remembers its numbers by their turns, and this turn may be gone.
+        -- The number stays used. A period's used numbers are normally read from `turns`, so if the caller has deleted
+        -- that row, the number is recorded in `spent_serials`.
         INSERT INTO spent_serials AS spent
         SELECT turn.destination_id, turn.day, turn.round, turn.serial, false
         WHERE days IS NOT NULL AND NOT EXISTS (SELECT FROM turns WHERE original_job_id = turn.original_job_id)
@@ -144,7 +156,8 @@ BEGIN
     RETURN FOUND OR days IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION give_back_serial IS
-    'Lets the next job have a turn''s number, unless a file with it may have arrived.';
+    'Frees a delivery''s serial number for the next job, and returns whether it did. Only the latest number can be '
+    'freed, and only if no file with it may have arrived and it is not recorded as spent.';
 
 CREATE FUNCTION sync_counter_reset() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -157,10 +170,11 @@ BEGIN
     IF TG_OP = 'INSERT' OR (today IS NULL) = (OLD.rules #> '{counting,reset}' IS NULL) THEN
         RETURN NULL;
     END IF;
-    -- The lock of claims, so that no job takes a number meanwhile.
+    -- Claims take this lock too, so no job gets a number meanwhile.
     PERFORM pg_advisory_xact_lock(hashtextextended(NEW.id::text, 2));
     IF today IS NOT NULL THEN
-        -- The periods that have begun go on from the numbers that they have. No period is longer than a year.
+        -- `reset` was added. Give recent deliveries their dates, so that periods which have begun continue from the
+        -- numbers that they have used. No period is longer than a year, so 400 days are enough.
         UPDATE turns SET day = serial_day(before, coalesce(job.occurrence, job.created_at)) FROM export_jobs AS job
         WHERE job.id = original_job_id AND turns.destination_id = NEW.id AND day IS NULL AND serial IS NOT NULL
           AND job.created_at > clock_timestamp() - interval '400 days';
@@ -172,8 +186,8 @@ BEGIN
         SET round = excluded.round, through = excluded.through;
         UPDATE serial_numbers SET spent_through = NULL WHERE destination_id = NEW.id;
     ELSE
-        -- The counter goes on from the latest period.
-        -- Earlier periods have had the numbers that follow, so a new round begins.
+        -- `reset` was removed. The counter continues from the highest number of the latest period. Earlier periods may
+        -- have used the numbers that follow, so a new round begins.
         UPDATE serial_numbers
         SET round = round + 1,
             last = (
@@ -198,7 +212,7 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION sync_counter_reset IS
-    'Carries a counter over when it gains or loses `reset`, so that its next number follows its last.';
+    'Converts a destination''s counter when `reset` is added or removed, so that the next number follows the last one.';
 
 CREATE TRIGGER follow_counting AFTER INSERT OR UPDATE OF rules ON destinations
 FOR EACH ROW
@@ -229,6 +243,8 @@ WHERE enabled
               )
           ) > clock_timestamp() - interval '30 days'
   END;
-COMMENT ON VIEW counters_running_out IS 'Counters with few numbers left, in all or in the present period.';
+COMMENT ON VIEW counters_running_out IS
+    'Counters that have few numbers left, overall or in the current period. most is the highest allowed number. A '
+    'counter that wraps around and has no `reset` is never listed.';
 GRANT SELECT ON counters_running_out TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

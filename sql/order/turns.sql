@@ -1,4 +1,9 @@
--- A destination with an order delivers one key at a time, and a later key never overtakes an unsettled one.
+-- The delivery order of a destination that has the rule `in_order`. It sends one delivery at a time, oldest first, and
+-- a later delivery never passes one that is not settled.
+--
+-- A delivery gets a row in `turns` when it is first claimed. This row, its "turn", holds its position in the delivery
+-- order and its serial number. The delivery with the highest position blocks later ones until it is delivered, or until
+-- a person lets them pass, which is recorded in `released_by`.
 
 CREATE FUNCTION turn_holder(destination uuid) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -14,7 +19,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION turn_holder IS
-    'The newest job of the key whose turn it is, unless that key is delivered or released.';
+    'Returns the newest job of the delivery that blocks the destination''s order. Null if the delivery with the '
+    'highest position is delivered, or a person has let later ones pass it.';
 GRANT EXECUTE ON FUNCTION turn_holder TO PUBLIC;
 
 CREATE FUNCTION job_ahead(job export_jobs) RETURNS uuid
@@ -23,7 +29,8 @@ DECLARE
     working uuid := (SELECT id FROM public.export_jobs
                      WHERE destination_id = job.destination_id AND status IN ('Running', 'Delivering') LIMIT 1);
 BEGIN
-    -- A member has the place of its set. One file that is sent again has no place of its own.
+    -- A member of a set uses the position of its set. A resend of a single file has no position. A job that already has
+    -- a position, or needs none, waits only for a job that is in progress.
     IF job.member_of IS NOT NULL THEN
         SELECT * INTO job FROM public.export_jobs WHERE id = job.member_of;
     END IF;
@@ -43,17 +50,19 @@ BEGIN
         working, public.turn_holder(job.destination_id)
     );
 END $$;
-COMMENT ON FUNCTION job_ahead IS 'The job that a queued one waits for, where order is kept.';
+COMMENT ON FUNCTION job_ahead IS
+    'Returns the job that a queued job must wait for at a destination that keeps the order, or null if it is next.';
 GRANT EXECUTE ON FUNCTION job_ahead TO PUBLIC;
 
--- Volatile, so that what follows the lock sees what its last holder committed.
+-- The function is volatile, so the statement after the advisory lock sees what its previous holder committed.
 CREATE FUNCTION admit_in_order(job export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended(job.destination_id::text, 2));
     RETURN (SELECT public.job_ahead(job) IS NULL AND NOT public.serial_needs_confirmation(job.destination_id));
 END $$;
 COMMENT ON FUNCTION admit_in_order IS
-    'True if it is this job''s turn. Claims of its destination wait until the caller commits.';
+    'True if this job is next in the delivery order, and the serial number needs no confirmation after a restore. '
+    'Other claims at its destination wait until the caller commits.';
 GRANT EXECUTE ON FUNCTION admit_in_order TO PUBLIC;
 
 CREATE FUNCTION take_turn(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -72,7 +81,8 @@ BEGIN
     END IF;
     of_day := serial_day(destination.rules, time_in_names(original));
     IF turn.serial IS NOT NULL THEN
-        -- A key keeps its number, unless a change of the rules has made that number unusable before any file had it.
+        -- A delivery keeps its number across attempts and retries. It gets a new one only if a change of the rules has
+        -- made the number unusable, and no file with that number was kept or authorized.
         UPDATE turns
         SET serial = NULL
         WHERE original_job_id = original
@@ -103,29 +113,32 @@ BEGIN
     SET serial = excluded.serial, round = excluded.round, day = excluded.day, counted_on = excluded.counted_on,
         day_serial = excluded.day_serial, rows_before = excluded.rows_before;
 END $$;
-COMMENT ON FUNCTION take_turn IS 'Gives the key of a claimed job its turn and its number, unless it has them.';
+COMMENT ON FUNCTION take_turn IS
+    'Gives the delivery of a claimed job its position in the delivery order and its serial number, unless it already '
+    'has them.';
 
 CREATE FUNCTION keep_order(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     turn turns;
     original uuid := coalesce(changed.replaces_job_id, changed.id);
-    has_left_the_line boolean := changed.status IN ('Canceled', 'Stopped')
+    gives_up_position boolean := changed.status IN ('Canceled', 'Stopped')
         OR changed.destination_id <> former.destination_id;
 BEGIN
-    -- It has sent nothing there. If it is built again after a refusal, it takes a new turn.
-    -- A set of which a part has left keeps its turn until a person releases it.
-    IF changed.status = 'Rejected' AND NOT has_left_the_line THEN
-        has_left_the_line := NOT set_has_begun(original)
+    -- A job that was canceled, stopped, rejected or moved has sent nothing to this destination, and gives up its
+    -- position. If it is rebuilt after an approver's refusal, it gets a new one. The exception is a set of which a file
+    -- was sent or is in progress: it keeps its position until a person lets later deliveries pass.
+    IF changed.status = 'Rejected' AND NOT gives_up_position THEN
+        gives_up_position := NOT set_has_begun(original)
             AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = original AND status = 'Running');
     END IF;
-    -- A delivery that has failed keeps its turn, whatever becomes of its retry.
-    IF has_left_the_line AND changed.replaces_job_id IS NOT NULL THEN
-        has_left_the_line := NOT EXISTS (
+    -- A delivery that has failed keeps its position, even if its retry is canceled or rejected.
+    IF gives_up_position AND changed.replaces_job_id IS NOT NULL THEN
+        gives_up_position := NOT EXISTS (
             SELECT FROM jobs_with_keys(changed.tenant_id, ARRAY[changed.delivery_key])
             WHERE status NOT IN ('Canceled', 'Rejected', 'Stopped')
         );
     END IF;
-    IF has_left_the_line THEN
+    IF gives_up_position THEN
         DELETE FROM turns WHERE original_job_id = original RETURNING * INTO turn;
         IF FOUND THEN
             PERFORM give_back_serial(turn);
@@ -139,7 +152,9 @@ BEGIN
         PERFORM take_turn(changed);
     END IF;
 END $$;
-COMMENT ON FUNCTION keep_order IS 'A claim takes a turn and a number; an end wakes the next job.';
+COMMENT ON FUNCTION keep_order IS
+    'Maintains the delivery order when a job changes. A claimed job gets a position and a serial number, and a job '
+    'that is canceled, stopped, rejected or moved gives them up. When a job ends, the next one is woken.';
 
 CREATE FUNCTION wake_next(destination uuid) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -156,7 +171,7 @@ BEGIN
               ORDER BY created_at, id LIMIT 1
           )
       );
-    -- The job of a set sends its file last.
+    -- If the oldest job belongs to a set, it sends its own file last, so the next file of the set must be woken too.
     PERFORM wake_set(oldest.original)
     FROM (
         SELECT coalesce(replaces_job_id, id) AS original
@@ -166,7 +181,7 @@ BEGIN
     ) AS oldest
     WHERE EXISTS (SELECT FROM export_jobs WHERE member_of = oldest.original);
 END $$;
-COMMENT ON FUNCTION wake_next IS 'Wakes the job that may be next.';
+COMMENT ON FUNCTION wake_next IS 'Wakes the queued jobs that may be next in a destination''s delivery order.';
 
 CREATE FUNCTION release_turn(job uuid, who text, OUT released boolean, OUT number bigint, OUT given_back boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -189,7 +204,7 @@ BEGIN
         UPDATE turns
         SET released_by = who, serial = CASE WHEN NOT given_back THEN serial END
         WHERE original_job_id = turn.original_job_id;
-        -- The next job's name has the same number in it.
+        -- The next job gets the same number, and so may need the same file name.
         DELETE FROM final_names
         WHERE given_back
           AND NOT reused
@@ -197,5 +212,8 @@ BEGIN
         PERFORM wake_next(turn.destination_id);
     END IF;
 END $$;
-COMMENT ON FUNCTION release_turn IS 'Lets later jobs pass a key that has ended without being delivered.';
+COMMENT ON FUNCTION release_turn IS
+    'Lets later deliveries pass one that has ended without being delivered. That delivery cannot be retried '
+    'afterwards. released is false if it is not the one that blocks the order, is still in progress or is in recovery '
+    'mode. number is its serial number, and given_back says whether the next job gets that number.';
 GRANT EXECUTE ON FUNCTION release_turn TO waybill_api;
