@@ -1,4 +1,8 @@
--- A file counts as not sent only on proof. Whoever needs to know whether it may have arrived asks here.
+-- Whether a job's file may have reached the partner. Every guard against sending twice relies on these functions, so a
+-- file counts as not sent only if there is proof.
+--
+-- The main proof is the publish fence (`publish_intended_at`), which an attempt must commit before it publishes. A job
+-- without it has not published, unless a restore has lost that commit.
 
 CREATE FUNCTION arrival_of(job export_jobs, OUT arrival text, OUT reason text) LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -32,7 +36,11 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION arrival_of IS
-    'Whether a job shows that its delivery has never, possibly or certainly arrived, and the first reason for that.';
+    'Returns whether this job shows that its delivery has arrived (never, possibly or certainly), and the first reason '
+    'that applies: fence (it passed the publish fence), purged (its events are gone), temporary_taken (the partner '
+    'took the temporary file), history_lost (a restore may have lost its fence), stated (it is Completed without a '
+    'fence), unsettled (its outcome is still open), found (it found that an earlier job had delivered) or answered '
+    '(the partner sent an acknowledgment).';
 GRANT EXECUTE ON FUNCTION arrival_of TO PUBLIC;
 
 CREATE FUNCTION arrival_of_delivery(tenant uuid, key text) RETURNS text LANGUAGE plpgsql STABLE AS $$
@@ -47,7 +55,8 @@ BEGIN
         WHERE job.tenant_id = tenant AND job.delivery_key = key
     );
 END $$;
-COMMENT ON FUNCTION arrival_of_delivery IS 'The strongest answer of arrival_of among the jobs of a delivery key.';
+COMMENT ON FUNCTION arrival_of_delivery IS
+    'Returns the strongest result of arrival_of among the jobs of a delivery: certainly, possibly or never.';
 GRANT EXECUTE ON FUNCTION arrival_of_delivery TO PUBLIC;
 
 CREATE FUNCTION may_have_arrived(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -55,7 +64,8 @@ BEGIN
     RETURN coalesce((public.arrival_of(job)).reason IN ('fence', 'purged', 'temporary_taken', 'history_lost'), false);
 END $$;
 COMMENT ON FUNCTION may_have_arrived IS
-    'True if this very job may have published. Files and answers are weighed against these jobs, and no others.';
+    'True if this job itself may have published a file, as opposed to having learned about another job''s file. Only '
+    'such jobs are considered when a file or an answer at the partner is attributed to a job.';
 GRANT EXECUTE ON FUNCTION may_have_arrived TO PUBLIC;
 
 CREATE FUNCTION partner_has_refused(job export_jobs) RETURNS boolean
@@ -76,7 +86,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION partner_has_refused IS
-    'True if the partner has refused the whole file of a job, and has said nothing else that speaks against that.';
+    'True if the partner has refused the whole file of a job, in an answer or an acknowledgment, and nothing else from '
+    'the partner contradicts that.';
 GRANT EXECUTE ON FUNCTION partner_has_refused TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -104,8 +115,8 @@ BEGIN ATOMIC
                     AND event.kind = 'Finished'
                     AND event.detail @> '{"proof": {"code": "refused_and_unchanged"}}'
               )
-              -- It is also over if it has sent that publish, and the partner has refused the file afterwards, or their
-              -- API has finished the request with a reply that a person has since settled as a refusal.
+              -- It is also over if it sent the publish and the partner then refused the file. The same goes for an API
+              -- that completed the request (200, 201 or 204), if a person has since settled that reply as a refusal.
               AND NOT EXISTS (
                   SELECT FROM export_attempt_events AS event
                   WHERE event.job_id = job.id
@@ -142,5 +153,6 @@ BEGIN ATOMIC
     WHERE event.job_id = job AND event.kind = 'ReleasedByWorker' AND event.detail @> '{"uncounted": true}';
 END;
 COMMENT ON FUNCTION spent_attempts IS
-    'The claims of a job that count against max_attempts: all but those that a host gave back for a reason of its own.';
+    'Returns how many of a job''s attempts count against max_attempts. Attempts that a host gave up for a reason of '
+    'its own are marked as uncounted, and are left out.';
 GRANT EXECUTE ON FUNCTION spent_attempts TO PUBLIC;

@@ -1,4 +1,7 @@
--- Evidence settles an outcome only if it can be about no other job.
+-- Evidence that Waybill finds on the partner's server. It settles a job's outcome only if it cannot be about another
+-- job.
+--
+-- `looks` schedules the later checks of the partner's server for a job, and `last_found` is what the latest one saw.
 
 CREATE FUNCTION evidence_is_unambiguous(job export_jobs, evidence_kind text) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
@@ -16,9 +19,9 @@ BEGIN
         ELSE false END;
 END $$;
 COMMENT ON FUNCTION evidence_is_unambiguous IS
-    'True if evidence of this kind cannot be about another job of the delivery key. Evidence that names the attempt '
-    '(attempt) never can. A checksum (content) can if another job may have arrived with the same content, and a '
-    'listing (listing) can if any other job may have arrived.';
+    'True if evidence of this kind cannot be about another job of the same delivery. The kind attempt names the '
+    'attempt, and is always unambiguous. The kind content is a checksum, which is ambiguous if another job may have '
+    'arrived with the same content. The kind listing is ambiguous if any other job may have arrived.';
 GRANT EXECUTE ON FUNCTION evidence_is_unambiguous TO PUBLIC;
 
 CREATE FUNCTION set_destination_of_check() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -26,7 +29,7 @@ BEGIN
     NEW.destination_id := (SELECT destination_id FROM public.export_jobs WHERE id = NEW.job_id);
     RETURN NEW;
 END $$;
-COMMENT ON FUNCTION set_destination_of_check IS 'Copies the job''s destination into a new look.';
+COMMENT ON FUNCTION set_destination_of_check IS 'Copies the job''s destination into a new row of looks.';
 
 CREATE TRIGGER place BEFORE INSERT ON looks FOR EACH ROW EXECUTE FUNCTION set_destination_of_check();
 
@@ -37,7 +40,8 @@ WHERE look.last_found ? 'not_understood'
   AND (look.ended_at IS NULL OR look.ended_at > statement_timestamp() - interval '7 days')
 ORDER BY look.destination_id, subject, look.job_id DESC;
 COMMENT ON VIEW unclear_answers IS
-    'Files that fit the pattern of the partner''s answers and count for no delivery, each once, with the newest job '
-    'whose latest look saw it. A week after the last look, condition_facts reports it instead.';
+    'Files that match the name pattern of the partner''s answers, but could not be attributed to a delivery. Each is '
+    'listed once, with the newest job whose latest check saw it. A week after the checks have ended, condition_facts '
+    'reports it instead.';
 GRANT SELECT ON unclear_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;

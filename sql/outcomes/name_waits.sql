@@ -1,9 +1,10 @@
--- Jobs that wait for a reused name get it in the order of their age.
+-- Some destinations use the same file name for every delivery, so a job must wait until the partner has collected the
+-- previous file. `name_waits` is the queue of jobs that wait for a name. The delivery that was due first gets it first.
 
 CREATE FUNCTION job_ahead_for_name(job export_jobs, final_name text) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    -- A destination that keeps the order has a line already.
-    -- And those who wait for a name wait for the key that holds it.
+    -- A destination that keeps the order already sends its jobs one after the other. And a delivery that holds a name
+    -- must not wait for the jobs in this queue, because they are waiting for it.
     IF EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND rules ? 'in_order')
        OR EXISTS (SELECT FROM public.final_names WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key)
     THEN
@@ -33,7 +34,9 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     SET name = excluded.name, attempt_count = excluded.attempt_count, file = excluded.file, checks = 1,
         checked_at = excluded.checked_at, next_check_at = excluded.next_check_at
 $$;
-COMMENT ON FUNCTION wait_for_name IS 'Puts a job into the line for a name, while this attempt owns it.';
+COMMENT ON FUNCTION wait_for_name IS
+    'Puts a job into the queue for a name, provided that this attempt still owns the job. seen describes the file that '
+    'occupies the name, and delay is the number of seconds until the server is checked again.';
 GRANT EXECUTE ON FUNCTION wait_for_name TO waybill_worker;
 
 CREATE FUNCTION prolong_name_wait(job uuid, delay double precision) RETURNS void
@@ -43,7 +46,8 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
         next_check_at = clock_timestamp() + make_interval(secs => delay)
     WHERE job_id = job
 $$;
-COMMENT ON FUNCTION prolong_name_wait IS 'Records that the file is still there, and when to ask again.';
+COMMENT ON FUNCTION prolong_name_wait IS
+    'Records that the previous file is still on the server, and schedules the next check in delay seconds.';
 GRANT EXECUTE ON FUNCTION prolong_name_wait TO waybill_worker;
 
 CREATE FUNCTION end_name_wait(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -62,7 +66,8 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION end_name_wait IS
-    'Takes a job out of the line for its name, and wakes the next. An edit may give the job another name.';
+    'Removes a job from the queue for its name, and wakes the next one. It is called when the job ends, and when it is '
+    'edited, because an edit may change its file name.';
 
 CREATE FUNCTION name_wait_conditions(job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -87,10 +92,11 @@ BEGIN
                   FROM public.export_jobs WHERE id = (SELECT public.job_ahead_for_name(waiter, wait.name)))));
 END $$;
 COMMENT ON FUNCTION name_wait_conditions IS
-    'What the wait for a name adds to a queued job''s conditions. The job of a set waits with its members.';
+    'Returns the part of a queued job''s conditions that describes its wait for a name, or an empty object. The job of '
+    'a set also reports a wait of one of its members.';
 GRANT EXECUTE ON FUNCTION name_wait_conditions TO PUBLIC;
 
--- The file of a resend is as old as that of the first delivery.
+-- A resend has the content of the delivery that it repeats, so it gets that delivery's time.
 CREATE FUNCTION first_due(job export_jobs) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
@@ -100,5 +106,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION first_due IS
-    'When the original of this job''s key could start. Of two deliveries, the one with the later time is the newer.';
+    'Returns when the original job of this delivery was first allowed to start. Of two deliveries, the one with the '
+    'later time counts as the newer.';
 GRANT EXECUTE ON FUNCTION first_due TO PUBLIC;

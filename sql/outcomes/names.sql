@@ -1,21 +1,29 @@
--- A name at the partner belongs to one delivery at a time, and is handed on only as the contract allows.
+-- Reservations of file names on the partner's server. A final name belongs to one delivery at a time, and passes to
+-- another only if the contracts say that names are reused.
+--
+-- `final_names` has the delivery that holds each name at present, and `final_name_uses` has every job that was ever
+-- authorized to send under it. `folded_name` is the last part of the path, with letter case folded.
 
 CREATE FUNCTION name_spaces_overlap(one text, other text) RETURNS boolean LANGUAGE sql IMMUTABLE
     RETURN one = other OR one = split_part(other, '@', -1) OR other = split_part(one, '@', -1);
-COMMENT ON FUNCTION name_spaces_overlap IS 'True if one path under these two endpoints may be one file.';
+COMMENT ON FUNCTION name_spaces_overlap IS
+    'True if the same path at these two endpoints may be the same file. An endpoint is user@server, or the server '
+    'alone if all its accounts see the same files.';
 GRANT EXECUTE ON FUNCTION name_spaces_overlap TO PUBLIC;
 
 CREATE FUNCTION name_digest(directory text, folded_name text) RETURNS text LANGUAGE sql STABLE
     RETURN '/' || encode(sha256(convert_to(directory || '/' || folded_name, 'UTF8')), 'hex');
 COMMENT ON FUNCTION name_digest IS
-    'What stands for the name of a purged piece, beside an empty directory. No real name has a slash in its last part.';
+    'Returns the digest that replaces the file name of a purged piece in final_names, where it is stored with an empty '
+    'directory. It begins with a slash, so it cannot equal the last part of a real name.';
 GRANT EXECUTE ON FUNCTION name_digest TO PUBLIC;
 
 CREATE FUNCTION name_is_busy(held final_names) RETURNS boolean LANGUAGE sql STABLE
     RETURN EXISTS (SELECT FROM export_jobs AS holder
                    WHERE holder.tenant_id = held.tenant_id AND holder.delivery_key = held.delivery_key
                      AND holder.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown'));
-COMMENT ON FUNCTION name_is_busy IS 'True while a job of the key that holds this name is not settled.';
+COMMENT ON FUNCTION name_is_busy IS
+    'True while the delivery that holds this name has a job that is queued, in progress or has an unknown outcome.';
 GRANT EXECUTE ON FUNCTION name_is_busy TO PUBLIC;
 
 CREATE FUNCTION name_is_reusable(held final_names) RETURNS boolean LANGUAGE sql STABLE
@@ -23,16 +31,17 @@ CREATE FUNCTION name_is_reusable(held final_names) RETURNS boolean LANGUAGE sql 
                    JOIN destinations AS destination ON destination.id = holder.destination_id
                    WHERE holder.id = held.job_id AND destination.contract @> '{"names_reused": true}');
 COMMENT ON FUNCTION name_is_reusable IS
-    'True if the contract of its holder lets another key use this name afterwards.';
+    'True if the contract of the delivery that holds this name lets another delivery use the name afterwards.';
 GRANT EXECUTE ON FUNCTION name_is_reusable TO PUBLIC;
 
 CREATE FUNCTION guard_final_names() RETURNS trigger
 LANGUAGE plpgsql AS $$
 BEGIN
+    -- A purge replaces a name with its digest, which does not change who holds it.
     IF NEW.folded_name = public.name_digest(OLD.directory, OLD.folded_name) THEN
         RETURN NEW;
     END IF;
-    -- Overlapping name spaces have a row each, so no row's lock puts their writers in order.
+    -- The same file can have a row under each of two overlapping endpoints, so a row lock would not serialize writers.
     PERFORM pg_advisory_xact_lock(hashtext(NEW.directory), hashtext(NEW.folded_name));
     IF EXISTS (
         SELECT FROM public.final_names AS held
@@ -56,8 +65,8 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_final_names IS
-    'Hands a final name to another delivery key only where both contracts say that names are reused, and every job of '
-    'its holder is settled.';
+    'Refuses to reserve a name that another delivery holds. The name passes on only if every job of its holder is '
+    'settled, and either both contracts say that names are reused, or the new job is a resend of the same delivery.';
 
 CREATE TRIGGER guard_update BEFORE UPDATE ON final_names FOR EACH ROW EXECUTE FUNCTION guard_final_names();
 
@@ -73,7 +82,7 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION record_final_name_use IS
-    'Keeps a final name''s earlier users, which the update of its holder overwrites.';
+    'Copies each reservation of a name into final_name_uses, because final_names keeps only the latest.';
 
 CREATE TRIGGER record_use AFTER INSERT OR UPDATE ON final_names FOR EACH ROW EXECUTE FUNCTION record_final_name_use();
 
@@ -114,6 +123,7 @@ CREATE FUNCTION blocking_file(job export_jobs)
     )
 $$;
 COMMENT ON FUNCTION blocking_file IS
-    'The file under a reused name that made a job fail as FinalNameOccupied, and who has adopted it since. overtaken: '
-    'a later job has been delivered under that name.';
+    'Returns the file that occupied a reused name and made this job fail as FinalNameOccupied. adopted_by is the '
+    'person who has since declared that Waybill may replace that file. overtaken is true if a later job has been '
+    'delivered under that name.';
 GRANT EXECUTE ON FUNCTION blocking_file TO PUBLIC;
