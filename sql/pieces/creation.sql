@@ -1,12 +1,14 @@
--- A piece is an ordinary delivery with a kept file and a batch of rows of its own. A run first records how many it has
--- built, and then creates them a few at a time.
--- The rows of those that it does not get to are due again at its next build.
+-- Creates the pieces of a run. A run is a job whose query result is divided into several deliveries, its pieces. Each
+-- piece is an ordinary delivery with its own kept file, and its own batch of rows in the ledger (`row_batches`).
+--
+-- After its build, a run first records how many pieces it has (plan_pieces), and then creates them a few at a time
+-- (add_pieces). If it is interrupted, the rows of the missing pieces are due again at its next build.
 
 CREATE FUNCTION obstacle_to_pieces(named uuid, attempt uuid) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
     own export_jobs;
 BEGIN
-    -- A cancellation takes this lock too, so it either finds a piece or prevents it.
+    -- A cancellation takes this lock too. So it either sees a new piece, or commits first and prevents its creation.
     SELECT * INTO own
     FROM export_jobs
     WHERE id = named AND attempt_id = attempt AND status = 'Running'
@@ -19,7 +21,9 @@ BEGIN
         WHEN kept_file_rules_of(own) @> '{"approval": true}' THEN 'NeedsApproval'
     END;
 END $$;
-COMMENT ON FUNCTION obstacle_to_pieces IS 'Locks the job of a run, and says why this attempt must create no piece.';
+COMMENT ON FUNCTION obstacle_to_pieces IS
+    'Locks the job of a run, and returns why this attempt must not create pieces: NotOwner, StopRecorded, Canceled or '
+    'NeedsApproval (the destination requires approval). Null if it may.';
 
 CREATE FUNCTION plan_pieces(named uuid, attempt uuid, keys text[]) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -42,7 +46,8 @@ BEGIN
         ) + cardinality(keys),
         pieces_built_at = (SELECT max(began_at) FROM row_batches WHERE job_id = named AND attempt_id = attempt)
     WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key;
-    -- A piece that has given its rows back can never leave, and the piece that has them now may need its name.
+    -- Free the file names of failed pieces whose rows are all owed again (`row_batches.held` is empty). Such a piece
+    -- can never be sent, and the new piece that has its rows may need the same name.
     DELETE FROM final_names
     WHERE ctid = ANY (ARRAY(
         SELECT (
@@ -62,7 +67,8 @@ BEGIN
     RETURN 'Done';
 END $$;
 COMMENT ON FUNCTION plan_pieces IS
-    'Records that a build has made the pieces with these keys, before any of them is created.';
+    'Records that a build has produced pieces with these delivery keys, before any of them is created. Returns Done, '
+    'KeyTaken if one of the keys exists, or the result of obstacle_to_pieces.';
 GRANT EXECUTE ON FUNCTION plan_pieces TO waybill_worker;
 
 CREATE FUNCTION divide_batch(whole bigint, parts bigint[], starts integer[], until integer) RETURNS void
@@ -89,6 +95,7 @@ BEGIN
     UPDATE row_labels
     SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
     WHERE batch_id = whole AND position >= starts[1] AND position < until;
+    -- `row_debts` has the owed rows, and `carried_by` is the batch that is delivering each of them.
     IF EXISTS (SELECT FROM row_debts WHERE carried_by = whole) THEN
         UPDATE row_debts
         SET carried_by = parts[width_bucket(position, starts)],
@@ -98,9 +105,11 @@ BEGIN
     UPDATE row_batches SET rows_taken = rows_taken - cardinality(keys), rows_dropped = 0 WHERE id = whole;
 END $$;
 COMMENT ON FUNCTION divide_batch IS
-    'Moves consecutive rows of a batch to other batches, each of which begins at one of these positions.';
+    'Moves consecutive rows of the batch "whole" to the batches in parts. parts[i] gets the rows from position '
+    'starts[i] up to the next start, and the last part those up to until. Positions in each part begin at 0.';
 
--- The tables grow while a run calls this, so a plan must not rest on their being small.
+-- Sequential scans are off, because the tables grow while a run calls this, and a cached plan must not assume that they
+-- are small.
 CREATE FUNCTION add_pieces(named uuid, attempt uuid, pieces jsonb, keep_for interval) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
@@ -124,6 +133,7 @@ BEGIN
     IF obstacle IS NOT NULL THEN
         RETURN obstacle;
     END IF;
+    -- Lock the destination's ledgers (`row_records`), so that the rows cannot change between the check and the move.
     PERFORM FROM row_records
     WHERE destination_id = own.destination_id AND retired_at IS NULL
     ORDER BY id
@@ -133,9 +143,10 @@ BEGIN
         RETURN 'RowsMovedOn';
     END IF;
     IF pieces #>> '{0,serial}' IS NOT NULL THEN
-        -- A person who states the last number takes this lock too.
+        -- confirm_last_serial takes this lock too.
         PERFORM pg_advisory_xact_lock(hashtextextended(own.destination_id::text, 2));
-        -- These numbers are never given back, so a piece that a backup has still owns its number after a restore.
+        -- Setting `spent_through` means that these numbers are never freed for reuse. So a piece that is in a backup
+        -- still owns its number after a restore.
         UPDATE serial_numbers
         SET last = (pieces #>> '{-1,serial}')::bigint, spent_through = (pieces #>> '{-1,serial}')::bigint
         WHERE destination_id = own.destination_id
@@ -197,5 +208,8 @@ BEGIN
     RETURN 'Done';
 END $$;
 COMMENT ON FUNCTION add_pieces IS
-    'Creates the jobs of some consecutive pieces, and gives each its stored file, its number and its rows.';
+    'Creates the jobs of some consecutive pieces, and gives each its stored file, its serial number and its rows. '
+    'Returns Done, or creates nothing and returns the result of obstacle_to_pieces, RowsMovedOn (the rows must not be '
+    'sent any more) or CounterMovedOn (the serial numbers in the files are not the next ones, or the counter needs '
+    'confirmation).';
 GRANT EXECUTE ON FUNCTION add_pieces TO waybill_worker;

@@ -1,5 +1,8 @@
--- The job of a run sends nothing.
--- It waits in the queue for its pieces, and is Completed only when the partner has all of them.
+-- The progress of a run, which is a job that is divided into pieces. The run's own job sends no file. It waits in the
+-- queue for its pieces, and becomes Completed only when the partner has all of them.
+--
+-- status_of_piece (sql/sets/pieces.sql) explains the statuses of a piece. The rows of a postponed piece are owed again,
+-- and the run builds again to put them into new pieces.
 
 CREATE FUNCTION undelivered_pieces(run uuid) RETURNS TABLE (original uuid, standing text, ended_at timestamptz)
 LANGUAGE plpgsql STABLE AS $$
@@ -35,7 +38,9 @@ BEGIN
       AND (shown).status <> 'Completed';
 END $$;
 COMMENT ON FUNCTION undelivered_pieces IS
-    'The pieces of a run that have not arrived, with the standing of each and the time at which it ended.';
+    'Returns the pieces of a run that have not arrived, each with its original job, its status (in the column '
+    'standing) and the time at which it ended. The statuses are those of status_of_piece, but a failed piece counts as '
+    'unknown if its rows may have arrived, and as under_way if an automatic retry is pending.';
 
 CREATE FUNCTION next_step_of_run(own export_jobs, delivery deliveries, missing bigint) RETURNS text
 LANGUAGE plpgsql STABLE AS $$
@@ -49,6 +54,11 @@ DECLARE
     );
     rest record;
 BEGIN
+    -- Summarize the undelivered pieces:
+    -- - is_open: a piece has failed or has an unknown outcome.
+    -- - is_carried: another file is delivering rows of a postponed piece.
+    -- - is_due: a piece was postponed after the last build, and has rows that a new build can take.
+    -- - lacks_rows: some of the run's rows have not been sent.
     SELECT bool_or(standing IN ('failed', 'unknown')) AS is_open, bool_or(is_carried) AS is_carried,
            bool_or(is_due AND ended_at > delivery.pieces_built_at) AS is_due,
            bool_or(
@@ -77,7 +87,8 @@ BEGIN
              FROM row_batches AS batch, rows_owed_by(batch)
              WHERE standing = 'postponed' AND job_id = original
          ) AS owed;
-    -- Ten builds in a row without a delivery show that the API is more than busy.
+    -- Build again if planned pieces are missing, or postponed rows are due. For postponed rows, give up after ten
+    -- builds without a delivery, because the partner's API is then more than temporarily busy.
     IF may_build
        AND (
            missing > 0
@@ -116,8 +127,8 @@ BEGIN
     RETURN CASE WHEN missing > 0 OR rest.lacks_rows THEN 'end' ELSE 'complete' END;
 END $$;
 COMMENT ON FUNCTION next_step_of_run IS
-    'What a queued run does once none of its pieces is under way: build, wait, complete, or end without being '
-    'complete.';
+    'Returns what a queued run does once none of its pieces is under way: build, wait, complete, or end (without being '
+    'complete). missing is the number of pieces that were planned but not created.';
 
 CREATE FUNCTION pieces_needing_attention(run export_jobs, most integer)
 RETURNS TABLE (job uuid, delivery_key text, name text, state text)
@@ -148,7 +159,8 @@ BEGIN
         EXIT WHEN most = 0;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION pieces_needing_attention IS 'The first pieces of a run that need a person.';
+COMMENT ON FUNCTION pieces_needing_attention IS
+    'Returns up to "most" pieces of a run that need attention, in the order in which their problems were opened.';
 GRANT EXECUTE ON FUNCTION pieces_needing_attention TO waybill_api, waybill_corrector, waybill_reader;
 
 CREATE FUNCTION describe_pieces(own export_jobs) RETURNS jsonb
@@ -174,7 +186,7 @@ BEGIN
            count(*) FILTER (WHERE standing = 'failed') AS failed,
            count(*) FILTER (WHERE standing = 'unknown') AS unknown,
            count(*) FILTER (WHERE standing = 'unsent') AS unsent,
-           -- Later pieces have taken the place of these.
+           -- Postponed pieces whose rows have gone into later pieces. They are left out of the total.
            count(*) FILTER (
                WHERE standing = 'postponed' AND (own.status = 'Completed' OR ended_at < delivery.pieces_built_at)
            ) AS followed
@@ -195,7 +207,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION describe_pieces IS
-    'How far the pieces of a run have come, and what the run does next. Null for any other job.';
+    'Returns as JSON the progress of a run''s pieces, and what the run does next. Null for a job that is not a run.';
 GRANT EXECUTE ON FUNCTION describe_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -248,8 +260,9 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION state_with_pieces IS
-    'The state of a delivery on a line that also stands for its pieces. Their problems are their own, so '
-    'delivery_state leaves them out.';
+    'Returns the state that a list shows for a delivery, and the job that it comes from. For a run, the state includes '
+    'that of its pieces, which delivery_state leaves out because each piece has its own problems. A delivered file is '
+    'shown as contradicted if its import at the partner''s API may have failed (unread_results).';
 GRANT EXECUTE ON FUNCTION state_with_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -264,5 +277,6 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION complete_run IS
-    'Moves a run from Queued to Completed if all its pieces have arrived. No login may take that edge by itself.';
+    'Moves a run from Queued to Completed if all its pieces have arrived, and returns whether it did. No database role '
+    'may make that transition directly.';
 GRANT EXECUTE ON FUNCTION complete_run TO waybill_worker;

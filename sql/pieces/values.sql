@@ -1,13 +1,17 @@
--- The value that a piece's rows share is content. It is also in the name of its file.
+-- Masks the value by which a run was divided into pieces, such as an order number (`deliveries.piece_value`). The value
+-- comes from the tenant's rows, so only people who may see content may see it. It is also part of the piece's file
+-- name, so names must be masked too.
 
 CREATE FUNCTION without_value(words text, value text) RETURNS text LANGUAGE sql IMMUTABLE
 RETURN CASE
-    -- Masking the 2 in a date too would show which value it was.
+    -- A short number is masked only where it stands alone. If the value is 2, masking the 2 in a date as well would
+    -- reveal the value.
     WHEN value ~ '^[0-9]{1,3}$' AND value = ANY (regexp_split_to_array(words, '[^0-9]+'))
         THEN regexp_replace(words, '(?<![0-9])' || value || '(?![0-9])', '***', 'g')
     ELSE replace(words, value, '***')
 END;
-COMMENT ON FUNCTION without_value IS 'A name with three stars in the place of a piece''s value.';
+COMMENT ON FUNCTION without_value IS
+    'Returns the text in words with each occurrence of a piece''s value replaced by ***.';
 GRANT EXECUTE ON FUNCTION without_value TO PUBLIC;
 
 CREATE FUNCTION piece_masks(ids uuid[], except_tenants uuid[]) RETURNS TABLE (clear text, masked text)
@@ -39,12 +43,12 @@ BEGIN
         ) AS known (name),
              regexp_replace(name, '^.*/', '') AS base,
              unnest(ARRAY[name, base, regexp_replace(base, '(\.[A-Za-z][A-Za-z0-9]{0,4})+$', '')]) AS form
-        -- The key names the job in commands, and has a short value in it only by chance.
+        -- The delivery key is never masked. People need it in commands, and it contains a short value only by chance.
         WHERE strpos(form, piece.value) > 0 AND form <> (piece.job).delivery_key;
     END LOOP;
 END $$;
 COMMENT ON FUNCTION piece_masks IS
-    'The values of the pieces that these ids of jobs or answers stand for, and the names that contain them, each with '
-    'its masked form.';
+    'Returns the texts to mask for the pieces that these job or answer ids refer to: each piece''s value and the names '
+    'that contain it, each with its masked form. Pieces of except_tenants are left out.';
 GRANT EXECUTE ON FUNCTION piece_masks TO waybill_api, waybill_dispatcher, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
