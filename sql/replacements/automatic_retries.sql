@@ -1,4 +1,9 @@
--- A standing order replaces only a delivery that provably never left, and that nobody has canceled.
+-- Automatic retries. A person can decide in advance that a destination's failed deliveries are retried a number of
+-- times. A delivery is retried automatically only if it provably was not sent, and nobody has canceled it.
+--
+-- `standing_orders` stores these decisions, and is append-only. A destination's newest row is its active setting.
+-- `times` is the most retries for one delivery, and 0 turns them off. A replacement that an automatic retry created has
+-- `standing_order_id`.
 
 CREATE FUNCTION was_canceled(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -11,20 +16,21 @@ BEGIN
         OR (job.member_of IS NOT NULL AND set_given_up_by(job.member_of) IS NOT NULL);
 END $$;
 COMMENT ON FUNCTION was_canceled IS
-    'True if a cancellation is recorded for any job of this job''s key, whatever the answer to it was.';
+    'True if a person has asked to cancel any job of this delivery, even if the request came too late, or has given up '
+    'the set that the job is a member of. An approver''s refusal does not count.';
 GRANT EXECUTE ON FUNCTION was_canceled TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE FUNCTION automatic_retry_outlook(failed export_jobs) RETURNS TABLE(standing_order bigint, verdict text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    in_force standing_orders;
+    active standing_orders;
 BEGIN
     IF failed.status <> 'Failed' OR failed.purged_at IS NOT NULL THEN
         RETURN;
     END IF;
-    SELECT * INTO in_force FROM standing_orders WHERE destination_id = failed.destination_id ORDER BY id DESC LIMIT 1;
-    IF coalesce(in_force.times, 0) = 0
+    SELECT * INTO active FROM standing_orders WHERE destination_id = failed.destination_id ORDER BY id DESC LIMIT 1;
+    IF coalesce(active.times, 0) = 0
        OR is_retired(failed.destination_id)
        OR EXISTS (
            SELECT FROM export_jobs
@@ -33,22 +39,23 @@ BEGIN
     THEN
         RETURN;
     END IF;
-    standing_order := in_force.id;
-    -- An order that is changed keeps what the orders before it had promised, unless a withdrawal or a restore lies
-    -- between.
+    standing_order := active.id;
+    -- A setting covers only jobs that fail after it was made. A failure under an earlier setting stays covered when the
+    -- setting changes, unless a restore lies in between, or one of the settings since then allowed no further retry of
+    -- this delivery.
     IF NOT EXISTS (
         SELECT FROM standing_orders AS given
         JOIN export_attempt_events AS event
             ON event.job_id = failed.id AND event.kind <> 'DeliveryEvidence' AND event.recorded_at > given.recorded_at
         WHERE given.destination_id = failed.destination_id
           AND (
-              given.id = in_force.id
+              given.id = active.id
               OR NOT EXISTS (
                   SELECT FROM standing_orders AS later
                   WHERE later.destination_id = given.destination_id
                     AND later.id >= given.id
                     AND (
-                        (later.known_system, later.known_timeline) <> (in_force.known_system, in_force.known_timeline)
+                        (later.known_system, later.known_timeline) <> (active.known_system, active.known_timeline)
                         OR later.times <= (
                             SELECT count(standing_order_id)
                             FROM export_jobs
@@ -64,7 +71,7 @@ BEGIN
     ELSIF failed.failure_reason = 'BuildFailed' THEN
         -- A build that failed would fail again.
         verdict := 'build_failed';
-    ELSIF in_force.times <= (SELECT count(standing_order_id) FROM export_jobs
+    ELSIF active.times <= (SELECT count(standing_order_id) FROM export_jobs
                              WHERE tenant_id = failed.tenant_id AND delivery_key = failed.delivery_key) THEN
         verdict := 'used_up';
     ELSIF EXISTS (
@@ -107,9 +114,13 @@ BEGIN
     RETURN NEXT;
 END $$;
 COMMENT ON FUNCTION automatic_retry_outlook IS
-    'What the standing order in force does about a failed job that is the latest of its key. The verdict due means '
-    'that the next sweep replaces it; held and waits_for_newer mean that the order may still do so; every other '
-    'verdict names why it never will. No row: there is no order, or no such job.';
+    'Returns whether a failed job will be retried automatically, and the id of the active setting. The verdict due '
+    'means that the next sweep retries it. With held (recovery mode) and waits_for_newer (a newer file with the same '
+    'name is being sent), it may be retried later. The other verdicts say why it will not be: failed_before (it failed '
+    'before retries were turned on), canceled, build_failed, used_up, too_late (not_after has passed), '
+    'not_replaceable, may_have_arrived, not_renewed (the setting is from before a restore) and overtaken (a newer file '
+    'has superseded it). No row if automatic retries are off, the destination is retired, or the job is purged, not '
+    'Failed or not the latest of its delivery.';
 GRANT EXECUTE ON FUNCTION automatic_retry_outlook TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -122,7 +133,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION pending_automatic_retry IS
-    'The standing order that will replace this job or may still do so, and otherwise null.';
+    'Returns the id of the automatic retry setting that will retry this job, or may still do so. Otherwise null.';
 GRANT EXECUTE ON FUNCTION pending_automatic_retry TO PUBLIC;
 
 CREATE FUNCTION create_automatic_retries(most integer) RETURNS TABLE (job uuid, replaces uuid, standing_order bigint)
@@ -130,7 +141,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     candidate export_jobs;
 BEGIN
-    -- One host at a time, so that each counts what the others created.
+    -- Only one host sweeps at a time, so that its count of retries includes those that other hosts have created.
     PERFORM pg_advisory_xact_lock(hashtextextended('standing orders', 0));
     FOR candidate IN
         SELECT failed.*
@@ -138,14 +149,15 @@ BEGIN
             SELECT DISTINCT ON (destination_id) destination_id, times
             FROM standing_orders
             ORDER BY destination_id, id DESC
-        ) AS in_force
+        ) AS active
         JOIN export_jobs AS failed USING (destination_id)
         CROSS JOIN automatic_retry_outlook(failed) AS outlook
-        WHERE in_force.times > 0 AND failed.status = 'Failed' AND outlook.verdict = 'due'
+        WHERE active.times > 0 AND failed.status = 'Failed' AND outlook.verdict = 'due'
         ORDER BY failed.created_at LIMIT most
     LOOP
-        -- A cancellation locks its job's row. If it has that lock now, this sweep leaves the key alone. Otherwise it
-        -- has committed, and the next statement sees it; or it waits for this sweep, and then finds the replacement.
+        -- Avoid a race with a cancellation, which locks its job's row. If a job of the delivery is locked, skip the
+        -- delivery in this sweep. Otherwise a cancellation has either committed, and the next statement sees it, or it
+        -- waits for this sweep and then finds the replacement.
         CONTINUE WHEN (
             SELECT count(*)
             FROM (
@@ -166,11 +178,11 @@ BEGIN
             )
             SELECT gen_random_uuid(), failed.tenant_id, 'Queued', 1, failed.destination_id, failed.scope,
                    failed.priority, failed.delivery_key, coalesce(failed.replaces_job_id, failed.id),
-                   in_force.ordered_by, format('automatic retry %s: %s', in_force.id, in_force.reason), in_force.id,
+                   active.ordered_by, format('automatic retry %s: %s', active.id, active.reason), active.id,
                    clock_timestamp(), here.system, here.timeline
             FROM export_jobs AS failed
             CROSS JOIN automatic_retry_outlook(failed) AS outlook
-            JOIN standing_orders AS in_force ON in_force.id = outlook.standing_order
+            JOIN standing_orders AS active ON active.id = outlook.standing_order
             CROSS JOIN database_history() AS here
             WHERE failed.id = candidate.id AND outlook.verdict = 'due'
             ON CONFLICT DO NOTHING
@@ -181,7 +193,8 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION create_automatic_retries IS
-    'Creates the replacements that standing orders ask for. A host''s logins can create no other job.';
+    'Creates a replacement for up to "most" failed jobs whose automatic retry is due, and returns them. The database '
+    'roles of a host cannot insert such jobs directly.';
 GRANT EXECUTE ON FUNCTION create_automatic_retries TO waybill_recovery;
 
 CREATE FUNCTION is_unsent(failed export_jobs) RETURNS boolean
@@ -194,7 +207,7 @@ BEGIN
             WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL
         )
         AND NOT public.set_has_ended(public.set_of(failed))
-        -- A later resend has taken its place.
+        -- A resend that a later resend has superseded does not count.
         AND NOT EXISTS (
             SELECT FROM public.export_jobs AS later
             WHERE resends = failed.resends AND public.follows_resend(later, failed)
@@ -206,6 +219,7 @@ BEGIN
         AND public.arrival_of_delivery(failed.tenant_id, failed.delivery_key) = 'never';
 END $$;
 COMMENT ON FUNCTION is_unsent IS
-    'True if this is the latest job of its key and has failed, no file of the key may have arrived, and the partner '
-    'has said nothing about it.';
+    'True if this job has failed and is the latest of its delivery, no file of the delivery may have arrived, and the '
+    'partner has not acknowledged one. False if the delivery was given up in the delivery order, its set has ended, or '
+    'a later resend has superseded it.';
 GRANT EXECUTE ON FUNCTION is_unsent TO PUBLIC;

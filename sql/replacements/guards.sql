@@ -1,4 +1,6 @@
--- A replacement must not put an older file in the place of a newer one.
+-- Guards for replacements, which are the jobs that retries create. They decide whether a delivery may be retried, and
+-- which file the retry sends. Where a destination reuses a file name, they also keep a retry from overwriting a newer
+-- file with an older one.
 
 CREATE FUNCTION newer_delivery(own export_jobs) RETURNS TABLE (newer_job uuid, arrived boolean)
 LANGUAGE plpgsql STABLE AS $$
@@ -18,8 +20,8 @@ BEGIN
     WHERE job.tenant_id = own.tenant_id AND job.delivery_key = own.delivery_key
     ORDER BY used.used_at DESC LIMIT 1;
 
-    -- A file that may have arrived counts for more than one that is still on its way. A queued job does not count: it
-    -- waits for the name, and so comes after the older file.
+    -- Look first for a newer file that may have arrived, and then for one that is being sent. A queued job does not
+    -- count, because it waits for the name and so is sent after the older file.
     FOREACH arrived IN ARRAY ARRAY[true, false] LOOP
         SELECT job.id INTO newer_job
         FROM public.final_name_uses AS used JOIN public.export_jobs AS job ON job.id = used.job_id
@@ -43,8 +45,8 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION newer_delivery IS
-    'The latest job of a newer delivery under the same file name as this job''s, if its file may have arrived or is '
-    'on its way.';
+    'Returns the latest job of a newer delivery that uses the same file name as this job. arrived is true if its file '
+    'may have arrived, and false if it is being sent. No row if there is none.';
 GRANT EXECUTE ON FUNCTION newer_delivery TO PUBLIC;
 
 CREATE FUNCTION replacement_is_superseded(replacement export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -56,8 +58,8 @@ BEGIN
             WHERE newer.arrived
               AND (
                   replacement.standing_order_id IS NOT NULL
-                  -- A person may put an older file back, but has not decided that about a file that left after the
-                  -- decision.
+                  -- A person may decide to overwrite a newer file with an older one. That decision does not cover a
+                  -- file that was published after the person created the replacement.
                   OR (
                       job.publish_intended_at > replacement.created_at
                       AND EXISTS (
@@ -70,7 +72,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION replacement_is_superseded IS
     'True if this replacement must not be published, because a newer file may have arrived under its name. Policy '
-    'asks before the claim, and the publish fence asks again while the job holds the name.';
+    'checks this before the claim, and the publish fence checks it again while the job holds the name.';
 GRANT EXECUTE ON FUNCTION replacement_is_superseded TO PUBLIC;
 
 CREATE FUNCTION guard_replacement() RETURNS trigger
@@ -89,6 +91,7 @@ BEGIN
         of_set := NULL;
     END IF;
     SELECT * INTO kept FROM file_for_replacement(NEW.tenant_id, NEW.delivery_key) WHERE NOT NEW.builds_anew;
+    -- `turns.released_by` is set if a person has let later deliveries pass this one in the delivery order.
     IF (
         SELECT released_by FROM turns WHERE original_job_id = coalesce(of_set, NEW.replaces_job_id) FOR SHARE
     ) IS NOT NULL
@@ -106,7 +109,8 @@ BEGIN
     THEN
         RETURN NULL;
     END IF;
-    -- An approval covers one arrival.
+    -- An approval allows the file to arrive once. If it may have arrived already, the copy does not inherit the
+    -- approval.
     IF arrival_of_delivery(NEW.tenant_id, NEW.delivery_key) <> 'never' THEN
         SELECT NULL, NULL, NULL, false, NULL
         INTO kept.token_issued_by, kept.approved_by, kept.approved_at, kept.approved_by_second_person,
@@ -120,8 +124,9 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_replacement IS
-    'Skips a replacement whose turn was released, whose content is gone or whose set has ended. Any other gets the '
-    'kept file, if there is one.';
+    'Silently skips the insert of a replacement if later deliveries were allowed to pass its delivery, if the file '
+    'that it must send is not available, or if its set has ended. Otherwise it gives the replacement the kept file of '
+    'the previous job, if that can be reused.';
 
 CREATE TRIGGER guard_replacement BEFORE INSERT ON export_jobs
     FOR EACH ROW WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION guard_replacement();

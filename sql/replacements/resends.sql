@@ -1,4 +1,5 @@
--- A resend is a new delivery with the bytes of a kept file.
+-- A resend sends a delivered file again, at a person's request. It is a new delivery with its own key, and has the same
+-- bytes as the kept file of the first one. `export_jobs.resends` refers to the original job of that first delivery.
 
 CREATE FUNCTION create_resend(
     new_job uuid, named uuid, person text, reason text, other_name text, whole_set boolean, OUT outcome text,
@@ -24,7 +25,7 @@ BEGIN
         WHERE whole_set OR (job).delivery_key = original.delivery_key
         ORDER BY place
     );
-    -- A resend that failed is sent again from the first delivery.
+    -- If the named job is itself a resend, which may have failed, take the files from the first delivery.
     sent := ARRAY(
         SELECT (
             SELECT job FROM jobs_of_set(coalesce(one.resends, one.replaces_job_id, one.id)) ORDER BY place DESC LIMIT 1
@@ -49,7 +50,8 @@ BEGIN
     WHERE NOT EXISTS (
         SELECT FROM kept_files
         JOIN uploads ON uploads.id = upload_id
-        -- After a restore, a person may have closed a job whose last build was not the one that left.
+        -- Compare the checksum, because after a restore a person may have closed a job as delivered whose kept file is
+        -- not the one that was sent.
         WHERE job_id = one.id AND removed_at IS NULL AND (is_fixed OR sha256 = one.expected_file_sha256)
     )
     LIMIT 1;
@@ -98,7 +100,8 @@ BEGIN
             END,
             upload_id, clear_upload_id, CASE WHEN cardinality(sent) = 1 THEN coalesce(other_name, name) ELSE name END,
             member, part, row_count, serial, is_encrypted, true, keep, built_at, kept.needs_second_person,
-            -- The last file of a set has the rows of all files, which say nothing about that file alone.
+            -- `rows_upload_id` has the rows that an approver sees. The last file of a set has those of the whole set,
+            -- which would be misleading if that file is resent alone.
             CASE WHEN cardinality(sent) > 1 OR set_of(sent[place]) IS NULL THEN rows_upload_id END
         FROM kept_files AS kept
         WHERE job_id = sent[place].id;
@@ -107,6 +110,8 @@ BEGIN
     SELECT 'Created', new_job INTO outcome, about;
 END $$;
 COMMENT ON FUNCTION create_resend IS
-    'Creates a new delivery of a delivered job''s kept file, or of all files of its set. Any other outcome than '
-    'Created names the job that is in the way.';
+    'Creates the job new_job, which sends the kept file of the delivered job "named" again, or with whole_set all '
+    'files of its set. other_name renames a single file. The outcome is Created, NotDelivered, NotKept (the content is '
+    'not stored), Outdated (its rows are out of date) or ResendOpen (another resend is not finished). about is the new '
+    'job, or the job that prevents the resend.';
 GRANT EXECUTE ON FUNCTION create_resend TO waybill_api;
