@@ -1,5 +1,5 @@
--- A run whose name the schedule's own last file has is left out.
--- The chain does not move, so the next run has its period.
+-- A clash occurs when a scheduled run would produce the same file name as the schedule's previous file. The run is then
+-- skipped. `last_occurrence` does not advance, so the next run also covers the skipped run's period.
 
 CREATE FUNCTION skip_run(
     of_chain uuid, own_version text, seen_since timestamptz, previous timestamptz, run timestamptz, why text,
@@ -19,8 +19,10 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION skip_run IS
-    'Makes a run no longer due, for hosts of every release. False if the schedule has moved, or the caller''s version '
-    'is not in force.';
+    'Skips the run at the time "run" by moving schedules.since to it, which hosts of every release respect. why is the '
+    'explanation, and repeated is set if the schedule''s own times give several runs the same name. Returns false if '
+    'the schedule has changed since the caller read seen_since and previous, or if own_version is not the active '
+    'version.';
 GRANT EXECUTE ON FUNCTION skip_run TO waybill_recovery;
 
 CREATE FUNCTION clear_clashes() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -30,7 +32,8 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION clear_clashes IS
-    'Another version may name its files differently, so the runs that are still to come are judged again.';
+    'Clears the recorded clashes when another version of the destination becomes active. That version may name its '
+    'files differently, so the runs that are still to come are checked again.';
 
 CREATE TRIGGER forget_clashes AFTER UPDATE OF in_force_since ON destination_versions FOR EACH ROW
     WHEN (OLD.in_force_since IS NULL AND NEW.in_force_since IS NOT NULL) EXECUTE FUNCTION clear_clashes();

@@ -1,4 +1,5 @@
--- A period without a job stays open until it is sent or a person closes it.
+-- An open period is a period of a schedule that got no job, for example because its delivery key was taken. It stays in
+-- `open_periods` until a person sends or skips it. `chain` identifies the schedule, even across a rename.
 
 CREATE FUNCTION flag_open_periods(destination uuid) RETURNS void LANGUAGE sql
 BEGIN ATOMIC
@@ -9,7 +10,8 @@ BEGIN ATOMIC
           <> EXISTS (SELECT FROM open_periods WHERE chain = schedules.chain AND closed_at IS NULL);
 END;
 COMMENT ON FUNCTION flag_open_periods IS
-    'Sets or clears schedules.problem, by which a schedule appears among the things that wait for a person.';
+    'Sets schedules.problem for each of the destination''s schedules that has an open period, and clears it for the '
+    'others. A schedule with a problem is listed as needing attention.';
 
 CREATE FUNCTION mark_open_periods_uncertain() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -20,7 +22,8 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION mark_open_periods_uncertain IS
-    'When a schedule is resumed after a restore, adds to its open periods that they may have been sent.';
+    'When a schedule is resumed after a restore, adds a warning to its open periods that they may already have been '
+    'sent.';
 
 CREATE TRIGGER doubt_open_periods AFTER UPDATE OF known_system, known_timeline ON schedules
 FOR EACH ROW WHEN (
@@ -41,7 +44,7 @@ BEGIN
         RETURN 'NotOpen';
     END IF;
     IF job IS NOT NULL THEN
-        -- The period may have been sent in the time that a restore has lost.
+        -- After a restore, the database may have lost the job that already sent this period.
         IF installation_in_recovery_mode()
            OR EXISTS (
                SELECT FROM schedules
@@ -61,5 +64,7 @@ BEGIN
     RETURN 'Closed';
 END $$;
 COMMENT ON FUNCTION close_period IS
-    'Records a person''s decision about an open period: it gets this job, or none if the job is null.';
+    'Records a person''s decision about an open period. It creates the job with this id, key and parameters, or skips '
+    'the period if job is null. Returns Closed, NotOpen, KeyTaken, or Held if the installation or the schedule is in '
+    'recovery mode.';
 GRANT EXECUTE ON FUNCTION close_period TO waybill_api;

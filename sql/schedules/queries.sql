@@ -1,4 +1,6 @@
--- A scheduled job runs the query that it was made for, unless a person approves another.
+-- A scheduled job must run the queries that were active when it was created. If they change while the job is queued, it
+-- waits until a person approves the new ones. `scheduled_jobs.query_digest` identifies the queries that a job is bound
+-- to.
 
 CREATE FUNCTION awaits_query_approval(bound scheduled_jobs) RETURNS boolean
 LANGUAGE sql STABLE
@@ -14,22 +16,23 @@ AND EXISTS (
 -- A job that sends a kept file runs no query.
 AND NOT EXISTS (SELECT FROM kept_files WHERE job_id = (bound).job_id AND is_fixed);
 COMMENT ON FUNCTION awaits_query_approval IS
-    'True if a scheduled job is queued, and was created for other queries than those in force.';
+    'True if a scheduled job is queued, and was created for other queries than those of the active version.';
 GRANT EXECUTE ON FUNCTION awaits_query_approval TO PUBLIC;
 
 CREATE FUNCTION corrected_queries(of_chain uuid) RETURNS text
 LANGUAGE sql STABLE
 RETURN (
-    SELECT in_force.query_digest
+    SELECT active.query_digest
     FROM schedules AS schedule
     JOIN destinations AS destination ON destination.id = schedule.destination_id
-    JOIN destination_versions AS in_force
-        ON in_force.destination_id = destination.id AND in_force.in_force_since IS NOT NULL
-    WHERE schedule.chain = of_chain AND in_force.revision = destination.revision
+    JOIN destination_versions AS active
+        ON active.destination_id = destination.id AND active.in_force_since IS NOT NULL
+    WHERE schedule.chain = of_chain AND active.revision = destination.revision
 );
 COMMENT ON FUNCTION corrected_queries IS
-    'The queries for a job that a person creates for an earlier period: those in force, or null if the schedule was '
-    'removed or the revision rolled back.';
+    'Returns the query digest for a job that a person creates for an earlier period of a schedule, which is that of '
+    'the active version. Null if the schedule was removed or the revision was rolled back. The caller then uses the '
+    'period''s original queries.';
 GRANT EXECUTE ON FUNCTION corrected_queries TO PUBLIC;
 
 CREATE FUNCTION approve_queries(jobs uuid[]) RETURNS SETOF uuid
@@ -38,10 +41,10 @@ DECLARE
     job uuid;
 BEGIN
     FOR job IN
-        UPDATE scheduled_jobs AS bound SET query_digest = in_force.query_digest
-        FROM destination_versions AS in_force
+        UPDATE scheduled_jobs AS bound SET query_digest = active.query_digest
+        FROM destination_versions AS active
         WHERE bound.job_id = ANY (jobs) AND awaits_query_approval(bound)
-          AND in_force.destination_id = bound.destination_id AND in_force.in_force_since IS NOT NULL
+          AND active.destination_id = bound.destination_id AND active.in_force_since IS NOT NULL
         RETURNING bound.job_id
     LOOP
         PERFORM wake_job(job);
@@ -49,7 +52,8 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION approve_queries IS
-    'Lets those of these jobs that wait for it run with the queries in force, and returns them.';
+    'Binds those of these jobs that await a query approval to the queries of the active version, wakes them and '
+    'returns their ids.';
 GRANT EXECUTE ON FUNCTION approve_queries TO waybill_api;
 
 CREATE FUNCTION bind_replacement_to_queries() RETURNS trigger
@@ -67,7 +71,8 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION bind_replacement_to_queries IS
-    'Gives the replacement of a scheduled job its queries. A standing order repeats those of the job before it.';
+    'Binds the replacement of a scheduled job to its queries. A person''s retry gets those of corrected_queries, if '
+    'any. An automatic retry keeps those of the previous job.';
 
 CREATE TRIGGER bind_replacement_to_queries AFTER INSERT ON export_jobs
     FOR EACH ROW WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION bind_replacement_to_queries();

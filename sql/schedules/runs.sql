@@ -1,4 +1,11 @@
--- Each run of a schedule makes one job or one open period, however many hosts try it.
+-- Schedules and their runs. Each run creates exactly one job or one open period (see periods.sql), however many hosts
+-- try to start it.
+--
+-- A run covers the period from the previous run (`last_occurrence`) to its own time, so a schedule's periods form a
+-- chain without gaps. `chain` is the id of that sequence, and survives a rename. No run before `since` is due. A
+-- schedule that is removed keeps its position in `removed_schedules`, so that a later schedule can continue its chain.
+-- `known_system` and `known_timeline` identify the database in which the position was recorded. After a restore they
+-- differ from the current ones, and the schedule stops until it is resumed.
 
 CREATE FUNCTION has_same_times(before jsonb, after jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
@@ -19,8 +26,8 @@ RETURN coalesce(
     false
 );
 COMMENT ON FUNCTION has_same_times IS
-    'True if the second definition of a schedule has no run that the first one lacks. A run that other days off move '
-    'elsewhere is still the same run, so it is made up for if its new time has passed.';
+    'True if the definition "after" of a schedule has no run that the definition "before" lacks. A run that is only '
+    'moved by a change of the days off counts as the same run, so it is caught up if its new time has passed.';
 GRANT EXECUTE ON FUNCTION has_same_times TO PUBLIC;
 
 CREATE FUNCTION sync_schedules(destination uuid, definitions jsonb) RETURNS void LANGUAGE plpgsql AS $$
@@ -34,7 +41,8 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
-    -- A schedule that has lost its name or its scope counts as removed, until another one continues it below.
+    -- A schedule whose name or scope has changed is first treated as removed. The loop below may then let a new
+    -- definition continue its chain.
     WITH gone AS (
         DELETE FROM schedules AS known
         WHERE destination_id = destination
@@ -59,9 +67,10 @@ BEGIN
             FROM jsonb_array_elements(definitions) AS one
             LEFT JOIN schedules AS known ON known.destination_id = destination AND known.name = one ->> 'name'
         ),
-        -- The scope says which data a chain is about, so it counts before the name. A schedule that stays absorbs a
-        -- chain only if it has not run yet, or if its times change in the same edit, as when two are joined into one.
-        heirs AS (
+        -- Choose the schedule that continues each removed chain. The scope determines which data a chain covers, so a
+        -- matching scope takes priority over a matching name. An existing schedule takes over a chain only if it has
+        -- not run yet, or if its times change in the same edit, as when two schedules are merged.
+        successors AS (
             SELECT DISTINCT ON (removed.chain) removed.chain, listed.name, same_scope
             FROM removed_schedules AS removed, listed,
                  LATERAL (
@@ -77,12 +86,13 @@ BEGIN
         )
         SELECT one, name, is_new,
                coalesce(
-                   (SELECT array_agg(chain) FROM heirs WHERE heirs.name = listed.name AND same_scope),
-                   (SELECT array_agg(chain) FROM heirs WHERE heirs.name = listed.name)
+                   (SELECT array_agg(chain) FROM successors WHERE successors.name = listed.name AND same_scope),
+                   (SELECT array_agg(chain) FROM successors WHERE successors.name = listed.name)
                ) AS continues
         FROM listed
     LOOP
-        -- The backup may be older than the schedule, so what appears during a hold is not known either.
+        -- A schedule that seems new in recovery mode may only be newer than the backup, and may have run already. The
+        -- system 0 marks its position as unknown.
         INSERT INTO schedules AS known (destination_id, name, definition, known_system, known_timeline)
         SELECT destination, wanted.name, wanted.one,
                CASE WHEN may_have_lost_rules(destination) THEN 0 ELSE system END, timeline
@@ -94,11 +104,12 @@ BEGIN
                 ELSE excluded.since
             END;
 
-        -- The chain that has come farthest is the last in this loop, and gives a new schedule its identity.
+        -- The chain with the latest run comes last in this loop, so a new schedule ends up with that chain's id.
         FOR former IN
             SELECT * FROM removed_schedules WHERE chain = ANY (wanted.continues) ORDER BY last_occurrence NULLS FIRST
         LOOP
-            -- Two chains that become one need not have touched. The time between them is in no file.
+            -- There may be a gap between two chains that are merged. No file covers that time, so it becomes an open
+            -- period.
             INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
             SELECT destination, former.chain, gap.period_start, gap.period_end, coalesce(wanted.one -> 'scope', '{}'),
                    (
@@ -110,29 +121,35 @@ BEGIN
                        'it lies between the periods of the schedule %s and those of a schedule that was joined with it',
                        former.name
                    )
-            FROM schedules AS heir,
+            FROM schedules AS successor,
                  LATERAL (
-                     VALUES (former.last_occurrence, heir.first_start), (heir.last_occurrence, former.first_start)
+                     VALUES (former.last_occurrence, successor.first_start),
+                            (successor.last_occurrence, former.first_start)
                  ) AS gap (period_start, period_end)
-            WHERE heir.destination_id = destination AND heir.name = wanted.name AND gap.period_start < gap.period_end;
-            UPDATE schedules AS heir
-            SET first_start = least(heir.first_start, former.first_start),
+            WHERE successor.destination_id = destination
+              AND successor.name = wanted.name
+              AND gap.period_start < gap.period_end;
+            UPDATE schedules AS successor
+            SET first_start = least(successor.first_start, former.first_start),
                 returned_at = CASE
                     WHEN former.removed_at <> this_transaction THEN this_transaction
-                    ELSE heir.returned_at
+                    ELSE successor.returned_at
                 END,
-                chain = CASE WHEN wanted.is_new THEN former.chain ELSE heir.chain END,
-                last_occurrence = greatest(heir.last_occurrence, former.last_occurrence),
-                earliest_start = greatest(heir.earliest_start, former.earliest_start),
-                began_at = CASE WHEN former.closed THEN heir.began_at ELSE least(heir.began_at, former.began_at) END,
-                -- A schedule that is only renamed still makes up for each run that is due.
+                chain = CASE WHEN wanted.is_new THEN former.chain ELSE successor.chain END,
+                last_occurrence = greatest(successor.last_occurrence, former.last_occurrence),
+                earliest_start = greatest(successor.earliest_start, former.earliest_start),
+                began_at = CASE
+                    WHEN former.closed THEN successor.began_at
+                    ELSE least(successor.began_at, former.began_at)
+                END,
+                -- A schedule that is only renamed still catches up on every run that is due.
                 since = CASE
                     WHEN former.removed_at = this_transaction AND has_same_times(former.definition, wanted.one)
                         THEN former.since
-                    ELSE heir.since
+                    ELSE successor.since
                 END
             WHERE destination_id = destination AND name = wanted.name;
-            -- A position that a restore has put in doubt stays in doubt.
+            -- If the former schedule was not yet resumed after a restore, its successor must wait for that too.
             UPDATE schedules SET known_system = former.known_system, known_timeline = former.known_timeline
             WHERE destination_id = destination AND name = wanted.name AND NOT former.closed
               AND NOT history_is_known(NULL, former.known_system, former.known_timeline, true);
@@ -140,18 +157,19 @@ BEGIN
         IF wanted.continues IS NOT NULL THEN
             DELETE FROM removed_schedules WHERE chain = ANY (wanted.continues);
             UPDATE open_periods
-            SET chain = heir.chain
-            FROM schedules AS heir
+            SET chain = successor.chain
+            FROM schedules AS successor
             WHERE open_periods.chain = ANY (wanted.continues)
-              AND heir.destination_id = destination
-              AND heir.name = wanted.name;
+              AND successor.destination_id = destination
+              AND successor.name = wanted.name;
             PERFORM flag_open_periods(destination);
         END IF;
     END LOOP;
 END $$;
 COMMENT ON FUNCTION sync_schedules IS
-    'Makes these the schedules of a destination. Each continues the chain of periods that it has or inherits. A '
-    'retired destination gets them when it is resumed.';
+    'Replaces a destination''s schedules with these definitions. Each schedule continues its own chain of periods, or '
+    'that of a removed schedule with the same scope or name. For a retired destination, the definitions are only '
+    'stored, and take effect when it is resumed.';
 
 CREATE FUNCTION create_period_job(
     destination uuid, of_chain uuid, queries text, due timestamptz, creator text,
@@ -176,7 +194,10 @@ BEGIN
     PERFORM wake_job(job);
     RETURN true;
 END $$;
-COMMENT ON FUNCTION create_period_job IS 'Creates the job of a period. False if its delivery key is taken.';
+COMMENT ON FUNCTION create_period_job IS
+    'Creates and wakes the job for one period of a schedule. due is the end of the period, queries the query digest, '
+    'expected_by the deadline, and latest the time after which it must not be sent. Returns false if the delivery key '
+    'is taken.';
 
 CREATE FUNCTION create_occurrence(
     destination uuid, own_definition jsonb, own_queries text, previous timestamptz, due timestamptz,
@@ -187,9 +208,10 @@ DECLARE
     tenant uuid;
     schedule schedules;
 BEGIN
-    -- A change of the destination locks its row and then its schedules, so the same order is kept here.
+    -- Lock the destination before the schedule, as a change of the destination does, to avoid a deadlock.
     SELECT tenant_id INTO tenant FROM destinations WHERE id = destination FOR KEY SHARE;
-    -- Of all hosts that found it due, and whose bundle has this schedule and the queries in force, one moves it on.
+    -- Several hosts may find the run due, but this update succeeds for only one. That host must have the active
+    -- definition of the schedule, and the active queries.
     UPDATE schedules
     SET last_occurrence = due,
         first_start = coalesce(
@@ -217,7 +239,8 @@ BEGIN
             RETURN;
         END IF;
     END IF;
-    -- The job that has the key may have carried these rows, so only a person can say whether they are still to be sent.
+    -- The run gets no job. Another job with the same key may already have sent these rows, so only a person can decide
+    -- whether the period still has to be sent.
     left_open := coalesce(unusable_key, format('the delivery key %s was taken', key));
     INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
     VALUES (destination, schedule.chain, (parameters ->> 'period_start')::timestamptz, due,
@@ -228,7 +251,9 @@ BEGIN
                       schedule.name, parameters ->> 'period_start', parameters ->> 'period_end', left_open)));
 END $$;
 COMMENT ON FUNCTION create_occurrence IS
-    'Moves a schedule on by one run, which gets either its job or a row in open_periods.';
+    'Advances a schedule from the run at "previous" to the run at "due", and creates that run''s job. If the key is '
+    'taken, or unusable_key gives a reason why there is no valid key, it records an open period instead and returns '
+    'the reason in left_open. moved_on is false if nothing was done, for example because another host was first.';
 GRANT EXECUTE ON FUNCTION create_occurrence TO waybill_recovery;
 
 CREATE FUNCTION run_schedule_now(
@@ -239,9 +264,9 @@ DECLARE
     schedule schedules;
     queries text;
 BEGIN
-    -- A change of the destination locks its row and then its schedules, so the same order is kept here.
+    -- Lock the destination before the schedule, as a change of the destination does, to avoid a deadlock.
     PERFORM FROM destinations WHERE id = (SELECT destination_id FROM schedules WHERE chain = of_chain) FOR KEY SHARE;
-    -- The scheduler moves the same row under the same condition, so only one of the two gets the period.
+    -- The scheduler advances the same row under the same condition, so only one of the two gets the period.
     SELECT * INTO schedule FROM schedules
     WHERE chain = of_chain AND definition = known_definition AND last_occurrence IS NOT DISTINCT FROM previous
       AND coalesce(period_end > last_occurrence, true) AND period_end <= clock_timestamp()
@@ -249,9 +274,10 @@ BEGIN
     IF NOT FOUND THEN
         RETURN 'Moved';
     END IF;
-    -- The period may have been sent in the time that a restore has lost.
+    -- After a restore, the database may have lost the job that already sent this period.
     IF installation_in_recovery_mode()
-        OR NOT history_is_known(NULL, schedule.known_system, schedule.known_timeline, true) THEN
+       OR NOT history_is_known(NULL, schedule.known_system, schedule.known_timeline, true)
+    THEN
         RETURN 'Held';
     END IF;
     SELECT query_digest INTO queries FROM destination_versions
@@ -270,7 +296,9 @@ BEGIN
     RETURN 'Created';
 END $$;
 COMMENT ON FUNCTION run_schedule_now IS
-    'Ends a schedule''s current period early and creates its job, so that the next run starts where this one ends.';
+    'Ends a schedule''s current period early, at period_end, and creates its job. The next period starts there. '
+    'Returns Created, KeyTaken, Moved if the schedule has changed or run since the caller read it, or Held in recovery '
+    'mode.';
 GRANT EXECUTE ON FUNCTION run_schedule_now TO waybill_api;
 
 CREATE FUNCTION close_removed_schedule(of_chain uuid) RETURNS boolean
@@ -282,5 +310,6 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION close_removed_schedule IS
-    'Records that the time since the last period of a removed schedule needs no file.';
+    'Records a person''s decision that the time since the last period of a removed schedule needs no file. Returns '
+    'false if there is no such schedule, or it is already closed.';
 GRANT EXECUTE ON FUNCTION close_removed_schedule TO waybill_api;
