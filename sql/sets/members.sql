@@ -1,4 +1,8 @@
--- The files of a set leave in their order, and a set is stopped wholly or not at all.
+-- A set is a delivery of several files, which are sent in a fixed order. It is canceled as a whole or not at all.
+--
+-- The job that builds the set (the set's own job) sends the last file. Each earlier file is sent by a member, a job
+-- with its own delivery key whose `member_of` refers to the set's original job. That job's id also identifies the set,
+-- and is what the parameter of_set means.
 
 CREATE FUNCTION is_discarded(member export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -11,7 +15,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION is_discarded IS
-    'True of a canceled member whose set was not approved, and has since been built again with new members.';
+    'True for a canceled member whose set was not approved, and has since been built again with new members.';
 GRANT EXECUTE ON FUNCTION is_discarded TO PUBLIC;
 
 CREATE FUNCTION members_of(of_set uuid) RETURNS SETOF export_jobs LANGUAGE sql STABLE AS $$
@@ -35,7 +39,8 @@ COMMENT ON FUNCTION set_of IS
     'The original job of the set to which this job belongs, as a member or as the set''s own job. Null outside a set.';
 GRANT EXECUTE ON FUNCTION set_of TO PUBLIC;
 
--- A plan that was made while the tenant had few jobs could read them all through another index, and sort them.
+-- Sorting is off, because a plan that was cached while the tenant had few jobs could read all of them through another
+-- index, and sort them.
 CREATE FUNCTION jobs_with_keys(tenant uuid, keys text[]) RETURNS SETOF export_jobs
 LANGUAGE plpgsql STABLE ROWS 10 SET enable_sort = off AS $$
 BEGIN
@@ -44,20 +49,20 @@ BEGIN
     -- The subquery hides the number of keys. PostgreSQL would otherwise plan each call again.
     FROM unnest((SELECT keys)) AS key,
          LATERAL (
-             -- As a range, so that only the index on keys has the order.
+             -- The equality is written as a range with ORDER BY, so that only the index on keys can avoid a sort.
              SELECT * FROM public.export_jobs WHERE tenant_id = tenant AND delivery_key BETWEEN key AND key
              ORDER BY delivery_key
          ) AS job;
 END $$;
 COMMENT ON FUNCTION jobs_with_keys IS
-    'Looks up each of some distinct keys by itself. With ANY, a plan that was made while the tenant had few jobs would '
-    'read them all.';
+    'Returns all jobs that have one of these delivery keys, which must be distinct. It looks up each key separately, '
+    'because with ANY, a plan that was cached while the tenant had few jobs would read all of them.';
 GRANT EXECUTE ON FUNCTION jobs_with_keys TO PUBLIC;
 
 CREATE FUNCTION owed_key(job export_jobs) RETURNS text LANGUAGE sql STABLE
 RETURN coalesce((SELECT delivery_key FROM export_jobs WHERE id = (job).member_of), (job).delivery_key);
 COMMENT ON FUNCTION owed_key IS
-    'The key under which people see the delivery of a job. For a member, it is the key of its set.';
+    'Returns the delivery key under which people see a job: the key of its set for a member, and otherwise its own.';
 GRANT EXECUTE ON FUNCTION owed_key TO PUBLIC;
 
 CREATE FUNCTION jobs_of_set(of_set uuid) RETURNS TABLE (place integer, job export_jobs) LANGUAGE plpgsql STABLE AS $$
@@ -89,13 +94,16 @@ BEGIN
     ) AS original
     ORDER BY 1;
 END $$;
-COMMENT ON FUNCTION jobs_of_set IS 'For each file of a set, in order, the job that says how that file stands.';
+COMMENT ON FUNCTION jobs_of_set IS
+    'Returns a row for each file of a set, in sending order, with the job that determines the file''s status: a '
+    'Completed job, else one with an unknown outcome, else the newest. For a job outside a set, it returns one row.';
 GRANT EXECUTE ON FUNCTION jobs_of_set TO PUBLIC;
 
 CREATE FUNCTION add_member(own export_jobs, of_set uuid, place integer, resent uuid) RETURNS uuid LANGUAGE plpgsql AS $$
 DECLARE
     member uuid := gen_random_uuid();
-    -- No key that a person gives has a slash. A set that is built again continues the numbers of its discarded members.
+    -- Keys that people choose cannot contain a slash, so this key is free. A set that is built again continues the
+    -- numbering after its discarded members.
     key text := own.delivery_key || '/'
         || (SELECT count(*) + 1 FROM export_jobs WHERE member_of = of_set AND replaces_job_id IS NULL);
 BEGIN
@@ -117,7 +125,9 @@ BEGIN
     PERFORM wake_job(member);
     RETURN member;
 END $$;
-COMMENT ON FUNCTION add_member IS 'Creates the job that sends one file of a set.';
+COMMENT ON FUNCTION add_member IS
+    'Creates and wakes the job that sends the file at this place in a set, and returns its id. own is the set''s own '
+    'job. If the set is a resend, resent is the original job of the file that is sent again.';
 
 CREATE FUNCTION set_has_begun(of_set uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -136,7 +146,9 @@ BEGIN
     RETURN EXISTS (SELECT FROM public.jobs_of_set(of_set)
                    WHERE (job).status IN ('Canceled', 'Rejected', 'Stopped') OR (job).stop_request_id IS NOT NULL);
 END $$;
-COMMENT ON FUNCTION set_has_ended IS 'True if a file of the set will never leave, so that the set cannot be completed.';
+COMMENT ON FUNCTION set_has_ended IS
+    'True if a file of the set was canceled, rejected or stopped, or is being stopped, so that the set cannot be '
+    'completed.';
 GRANT EXECUTE ON FUNCTION set_has_ended TO PUBLIC;
 
 CREATE FUNCTION set_given_up_by(of_set uuid) RETURNS text
@@ -158,17 +170,20 @@ BEGIN
               AND delivery_key = own.delivery_key
               AND closed_as = 'dismissed'
               AND state = 'failed'
-        ) AS said (person, at)
-        -- A person's replacement afterwards is the later word.
+        ) AS decision (person, at)
+        -- If a person has retried a file of the set since, that later decision overrides this one.
         WHERE NOT EXISTS (
             SELECT FROM jobs_of_set(of_set)
-            WHERE (job).replaces_job_id IS NOT NULL AND (job).standing_order_id IS NULL AND (job).created_at > said.at
+            WHERE (job).replaces_job_id IS NOT NULL
+              AND (job).standing_order_id IS NULL
+              AND (job).created_at > decision.at
         )
         ORDER BY at DESC LIMIT 1
     );
 END $$;
 COMMENT ON FUNCTION set_given_up_by IS
-    'The person who has canceled or dismissed a set. It then ends as soon as one of its files has failed.';
+    'Returns the person who has canceled a set or dismissed its failure, or null. Such a set ends as soon as one of '
+    'its files has failed.';
 GRANT EXECUTE ON FUNCTION set_given_up_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -193,7 +208,8 @@ BEGIN
     RETURN NOT EXISTS (
             SELECT FROM jobs_with_keys(sender.tenant_id, ARRAY[owed_key(sender)]) AS last
             WHERE status = 'Completed'
-              -- To refuse a manifest, which has no rows of its own, can be to refuse the whole set.
+              -- If the last file has no rows of its own, it is a manifest (a list of the set's files). By refusing it,
+              -- the partner may have refused the whole set.
               AND (
                   NOT partner_has_refused(last)
                   OR EXISTS (
@@ -242,7 +258,9 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION cancel_part IS
-    'Cancels a member with its set, a piece with its run, or a refused file. The caller holds the job''s lock.';
+    'Records a cancellation request for one job, and cancels the job if it is queued, or asks it to stop if it is '
+    'running. It is used for the members of a set, the pieces of a run, and with as_refusal for a file that an '
+    'approver refused. The caller must hold the job''s row lock.';
 GRANT EXECUTE ON FUNCTION cancel_part TO PUBLIC;
 
 CREATE FUNCTION cancel_members(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
@@ -252,13 +270,15 @@ BEGIN
     IF of_set IS NULL THEN
         RETURN public.cancel_pieces(named, person, why);
     END IF;
-    -- Cutoff 2 of a member waits for these locks, or the next statement sees it.
+    -- A member that is about to be authorized to send (cutoff 2) either waits for these locks, or has committed, in
+    -- which case the next statement sees it.
     PERFORM FROM public.export_jobs WHERE member_of = of_set ORDER BY id FOR NO KEY UPDATE;
     IF public.set_has_begun(of_set) THEN
         PERFORM public.wake_set(of_set);
         RETURN 'TooLate';
-    ELSIF EXISTS (SELECT FROM public.export_jobs AS one WHERE member_of = of_set
-        AND public.job_in_recovery_mode(one)) THEN
+    ELSIF EXISTS (
+        SELECT FROM public.export_jobs AS one WHERE member_of = of_set AND public.job_in_recovery_mode(one)
+    ) THEN
         RETURN 'HistoryUnknown';
     END IF;
     PERFORM public.cancel_part(member, person, why) FROM public.export_jobs AS member
@@ -266,7 +286,9 @@ BEGIN
     RETURN 'Done';
 END $$;
 COMMENT ON FUNCTION cancel_members IS
-    'Cancels all members of a set, or none. The caller holds the lock of the set''s own job.';
+    'Cancels all members of the set of the job "named", or none. Returns Done, TooLate if a member may have arrived, '
+    'or HistoryUnknown if one is in recovery mode. For any job but a set''s own, it calls cancel_pieces. The caller '
+    'must hold the row lock of the named job.';
 GRANT EXECUTE ON FUNCTION cancel_members TO PUBLIC;
 
 CREATE FUNCTION wake_set(of_set uuid) RETURNS void
@@ -285,11 +307,11 @@ BEGIN
     IF changed.piece_of IS NOT NULL THEN
         PERFORM end_piece(changed, former.status);
     END IF;
-    -- A job that returns to the queue has its own wake-up, with its own delay.
-    -- The set's job returns once it has built the files.
+    -- A job that goes back to the queue has its own wake-up and delay, so the set is not woken. The exception is the
+    -- set's own job, which goes back after building the files, when the first member can start.
     IF of_set IS NOT NULL AND (changed.status <> 'Queued' OR (changed.member_of IS NULL AND NOT set_has_begun(of_set)))
     THEN
         PERFORM wake_set(of_set);
     END IF;
 END $$;
-COMMENT ON FUNCTION advance_set IS 'Lets a set or a run go on when one of its jobs ends.';
+COMMENT ON FUNCTION advance_set IS 'Wakes the next job of a set or a run when one of its jobs ends.';

@@ -1,4 +1,6 @@
--- The status of the pieces of a divided run, and how they end or are canceled.
+-- The status of pieces, and how they end or are canceled. A piece is one of the deliveries into which a job, the run,
+-- has divided its rows. `piece_of` refers to the run's original job. Each piece has its own batch of rows in the ledger
+-- (`row_batches`). sql/pieces/ creates the pieces and completes the run.
 
 CREATE FUNCTION status_of_piece(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -30,7 +32,8 @@ BEGIN
     THEN
         RETURN 'unsent';
     END IF;
-    -- A purge removes the event, and passes over a piece that needs a person.
+    -- A piece is postponed if it failed only because the partner was unavailable. A purge removes the event that shows
+    -- this, but it skips pieces that need attention, so a purged piece must have been postponed.
     RETURN CASE
         WHEN job.purged_at IS NOT NULL
             OR EXISTS (
@@ -47,8 +50,9 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION status_of_piece IS
-    'delivered, unknown, under_way, failed (it keeps its rows until a person decides), postponed (its rows go into a '
-    'later piece, as when an API was busy) or unsent (given up, replaced or too late).';
+    'Returns the status of a piece''s job: delivered, unknown, under_way, failed (it keeps its rows until a person '
+    'decides), postponed (its rows go into a later piece, as when an API was busy) or unsent (given up, replaced or '
+    'too late).';
 
 CREATE FUNCTION is_left_to_its_run(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -58,7 +62,7 @@ BEGIN
        AND EXISTS (SELECT FROM jobs_of_set(piece.piece_of) WHERE (job).status IN ('Queued', 'Running'));
 END $$;
 COMMENT ON FUNCTION is_left_to_its_run IS
-    'True of a failed piece that needs nobody, because its run will send its rows again.';
+    'True for a postponed piece that needs no attention, because its run is still active and will send its rows again.';
 
 CREATE FUNCTION run_of(job export_jobs) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -75,7 +79,8 @@ BEGIN
     RETURN (SELECT piece_of FROM public.export_jobs WHERE id = batch.job_id) IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION is_batch_of_piece IS
-    'True of the batch of a piece. It keeps its entries when its rows return, because they lead to its debts.';
+    'True if the batch belongs to a piece. Such a batch keeps its ledger entries when its rows are owed again, because '
+    'its owed rows are found through them.';
 
 CREATE FUNCTION is_queued_piece(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -84,11 +89,13 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION is_queued_piece IS
-    'No row of such a job''s batch has arrived or returned. It only saves time, where thousands of pieces wait.';
+    'True if the job is a queued piece. No row of its batch can have arrived or be owed again, so callers can skip it. '
+    'This is only an optimization for runs with thousands of waiting pieces.';
 
 CREATE FUNCTION end_piece(piece export_jobs, was text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- The next build would find the same, but every report until then would have to ask about each piece.
+    -- Close the batch at once if all its rows have arrived (`held` covers every position). The next build would do that
+    -- too, but until then every report would have to examine each piece.
     UPDATE row_batches SET is_open = false
     WHERE (was, piece.status) = ('Delivering', 'Completed')
       AND id = (SELECT id FROM row_batches WHERE job_id = piece.id AND held = '{[0,)}' FOR NO KEY UPDATE SKIP LOCKED);
@@ -96,14 +103,17 @@ BEGIN
     PERFORM wake_set(piece.piece_of)
     WHERE piece.status NOT IN ('Queued', 'Canceled') AND NOT has_queued_piece(piece.piece_of);
 END $$;
-COMMENT ON FUNCTION end_piece IS 'Closes the batch of a delivered piece, and wakes the run after its last piece.';
+COMMENT ON FUNCTION end_piece IS
+    'Closes the batch of a delivered piece, and wakes the run when no piece is left in the queue. was is the piece''s '
+    'previous status.';
 
 CREATE FUNCTION has_queued_piece(run uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 BEGIN
     RETURN EXISTS (SELECT FROM export_jobs WHERE piece_of = run AND status = 'Queued');
 END $$;
-COMMENT ON FUNCTION has_queued_piece IS 'True if a piece of the run is in the queue. Its plan stops at the first one.';
+COMMENT ON FUNCTION has_queued_piece IS
+    'True if a piece of the run is queued. The planner settings force an index scan, which stops at the first match.';
 
 CREATE FUNCTION pieces_have_begun(run uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -126,7 +136,8 @@ BEGIN
     IF NOT EXISTS (SELECT FROM public.export_jobs WHERE piece_of = run) THEN
         RETURN 'Done';
     END IF;
-    -- Cutoff 2 of a piece waits for these locks, or the next statement sees it.
+    -- A piece that is about to be authorized to send (cutoff 2) either waits for these locks, or has committed, in
+    -- which case the next statement sees it.
     PERFORM FROM public.export_jobs
     WHERE piece_of = run AND status IN ('Queued', 'Running', 'Failed')
     ORDER BY id
@@ -137,7 +148,8 @@ BEGIN
     ) THEN
         RETURN 'HistoryUnknown';
     END IF;
-    -- A piece that has failed after its publish stays a problem, so that it is never called canceled.
+    -- A failed piece that may have arrived is not canceled. It remains an open problem, because reporting it as
+    -- canceled would suggest that nothing was sent.
     PERFORM public.cancel_part(one, person, why) FROM public.export_jobs AS one
     WHERE piece_of = run AND stop_request_id IS NULL
       AND (status IN ('Queued', 'Running') OR (status = 'Failed' AND (public.arrival_of(one)).arrival = 'never'));
@@ -145,6 +157,7 @@ BEGIN
     RETURN CASE WHEN public.pieces_have_begun(run) THEN 'TooLate' ELSE 'Done' END;
 END $$;
 COMMENT ON FUNCTION cancel_pieces IS
-    'Cancels those pieces of a run that have not left. TooLate says that others have, or may have. The caller holds '
-    'the lock of the named job.';
+    'Cancels the pieces of the run "named" that have not been sent. Returns Done, TooLate if other pieces were sent or '
+    'may have been, or HistoryUnknown without canceling any if one is in recovery mode. The caller must hold the row '
+    'lock of the named job.';
 GRANT EXECUTE ON FUNCTION cancel_pieces TO PUBLIC;
