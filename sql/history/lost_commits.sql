@@ -1,7 +1,19 @@
--- A database that may have lost commits is recognized as such, by its own history or by a host that saw more.
+-- Detects that the database may have lost commits in a restore or failover, which starts recovery mode.
+--
+-- The database's "history" is a pair of a system identifier and a timeline. Jobs, schedules, counters, ledgers and
+-- automatic retries store the history in which they are known to be correct, as `known_system` and `known_timeline`. In
+-- any other history they wait for a person.
+--
+-- `accepted_losses` has a row for each acceptance (`waybill database accept` or `recover`), which covers one job or, if
+-- `job_id` is null, all jobs. `fences_intact` declares that no publish fence was lost. `standing` also accepts later
+-- failovers in advance. An acceptance with both therefore declares that failovers lose nothing.
+--
+-- A "witness" is a host's latest publish fence, which the host keeps in a file. A database that lacks this fence has
+-- lost commits, even if its history is unchanged.
 
--- A loaded dump and a declared restore make another system of it, so all that compares histories notices them, and no
--- standing acceptance of failovers covers them.
+-- Loading a dump gives `export_jobs` another object id, and declaring a restore adds a random `mark`. Both are mixed
+-- into the system identifier. Every comparison of histories thus notices them, and an advance acceptance of failovers,
+-- which applies to one system identifier, does not cover them.
 CREATE FUNCTION database_history(OUT system bigint, OUT timeline bigint) LANGUAGE plpgsql STABLE AS $$
 BEGIN
     SELECT control.system_identifier
@@ -12,7 +24,7 @@ BEGIN
     FROM pg_control_system() AS control, public.database_origin AS origin;
 END $$;
 COMMENT ON FUNCTION database_history IS
-    'System identifier and timeline of this database. They change when commits may have been lost.';
+    'Returns the system identifier and timeline of this database. They change when commits may have been lost.';
 GRANT EXECUTE ON FUNCTION database_history TO PUBLIC;
 
 CREATE FUNCTION history_is_known(job uuid, known_system bigint, known_timeline bigint, as_proof boolean)
@@ -21,15 +33,16 @@ DECLARE
     here record := public.database_history();
 BEGIN
     IF here.system = known_system AND here.timeline = known_timeline THEN
-        -- The usual case. Otherwise the installation is free only by an acceptance, which the last statement finds.
+        -- This is the usual case. But if the database has left its original history, even a job that was written in the
+        -- present history may change only after an acceptance, which the last statement looks for.
         IF as_proof OR job IS NULL
            OR EXISTS (SELECT FROM public.database_origin WHERE system = here.system AND timeline = here.timeline) THEN
             RETURN true;
         END IF;
     END IF;
     IF job IS NULL THEN
-        -- Only failovers that lose nothing are covered: no restore, and no loss that was accepted before the standing
-        -- acceptance.
+        -- Only an advance acceptance of lossless failovers covers a row that is not a job. It does not cover a restore,
+        -- or an earlier failover that came after the row was written and was accepted with possible losses.
         RETURN here.system = known_system AND EXISTS (
             SELECT FROM public.accepted_losses AS accepted
             WHERE accepted.standing AND accepted.fences_intact AND accepted.system = here.system
@@ -48,7 +61,8 @@ BEGIN
                   accepted.fences_intact
                   AND (
                       accepted.job_id IS NOT NULL
-                      -- Lost since the job was written last: on a later timeline, or in another system.
+                      -- An acceptance for all jobs is no proof if fences may have been lost at any time since the job
+                      -- was last written, that is, on a later timeline or in another system.
                       OR NOT EXISTS (
                           SELECT FROM public.accepted_losses AS lost
                           WHERE NOT lost.fences_intact
@@ -61,9 +75,10 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION history_is_known IS
-    'True if a row was written in this database''s own history, or a person has accepted the loss. For a job, '
-    'as_proof asks for an acceptance that says that no publish fence was lost. Without a job, the row is a schedule, '
-    'a counter or a standing order, which only a standing acceptance of lossless failovers covers.';
+    'True if a row with this known_system and known_timeline can be trusted, because it was written in the present '
+    'history or a person has accepted the loss. For a job, as_proof asks whether a missing publish fence proves that '
+    'nothing was published, which requires an acceptance with fences_intact. If job is null, the row is a schedule, '
+    'counter, ledger or automatic retry, which only an advance acceptance of lossless failovers covers.';
 GRANT EXECUTE ON FUNCTION history_is_known TO PUBLIC;
 
 CREATE FUNCTION installation_in_recovery_mode() RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -75,8 +90,8 @@ BEGIN
             FROM public.database_history() AS here, public.database_origin AS origin);
 END $$;
 COMMENT ON FUNCTION installation_in_recovery_mode IS
-    'True from a restore or failover until a person accepts it for all jobs. New jobs wait too, because their keys '
-    'may have been used and forgotten.';
+    'True from a restore or failover until a person accepts it for all jobs. New jobs wait too, because their delivery '
+    'keys may have been used by jobs that the database has lost.';
 GRANT EXECUTE ON FUNCTION installation_in_recovery_mode TO PUBLIC;
 
 CREATE FUNCTION check_witnessed_fence(job uuid, attempt uuid, fenced_at timestamptz) RETURNS boolean
@@ -85,7 +100,7 @@ BEGIN
     IF EXISTS (
         SELECT FROM public.export_jobs WHERE id = job AND attempt_id = attempt AND publish_intended_at IS NOT NULL
     )
-       -- A person has spoken of the loss since.
+       -- A person has accepted the loss for all jobs since this fence was committed.
        OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND recorded_at > fenced_at)
     THEN
         RETURN false;
@@ -102,8 +117,9 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION check_witnessed_fence IS
-    'Takes a publish fence that a host saw committed. If the database has forgotten it, records that, and a restore '
-    'unless all jobs are held already. Answers true if that is new.';
+    'Checks that the database has a publish fence that a host saw committed. If the fence is missing, records it in '
+    'forgotten_fences, and declares a restore unless the installation is already in recovery mode. Returns true if the '
+    'loss was not known before.';
 GRANT EXECUTE ON FUNCTION check_witnessed_fence TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
@@ -131,8 +147,9 @@ RETURN installation_in_recovery_mode()
         )
     );
 COMMENT ON FUNCTION may_have_lost_rules IS
-    'True during a hold, and after it until a host has served the destination. A schedule or counter that appears '
-    'then may have run in the time that was lost.';
+    'True if a restore may have lost changes to a destination''s rules. That holds in recovery mode, and afterwards '
+    'until a host has served the destination again. A schedule or counter that appears during this time looks new, but '
+    'may already have been in use after the backup.';
 
 CREATE FUNCTION was_lost_since(moment timestamptz) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -146,6 +163,8 @@ BEGIN
               AND NOT EXISTS (SELECT FROM public.recovered_losses WHERE loss_id = id AND NOT is_in_doubt)
         );
 END $$;
-COMMENT ON FUNCTION was_lost_since IS 'True if a restore or a failover may have lost publishes from after this moment.';
+COMMENT ON FUNCTION was_lost_since IS
+    'True if a restore or failover may have lost publishes that happened after this moment. A loss does not count if '
+    'everything was restored from the journals, or if it was accepted in advance as a lossless failover.';
 GRANT EXECUTE ON FUNCTION was_lost_since TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -1,12 +1,16 @@
--- After a restore, nothing is sent or concluded from what may be forgotten, until a person accepts the loss.
+-- Enforces recovery mode. After a restore or failover, the database may lack deliveries that did happen, so nothing is
+-- sent and no failure is concluded until a person accepts the loss. lost_commits.sql detects the loss.
+--
+-- The triggers, whose names begin with `hold_`, skip a write instead of raising an error. Other statements thus need no
+-- condition of their own for recovery mode. `standing_orders` has each destination's settings for automatic retry.
 
 CREATE FUNCTION job_in_recovery_mode(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN NOT public.history_is_known(job.id, job.known_system, job.known_timeline, false);
 END $$;
 COMMENT ON FUNCTION job_in_recovery_mode IS
-    'True from a restore or failover until a person releases the job. Its key may have been delivered in the time '
-    'that was lost.';
+    'True from a restore or failover until a person accepts the loss for this job or for all jobs. Until then, the '
+    'job''s delivery key may have been delivered without the database knowing it.';
 GRANT EXECUTE ON FUNCTION job_in_recovery_mode TO PUBLIC;
 
 CREATE FUNCTION automatic_retry_in_recovery_mode(destination uuid) RETURNS boolean
@@ -16,24 +20,25 @@ BEGIN
                      FROM standing_orders WHERE destination_id = destination ORDER BY id DESC LIMIT 1), false);
 END $$;
 COMMENT ON FUNCTION automatic_retry_in_recovery_mode IS
-    'True if the destination''s standing order is from before a restore or failover. It replaces nothing until a '
-    'person gives it again.';
+    'True if the destination''s automatic retry was turned on before a restore or failover. It creates no replacements '
+    'until a person turns it on again.';
 GRANT EXECUTE ON FUNCTION automatic_retry_in_recovery_mode TO PUBLIC;
 
 CREATE FUNCTION guard_job_in_recovery_mode() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
-    -- The corrector's login writes only what a named person has learned from the partner.
+    -- The database role `waybill_corrector` is exempt, because it writes only what a named person has learned from the
+    -- partner.
     IF public.job_in_recovery_mode(OLD) AND current_user <> 'waybill_corrector' THEN
         RETURN NULL;
     END IF;
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_job_in_recovery_mode IS
-    'Skips every change of a held job, except that it is recorded as delivered or settled by a named person. The '
-    'writer sees a statement that met no row.';
+    'Skips every change to a job in recovery mode, unless the job is recorded as delivered or is settled by a named '
+    'person. To the writer, it looks as if the statement matched no row.';
 
--- A purge is not skipped here, because its statement would still delete the job's events.
--- It asks about the hold itself.
+-- The trigger does not skip a purge, because the purge's statement would still delete the job's events. That statement
+-- checks for recovery mode itself.
 CREATE TRIGGER hold_update BEFORE UPDATE OF status, version, stop_request_id, publish_intended_at ON export_jobs
 FOR EACH ROW WHEN (NEW.status <> 'Completed' AND NEW.purged_at IS NULL)
 EXECUTE FUNCTION guard_job_in_recovery_mode();
@@ -42,7 +47,8 @@ CREATE FUNCTION guard_retry_in_recovery_mode() RETURNS trigger LANGUAGE plpgsql 
 BEGIN
     RETURN CASE WHEN public.automatic_retry_in_recovery_mode(NEW.destination_id) THEN NULL ELSE NEW END;
 END $$;
-COMMENT ON FUNCTION guard_retry_in_recovery_mode IS 'Skips the replacement that a held standing order would create.';
+COMMENT ON FUNCTION guard_retry_in_recovery_mode IS
+    'Skips the insertion of a replacement by an automatic retry that is in recovery mode.';
 
 CREATE TRIGGER hold_insert BEFORE INSERT ON export_jobs FOR EACH ROW
     WHEN (NEW.standing_order_id IS NOT NULL) EXECUTE FUNCTION guard_retry_in_recovery_mode();
@@ -58,7 +64,8 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION defer_deadline_in_recovery_mode IS
-    'Leaves the deadline of a held delivery to be judged after its release: the file may have arrived in time.';
+    'Keeps a delivery from being marked as late while one of its jobs is in recovery mode, because the file may have '
+    'arrived in time. The deadline is checked again afterwards.';
 
 CREATE TRIGGER hold_update BEFORE UPDATE OF deadline_missed ON deliveries FOR EACH ROW
     WHEN (NEW.deadline_missed) EXECUTE FUNCTION defer_deadline_in_recovery_mode();
@@ -70,17 +77,20 @@ BEGIN
     SET status = 'Completed', delivery_forgotten = true, lease_expires_at = NULL, failure_reason = NULL
     WHERE tenant_id = tenant AND id = job AND NOT delivery_forgotten
       AND ((status IN ('Queued', 'Running', 'Delivering') AND public.job_in_recovery_mode(closed))
-           -- A replacement that the database has forgotten delivered its key.
+           -- The job failed, but a replacement that was lost in the restore may have delivered its key.
            OR (status = 'Failed' AND replaces_job_id IS NULL AND public.job_in_recovery_mode(closed)
                AND NOT EXISTS (SELECT FROM public.export_jobs AS other
                                WHERE other.tenant_id = tenant AND other.delivery_key = closed.delivery_key
                                  AND other.status IN ('Queued', 'Running', 'Delivering', 'Completed')))
-           -- It was released, and may have met its own file.
+           -- The job ran again after the loss was accepted, and found its final name occupied. The file with that name
+           -- may be its own, sent after the backup.
            OR (failure_reason = 'FinalNameOccupied' AND delivery_authorized_at IS NULL
                AND EXISTS (SELECT FROM public.accepted_losses AS accepted
                            WHERE coalesce(accepted.job_id, job) = job AND accepted.recorded_at > created_at)));
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION close_job_in_recovery_mode IS
-    'A change of state outside allowed_transitions, possible only for a job that a restore affected.';
+    'Records a job as delivered when a person has learned that the partner has its file, and marks it with '
+    'delivery_forgotten. This transition is not in allowed_transitions, and is possible only for a job that a restore '
+    'has affected. Returns false if the job does not qualify.';
 GRANT EXECUTE ON FUNCTION close_job_in_recovery_mode TO waybill_corrector;
