@@ -1,20 +1,29 @@
--- Before each publish, a host writes down outside the database what it takes to put that delivery on record again.
--- A later release reads these documents, so returning.sql must supply any column that is added to their tables.
+-- Composes the entries that a worker writes to its journal, which is a set of files outside the database. Before each
+-- publish, the worker stores everything that is needed to restore that delivery: the job, its rows in other tables, and
+-- the ledger's entries for the file.
+--
+-- A journal may be read by a later release. When a column is added to one of the copied tables, restoring.sql must
+-- therefore supply a value for entries that lack it.
+--
+-- `row_records` has the ledgers, and a batch (`row_batches`) is the rows that one build took from one query. A batch is
+-- copied in chunks of 16,384 positions (`position >> 14`).
 
 CREATE FUNCTION journal_row_parts(named uuid) RETURNS TABLE (part text, batch bigint, chunk integer)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN QUERY
     SELECT format('rows %s %s', own.id, number), own.id, number
-    FROM export_jobs AS job, rows_in_file_of(job) AS carried,
-         LATERAL (SELECT * FROM row_batches WHERE id = carried.batch_id OFFSET 0) AS own,
+    FROM export_jobs AS job, rows_in_file_of(job) AS in_file,
+         LATERAL (SELECT * FROM row_batches WHERE id = in_file.batch_id OFFSET 0) AS own,
          generate_series(
-             lower(carried.positions) >> 14, (least(upper(carried.positions), own.rows_read) - 1) >> 14
+             lower(in_file.positions) >> 14, (least(upper(in_file.positions), own.rows_read) - 1) >> 14
          ) AS number
-    -- The rows of a resend are on record with the first delivery.
+    -- A resend has no rows of its own, because the ledger has them under the first delivery.
     WHERE job.id = named AND job.resends IS NULL AND own.rows_taken > 0;
 END $$;
-COMMENT ON FUNCTION journal_row_parts IS 'Divides the rows of a job''s file into parts of at most 16,384.';
+COMMENT ON FUNCTION journal_row_parts IS
+    'Divides the rows in the file of the job "named" into parts of at most 16,384. Returns the name that each part has '
+    'in the journal, with its batch and chunk number.';
 GRANT EXECUTE ON FUNCTION journal_row_parts TO waybill_worker;
 
 CREATE FUNCTION packed_rows(batch bigint, chunk integer, positions int4multirange) RETURNS text
@@ -30,22 +39,22 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION packed_rows IS
-    'Some entries of a batch, in Base64. A row takes 28 bytes: the digests of its key and its values, and its '
-    'position.';
+    'Returns, in Base64, the entries of a batch that are in this chunk and at these positions. A row takes 28 bytes: '
+    'the digest of its key, the digest of its values, and its position.';
 
 CREATE FUNCTION journal_rows(named uuid, batch bigint, chunk integer) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    carried int4multirange := (
+    in_file int4multirange := (
         SELECT positions FROM export_jobs AS job, rows_in_file_of(job) WHERE id = named AND batch_id = batch
     );
 BEGIN
     RETURN format(
-        '{"rows":"%s","amounts":[%s]%s}', packed_rows(batch, chunk, carried),
+        '{"rows":"%s","amounts":[%s]%s}', packed_rows(batch, chunk, in_file),
         (
             SELECT string_agg(format('[%s,"%s",%s]', position, amount, to_json(currency)), ',')
             FROM row_amounts
-            WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried
+            WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ in_file
         ),
         (
             SELECT ',"labels":"' || replace(
@@ -56,11 +65,13 @@ BEGIN
                 E'\n', ''
             ) || '"'
             FROM row_labels
-            WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried
+            WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ in_file
         )
     );
 END $$;
-COMMENT ON FUNCTION journal_rows IS 'One part of a file''s rows, as JSON. A label takes 32 bytes.';
+COMMENT ON FUNCTION journal_rows IS
+    'Returns one part from journal_row_parts as JSON, with its packed rows, amounts and labels. A label takes 32 '
+    'bytes.';
 GRANT EXECUTE ON FUNCTION journal_rows TO waybill_worker;
 
 CREATE FUNCTION journaled_rows(content jsonb) RETURNS TABLE (key uuid, digest bigint, place integer)
@@ -74,7 +85,8 @@ BEGIN
            ('x' || encode(substr(packed, start + 24, 4), 'hex'))::bit(32)::integer
     FROM generate_series(1, length(packed), 28) AS start;
 END $$;
-COMMENT ON FUNCTION journaled_rows IS 'Reads what journal_rows has written.';
+COMMENT ON FUNCTION journaled_rows IS
+    'Unpacks the rows that journal_rows or journal_write_off has written. place is a row''s position in its batch.';
 
 CREATE FUNCTION journal_job(job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -100,6 +112,7 @@ BEGIN
               AND operation IN ('create', 'job.resend', 'action.resend', 'destination.run_now')
         ),
         'name', (SELECT one FROM final_name_uses AS one WHERE job_id = job.id),
+        -- `turns` has the delivery's position in the delivery order, and its serial number.
         'turn', (SELECT one FROM turns AS one WHERE original_job_id = job.id),
         'content', (SELECT one FROM content_digests AS one WHERE job_id = job.id),
         'reference', (
@@ -151,7 +164,8 @@ BEGIN
     RETURN written;
 END $$;
 COMMENT ON FUNCTION journal_job IS
-    'A job with the rows of other tables that belong to it, but without the content of its file.';
+    'Returns a job as JSON, with the rows of other tables that belong to it, but without the content of its file. '
+    'restore_job reads it.';
 
 CREATE FUNCTION journal_batches(job export_jobs) RETURNS jsonb[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -162,8 +176,8 @@ BEGIN
             'last_skip', (SELECT max(built_at) FROM row_batches WHERE record_id = own.record_id AND kind = 'skip'),
             'parts', ARRAY(SELECT part FROM journal_row_parts(job.id) WHERE batch = own.id),
             'files', ARRAY(SELECT one FROM row_files AS one WHERE batch_id = own.id),
-            -- A query with a period would not find these rows again.
-            -- Some of them are enough to keep the delivery from being green.
+            -- These are the rows that the batch left owed, which a query for a later period would not find again. The
+            -- list can be limited, because some of them are enough to keep the delivery from looking complete.
             'debts', ARRAY(
                 SELECT jsonb_build_array(key, digest, why)
                 FROM row_debts
@@ -171,13 +185,16 @@ BEGIN
                 LIMIT 16384
             )
         )
-        FROM rows_in_file_of(job) AS carried,
-             LATERAL (SELECT * FROM row_batches WHERE id = carried.batch_id OFFSET 0) AS own
+        FROM rows_in_file_of(job) AS in_file,
+             LATERAL (SELECT * FROM row_batches WHERE id = in_file.batch_id OFFSET 0) AS own
     );
 END $$;
-COMMENT ON FUNCTION journal_batches IS 'The batches whose rows are in a job''s file.';
+COMMENT ON FUNCTION journal_batches IS
+    'Returns, as JSON, each batch that has rows in a job''s file, with its ledger and the names of its parts. '
+    'restore_batch reads them.';
 
--- A plan that was made while there were few jobs would read and sort all of the destination's.
+-- Sorting is turned off because a query plan that was cached while there were few jobs would read and sort all jobs of
+-- the destination.
 CREATE FUNCTION earlier_delivery(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_sort = off AS $$
 BEGIN
     RETURN (
@@ -198,8 +215,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION earlier_delivery IS
-    'A recent delivery to the same destination. If a restore forgets it and no journal has it, then a journal is '
-    'missing.';
+    'Identifies a recent earlier delivery to the same destination, which is stored in the job''s journal entry. If a '
+    'restore loses that delivery and no journal has it, the recovery knows that a journal is missing.';
 
 CREATE FUNCTION journal_entry(named uuid, fence jsonb) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
@@ -211,11 +228,13 @@ DECLARE
     batches jsonb[] := '{}';
 BEGIN
     SELECT * INTO own FROM export_jobs WHERE id = named;
+    -- The entry also copies the related jobs: the others with this delivery key, and those of its set or run.
     IF coalesce(own.replaces_job_id, own.member_of, own.piece_of) IS NOT NULL THEN
         keys := ARRAY(
             SELECT delivery_key FROM export_jobs WHERE id IN (named, own.member_of, own.piece_of)
             UNION
-            -- The first file of a set says which others must follow.
+            -- The entry for the first file of a set includes all members, so that a recovery knows which files must
+            -- follow.
             SELECT delivery_key
             FROM export_jobs
             WHERE member_of = own.member_of
@@ -240,5 +259,6 @@ BEGIN
         'earlier', earlier_delivery(own))::text;
 END $$;
 COMMENT ON FUNCTION journal_entry IS
-    'What a host writes to its journal at the publish fence. fence is the detail of that event.';
+    'Returns the entry that a worker writes to its journal at the publish fence of the job "named". fence is the '
+    'detail of the PublishIntended event.';
 GRANT EXECUTE ON FUNCTION journal_entry TO waybill_worker;

@@ -1,9 +1,16 @@
--- In recovery mode, each host hands in the lines of its journal that the database has forgotten.
--- They count as evidence from then on.
+-- Imports the hosts' journals into the database after a restore. In recovery mode, each host copies the lines that the
+-- database has lost into `journal_lines`, where they count as evidence of what was sent. recovery.sql restores the
+-- deliveries from there.
+--
+-- `journals` lists the known journals. Its `handed_in_under` and `handed_in_up_to` say in which database history, and
+-- up to which point, each was imported. In `journal_lines`, `part` is the kind of line, `fenced_at` is the time of a
+-- publish fence, and `is_returned` means that the line has been restored.
 
 CREATE FUNCTION last_acceptance() RETURNS timestamptz LANGUAGE sql STABLE
     RETURN (SELECT coalesce(max(recorded_at), '-infinity') FROM accepted_losses WHERE job_id IS NULL);
-COMMENT ON FUNCTION last_acceptance IS 'A person has accepted whatever was lost before this time.';
+COMMENT ON FUNCTION last_acceptance IS
+    'Returns when a person last accepted a loss for all jobs, or -infinity. A recovery ignores whatever was lost '
+    'before this time.';
 GRANT EXECUTE ON FUNCTION last_acceptance TO PUBLIC;
 
 CREATE FUNCTION register_journal(journal uuid, its_place text, its_end text) RETURNS text
@@ -25,8 +32,10 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION register_journal IS
-    'Notes that a journal exists. If the journal must be handed in, it returns the database_history for which that is '
-    'done.';
+    'Records that a journal exists and its host is running. its_place is the machine and data directory, and its_end '
+    'is a text that changes with every new line. If the journal must be imported, returns the present database_history '
+    'as text, for finish_journal_import, and otherwise null. Outside recovery mode, it also removes old imported lines '
+    'and calls resume_answered_ledgers.';
 GRANT EXECUTE ON FUNCTION register_journal TO waybill_corrector, waybill_worker;
 
 CREATE FUNCTION lost_attempts(jobs uuid[], attempts uuid[], fences timestamptz[]) RETURNS uuid[]
@@ -35,7 +44,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         SELECT attempt
         FROM unnest(jobs, attempts, fences) AS one (job, attempt, fenced)
         WHERE fenced > (SELECT last_acceptance())
-          -- A request_line_id begins with the id of its entry.
+          -- A request is not lost if the audit has its entry. In place of an attempt, its line has a `request_line_id`,
+          -- whose first eight bytes are the id of that entry.
           AND NOT EXISTS (
               SELECT FROM audit
               WHERE id = ('x' || encode(uuid_send(attempt), 'hex'))::bit(64)::bigint AND recorded_at = fenced
@@ -52,8 +62,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     )
 $$;
 COMMENT ON FUNCTION lost_attempts IS
-    'Those of these publishes of which the backup lacks the fence or the outcome, and those of these requests that it '
-    'lacks.';
+    'Takes the job, attempt and time of some journal lines, as parallel arrays. Returns the attempts whose lines must '
+    'be imported: publishes whose fence or outcome is missing from the backup, and requests that are missing from it.';
 GRANT EXECUTE ON FUNCTION lost_attempts TO waybill_corrector, waybill_worker;
 
 CREATE FUNCTION import_journal_lines(journal uuid, lines text[]) RETURNS void
@@ -78,14 +88,18 @@ BEGIN
         END IF;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION import_journal_lines IS 'Stores lines of a journal in recovery mode.';
+COMMENT ON FUNCTION import_journal_lines IS
+    'Stores lines of a journal, each a JSON text, in journal_lines. A witness line goes to check_witnessed_fence '
+    'instead. Does nothing outside recovery mode.';
 GRANT EXECUTE ON FUNCTION import_journal_lines TO waybill_corrector, waybill_worker;
 
 CREATE FUNCTION finish_journal_import(journal uuid, history text, its_end text, gap boolean) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     UPDATE journals SET handed_in_under = history, handed_in_up_to = its_end, has_gap = gap WHERE id = journal
 $$;
-COMMENT ON FUNCTION finish_journal_import IS 'Records that a journal was read to its end.';
+COMMENT ON FUNCTION finish_journal_import IS
+    'Records that a journal was imported up to its_end, in the history that register_journal returned. gap means that '
+    'the journal lacks a part that may be newer than the backup.';
 GRANT EXECUTE ON FUNCTION finish_journal_import TO waybill_corrector, waybill_worker;
 
 CREATE FUNCTION journaled_deliveries() RETURNS TABLE (
@@ -100,12 +114,14 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                WHERE attempt_id = line.attempt_id AND part = 'outcome' AND content ->> 'status' = 'Completed'
            ),
            line.is_returned, line.lacks_rows,
-           -- The number is with the first job of a delivery. The run of a piece has none.
+           -- The serial number is stored with the first job of a delivery, which may be one of the relatives. A piece
+           -- has its own number, because its run has none.
            coalesce(
                jsonb_path_query_first(content, '$.relatives[*].turn.serial') #>> '{}', content #>> '{own,turn,serial}'
            )::bigint
     FROM journal_lines AS line, coalesce(content #> '{relatives,0}', content -> 'own') AS first
-    -- A statement that follows an acceptance is still about the time before it.
+    -- A person enters last numbers and confirms ledgers after accepting the loss, and these lines are still needed
+    -- then. So only acceptances in another history limit the result, and not `last_acceptance`.
     WHERE part = 'publish'
       AND fenced_at > coalesce(
           (
@@ -120,8 +136,9 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     ORDER BY fenced_at
 $$;
 COMMENT ON FUNCTION journaled_deliveries IS
-    'What the journals say was published in the time that the latest restore has lost. People''s statements are '
-    'compared with it.';
+    'Returns the publishes that the latest restore has lost, according to the imported journals. What people enter '
+    'after a restore is checked against them. is_returned means that the delivery has been restored, and lacks_rows '
+    'that its ledger is still incomplete.';
 GRANT EXECUTE ON FUNCTION journaled_deliveries TO waybill_corrector;
 
 CREATE FUNCTION answers_about_lost_files(destination uuid) RETURNS SETOF text LANGUAGE sql STABLE AS $$
@@ -130,17 +147,18 @@ CREATE FUNCTION answers_about_lost_files(destination uuid) RETURNS SETOF text LA
       AND EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id AND why_untied = 'fits_none')
 $$;
 COMMENT ON FUNCTION answers_about_lost_files IS
-    'The answers that were fetched since the latest restore, and fit no delivery.';
+    'Returns the names of the answers that were read since the latest restore, match no delivery and still need '
+    'attention. Each may be about a file that was lost in the restore.';
 
 CREATE FUNCTION unrecorded_deliveries(destination uuid) RETURNS jsonb[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
-        SELECT DISTINCT called
-        FROM row_records AS known,
+        SELECT DISTINCT shown_as
+        FROM row_records AS ledger,
              LATERAL (
                  SELECT EXISTS (
                      SELECT FROM row_batches
-                     WHERE record_id = known.id
+                     WHERE record_id = ledger.id
                        AND kind = 'skip'
                        AND built_at > (SELECT max(recorded_at) FROM accepted_losses)
                  )
@@ -158,7 +176,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                    AND NOT EXISTS (
                        SELECT FROM rows_in_file_of(job)
                        JOIN row_batches ON id = batch_id
-                       WHERE record_id = known.id AND built_at IS NOT NULL
+                       WHERE record_id = ledger.id AND built_at IS NOT NULL
                    )
                  UNION ALL
                  SELECT jsonb_build_object('file_of_answer', name)
@@ -168,18 +186,19 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                  SELECT to_jsonb(key)
                  FROM journaled_deliveries() AS one
                  WHERE NOT has_skipped
-                   AND one.destination = known.destination_id
+                   AND one.destination = ledger.destination_id
                    AND has_arrived
                    AND (lacks_rows OR NOT is_returned)
-             ) AS delivery (called)
+             ) AS delivery (shown_as)
         WHERE destination_id = destination
           AND retired_at IS NULL
           AND send = 'once'
-          AND why_ledger_waits(known) = 'restored'
-        ORDER BY called LIMIT 10
+          AND why_ledger_waits(ledger) = 'restored'
+        ORDER BY shown_as LIMIT 10
     )
 $$;
 COMMENT ON FUNCTION unrecorded_deliveries IS
-    'Some deliveries that a person, an answer or a journal shows to have arrived in the time that a restore has lost, '
-    'and whose rows nobody has skipped since.';
+    'Returns up to ten deliveries that arrived after the backup, according to a person, an answer or a journal, and '
+    'whose rows are missing from a ledger that waits after the restore. A ledger in which a person has skipped rows '
+    'since the acceptance is left out. The result keeps a person from confirming an incomplete ledger by accident.';
 GRANT EXECUTE ON FUNCTION unrecorded_deliveries TO waybill_api;

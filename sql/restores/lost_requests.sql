@@ -1,10 +1,17 @@
--- Hosts also copy some entries of the audit to their journals. A recovery repeats none of those requests. It lists
--- them, and disables a destination where a forgotten decision was to keep something from leaving.
+-- Deals with people's requests and decisions that were lost in a restore. Workers copy the relevant entries of the
+-- audit log to their journals. A recovery lists these requests but does not repeat them. If one was meant to keep
+-- something from being sent, such as a cancellation, the destination is disabled so that a person can repeat it first.
+--
+-- Imported requests are the rows of `journal_lines` whose `part` is `request`. There, `is_returned` means that a
+-- recovery has already dealt with the line. The audit action `row.release` is a request to send rows again, and
+-- `destination.state_serial` sets the last serial number. Four actions are not requests: `write_off_rows` and
+-- `resend_rows` (see write_offs.sql), and `refusing_answer` and `add_answer` (see `restore_refusing_answers`).
 
 CREATE FUNCTION request_line_id(entry bigint, recorded timestamptz) RETURNS uuid LANGUAGE sql IMMUTABLE
     RETURN encode(int8send(entry) || timestamptz_send(recorded), 'hex')::uuid;
 COMMENT ON FUNCTION request_line_id IS
-    'Names an entry of the audit in every journal. Its id alone is given out again after a restore.';
+    'Returns the id that an audit entry has in every journal. It includes the time, because the entry''s own id can be '
+    'used again after a restore.';
 GRANT EXECUTE ON FUNCTION request_line_id TO PUBLIC;
 
 CREATE FUNCTION journal_requests(journal uuid, OUT last_id bigint, OUT requests jsonb)
@@ -50,8 +57,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                               WHEN action IN ('row.skip', 'row.decide')
                                   THEN outcome IS NULL
                                       OR EXISTS (
-                                          SELECT FROM row_records AS known
-                                          JOIN row_batches ON record_id = known.id
+                                          SELECT FROM row_records AS ledger
+                                          JOIN row_batches ON record_id = ledger.id
                                           WHERE destination_id = destination.id
                                             AND kind = 'skip'
                                             AND built_at > recorded_at
@@ -70,7 +77,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                ),
                '[]'
            )
-    -- A call takes at most ten megabytes of rows.
+    -- Write-offs carry their rows, so the number of rows is limited to keep one result within ten megabytes.
     FROM (
         SELECT (one).*
         FROM (
@@ -92,7 +99,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         ON named.id = coalesce(
             subject, (SELECT id FROM destinations WHERE (tenant_id, name) = (entry.tenant_id, target))
         )
-    -- These two entries do not name the job that they have created.
+    -- The entries of these two actions do not name the job that they created, so it is found by its creator and time.
     LEFT JOIN export_jobs AS job
         ON job.id = CASE
             WHEN action IN ('job.resend', 'destination.run_now') THEN (
@@ -106,18 +113,21 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
             ELSE subject
         END
     LEFT JOIN destinations AS destination ON destination.id = coalesce(named.id, job.destination_id)
-    -- By then the entries before it have committed, and most requests have ended.
+    -- An entry is copied only after a second. By then, the entries with lower ids have committed, and most requests
+    -- have ended.
     WHERE recorded_at < statement_timestamp() - interval '1 second'
 $$;
 COMMENT ON FUNCTION journal_requests IS
-    'The next lines that a journal takes from the audit, and the last entry that was considered.';
+    'Returns the next audit entries that a journal must store, as journal lines. last_id is the last entry that was '
+    'considered, which the caller passes to note_copied_requests.';
 GRANT EXECUTE ON FUNCTION journal_requests TO waybill_worker;
 
 CREATE FUNCTION note_copied_requests(journal uuid, last_id bigint) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     UPDATE journals SET audit_copied_to = least(last_id, (SELECT max(id) FROM audit)) WHERE id = journal
 $$;
-COMMENT ON FUNCTION note_copied_requests IS 'Records that a journal has what journal_requests gave it.';
+COMMENT ON FUNCTION note_copied_requests IS
+    'Records that a journal has stored the lines from journal_requests, up to the audit entry last_id.';
 GRANT EXECUTE ON FUNCTION note_copied_requests TO waybill_worker;
 
 CREATE FUNCTION lost_requests()
@@ -157,7 +167,7 @@ LANGUAGE sql STABLE AS $$
         -- The rows of a piece that the restore has lost are owed anyway.
         WHEN action = 'job.give_up' AND is_piece AND (entry).detail #>> '{stated,rows}' = 'owed'
             THEN EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
-        -- Its rows are written off again, and no job of it can still be sent.
+        -- The request need not be repeated if its write-off was restored, and none of its jobs can still be sent.
         WHEN action IN ('row.skip', 'row.decide', 'job.give_up')
             AND NOT coalesce(status IN ('Queued', 'Running'), is_scheduled)
         THEN (
@@ -172,20 +182,21 @@ LANGUAGE sql STABLE AS $$
               AND coalesce((entry).detail #>> '{stated,rows}', 'written_off') = 'written_off'
         ) IS NOT TRUE
         WHEN action = 'job.reconcile' THEN status = 'OutcomeUnknown'
-        -- If a later file has taken released rows, to release them again would send them twice.
-        -- The journals of 0.4.0 lack these rows.
+        -- `still_sent` means that a row has not been sent again since the request. If a later file has taken some of
+        -- the rows, repeating the request would send those twice, so it is listed only if all are `still_sent`. The
+        -- journals of 0.4.0 lack these rows, and the request is then listed only if there is no later file.
         WHEN action = 'row.release' THEN (
             SELECT CASE
                 WHEN EXISTS (
-                    SELECT FROM row_records AS known
-                    JOIN row_batches ON record_id = known.id
+                    SELECT FROM row_records AS ledger
+                    JOIN row_batches ON record_id = ledger.id
                     WHERE destination_id = destination AND kind = 'file' AND began_at > (entry).recorded_at
-                ) THEN bool_and(is_withheld) IS TRUE
-                ELSE bool_or(is_withheld) IS NOT FALSE
+                ) THEN bool_and(still_sent) IS TRUE
+                ELSE bool_or(still_sent) IS NOT FALSE
             END
             FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted,
                  journaled_rows(content -> 'write_off') AS one,
-                 coalesce((delivery_of_sent_row(one.key)).began_at < noted.recorded_at, false) AS is_withheld
+                 coalesce((delivery_of_sent_row(one.key)).began_at < noted.recorded_at, false) AS still_sent
             WHERE part = 'request'
               AND noted.action = 'resend_rows'
               AND noted.target = destination::text
@@ -211,8 +222,9 @@ LANGUAGE sql STABLE AS $$
     ORDER BY (entry).recorded_at
 $$;
 COMMENT ON FUNCTION lost_requests IS
-    'The requests of the lost time that still matter once the deliveries have returned. holds_back: without it, '
-    'something could leave that should not.';
+    'Returns the lost requests that still matter after the deliveries have been restored. holds_back means that '
+    'without the request, something could be sent that should not be. is_returned means that an earlier run of the '
+    'recovery has already recorded it.';
 
 CREATE FUNCTION restore_ended_runs() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -231,8 +243,8 @@ BEGIN
     ) AS ended;
 END $$;
 COMMENT ON FUNCTION restore_ended_runs IS
-    'Puts the scheduled jobs on record that a person has ended in the lost time. Their schedules would otherwise '
-    'create them again.';
+    'Restores the scheduled jobs that were created after the backup, and that a person ended before they were sent. '
+    'Their schedules would otherwise create them again.';
 
 CREATE FUNCTION restore_refusing_answers() RETURNS void LANGUAGE sql AS $$
     INSERT INTO answers (
@@ -263,8 +275,9 @@ CREATE FUNCTION restore_refusing_answers() RETURNS void LANGUAGE sql AS $$
     ON CONFLICT DO NOTHING
 $$;
 COMMENT ON FUNCTION restore_refusing_answers IS
-    'Lets each lost answer with bad news need a person, until it is fetched again. The partner may have removed it. '
-    'So does each one that a person had added.';
+    'Records each lost answer that refused something, or that a person had added, as an unreadable answer that needs '
+    'attention until it is fetched or added again. The partner may have removed the answer, and its refusals would '
+    'otherwise go unnoticed.';
 
 CREATE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
     WITH lost AS (SELECT * FROM lost_requests()),
@@ -337,5 +350,6 @@ CREATE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
     )
 $$;
 COMMENT ON FUNCTION restore_requests IS
-    'Lists the lost requests, notes them in the audit, and disables the destinations at which one of them held '
-    'something back.';
+    'Records the lost requests in the audit log with the outcome LostInRestore, and disables each destination at which '
+    'one of them kept something from being sent. Returns the requests and the disabled destinations, for the recovery '
+    'plan.';

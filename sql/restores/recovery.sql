@@ -1,16 +1,24 @@
--- Recovery mode ends without questions only if every journal was read, and nothing shows that one is missing.
+-- Carries out `waybill database recover`, whose entry point is `recover_from_journals`. It restores the lost deliveries
+-- from the imported journals, and ends recovery mode only if every journal was read and nothing suggests that one is
+-- missing. Otherwise a person must find out what the partners received.
+--
+-- `journal_lines` has the imported lines, and its `is_returned` means that a line has been restored.
+-- `journals.handed_in_under` is the database history in which a journal was imported. `row_records` has the ledgers.
+-- sql/history/lost_commits.sql explains histories, witnesses and `accepted_losses`.
 
 CREATE FUNCTION end_of_backup() RETURNS timestamptz LANGUAGE sql STABLE AS $$
     SELECT greatest(max(publish_intended_at), last_acceptance(), (SELECT min(installed_on) FROM _sqlx_migrations))
     FROM export_jobs AS job
     WHERE NOT EXISTS (SELECT FROM journal_lines WHERE attempt_id = job.attempt_id)
-      -- A host may have published after a restore that nobody had noticed yet.
+      -- A host may have published after the restore, before anybody noticed it. Such a publish says nothing about the
+      -- backup, so only those before the first lost publish count.
       AND publish_intended_at < (
           SELECT coalesce(min(fenced_at), 'infinity') FROM journal_lines WHERE fenced_at > last_acceptance()
       )
 $$;
 COMMENT ON FUNCTION end_of_backup IS
-    'The time of the last publish that the restored database knows by itself. The backup is no older.';
+    'Returns the time of the last publish that the restored database knows without the journals, or that of the last '
+    'acceptance or the installation if it is later. The backup was made no earlier than this.';
 
 CREATE FUNCTION journals_since(backup timestamptz)
 RETURNS TABLE (place text, state text, seen_at timestamptz, publishes bigint)
@@ -26,7 +34,8 @@ LANGUAGE sql STABLE AS $$
     FROM journals, database_history() AS here
     WHERE handed_in_under = here::text
        OR seen_at > backup - interval '30 days'
-           -- A journal that was missing at an earlier restore, and ever since, was accepted as lost.
+           -- Leave out a journal that was missing at an earlier restore and has not been seen since, because a person
+           -- has already accepted its loss.
            AND NOT EXISTS (
                SELECT FROM accepted_losses AS accepted
                WHERE job_id IS NULL
@@ -42,10 +51,12 @@ LANGUAGE sql STABLE AS $$
       AND coalesce(stopped_at, seen_at + interval '1 minute') > backup
 $$;
 COMMENT ON FUNCTION journals_since IS
-    'The hosts that may have published since the backup, and the status of their journals.';
+    'Lists the hosts that may have published since the backup, with the number of lost publishes in each journal. '
+    'state is read (imported), has_gap (imported but incomplete), missing (not imported), stopped_before (not '
+    'imported, but last seen before the backup) or keeps_none (a worker of 0.3 or earlier, which has no journal).';
 
 CREATE FUNCTION unjournaled_publishes() RETURNS SETOF jsonb LANGUAGE sql STABLE AS $$
-    SELECT DISTINCT called
+    SELECT DISTINCT shown_as
     FROM (
         SELECT attempt_id, fenced_at,
                coalesce(
@@ -59,7 +70,7 @@ CREATE FUNCTION unjournaled_publishes() RETURNS SETOF jsonb LANGUAGE sql STABLE 
                (content #>> '{own,job,tenant_id}')::uuid, earlier ->> 'key'
         FROM journal_lines, jsonb_extract_path(content, 'earlier') AS earlier
         WHERE part = 'publish'
-    ) AS known (attempt, fenced, called, tenant, key)
+    ) AS known (attempt, fenced, shown_as, tenant, key)
     WHERE fenced > last_acceptance()
       AND NOT EXISTS (SELECT FROM journal_lines WHERE attempt_id = attempt AND part = 'publish')
       AND NOT EXISTS (
@@ -68,16 +79,19 @@ CREATE FUNCTION unjournaled_publishes() RETURNS SETOF jsonb LANGUAGE sql STABLE 
       )
 $$;
 COMMENT ON FUNCTION unjournaled_publishes IS
-    'The publishes that a witness or another entry shows, and that neither the backup nor a journal has.';
+    'Returns the publishes that neither the backup nor an imported journal has, although a host''s witness or another '
+    'journal entry shows that they happened. Each is evidence that a journal is missing.';
 
--- The tables grow during this call, so a plan must not rest on their being small.
+-- Sequential scans are turned off because the tables grow during this call, so a query plan that suits them while they
+-- are small would become slow.
 CREATE FUNCTION restore_deliveries() RETURNS jsonb LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     line journal_lines;
     original uuid;
     obstacles jsonb := '{}';
 BEGIN
-    -- No other session sees the triggers turned off. The constraints stay in force.
+    -- The triggers are enabled again before the commit, so no other session sees them disabled. Constraints still
+    -- apply.
     ALTER TABLE export_jobs DISABLE TRIGGER USER;
     ALTER TABLE export_attempt_events DISABLE TRIGGER USER;
     ALTER TABLE final_names DISABLE TRIGGER USER;
@@ -106,7 +120,8 @@ BEGIN
         END;
     END LOOP;
     PERFORM restore_ended_runs(), restore_refusing_answers();
-    -- The last turn must be that of the last publish, in whichever order the journals came.
+    -- `turns` has the delivery order. Its last position must belong to the last publish, in whichever order the
+    -- journals were imported, so each restored delivery is moved to the end, oldest first.
     FOR original IN
         SELECT coalesce(member_of, replaces_job_id, id) FROM journal_lines JOIN export_jobs ON id = job_id
         WHERE is_returned AND fenced_at > last_acceptance() GROUP BY 1 ORDER BY min(fenced_at)
@@ -124,8 +139,8 @@ BEGIN
     RETURN obstacles;
 END $$;
 COMMENT ON FUNCTION restore_deliveries IS
-    'Restores the publishes and write-offs that were handed in, and returns the obstacle for each attempt that cannot '
-    'be restored.';
+    'Restores the imported publishes and write-offs in the order in which they happened. Returns a JSON object with '
+    'the reason for each attempt that could not be restored.';
 
 CREATE FUNCTION resume_restored_ledgers(of_destinations uuid[]) RETURNS void LANGUAGE sql AS $$
     UPDATE row_records
@@ -134,7 +149,8 @@ CREATE FUNCTION resume_restored_ledgers(of_destinations uuid[]) RETURNS void LAN
     WHERE destination_id = ANY (of_destinations);
     SELECT wake_job(id) FROM export_jobs WHERE destination_id = ANY (of_destinations) AND status = 'Queued';
 $$;
-COMMENT ON FUNCTION resume_restored_ledgers IS 'Ends the wait of the ledgers that are completely restored.';
+COMMENT ON FUNCTION resume_restored_ledgers IS
+    'Marks the ledgers of these destinations as complete in the present history, and wakes their queued jobs.';
 
 CREATE FUNCTION waited_before_restore(known_system bigint, known_timeline bigint) RETURNS boolean
 LANGUAGE sql STABLE AS $$
@@ -143,15 +159,17 @@ LANGUAGE sql STABLE AS $$
         WHERE job_id IS NULL AND NOT (standing AND fences_intact) ORDER BY id DESC LIMIT 1), false)
 $$;
 COMMENT ON FUNCTION waited_before_restore IS
-    'True of a schedule, counter or ledger that still lacked its statement about an earlier restore when the backup '
-    'was made.';
+    'True if a schedule, counter or ledger with this history was still waiting for a person''s confirmation after an '
+    'earlier restore when the backup was made. The journals of the latest restore cannot replace that confirmation.';
 
 CREATE FUNCTION end_recovery_mode(person text, reason text) RETURNS uuid[] LANGUAGE plpgsql AS $$
 DECLARE
     here record := database_history();
     published uuid[] := ARRAY(SELECT DISTINCT destination FROM journaled_deliveries());
-    -- What is newer than the backup may have begun with a person's statement, of which only a later publish tells.
-    doubted uuid[] := ARRAY(
+    -- These destinations have a ledger that a person must confirm. A `known_system` of 0 marks a ledger, schedule or
+    -- counter that is newer than the backup. A person may have given it a starting point, which the journals show only
+    -- through a later publish, so it is resumed only if there was one.
+    incomplete uuid[] := ARRAY(
         SELECT (content #>> '{own,job,destination_id}')::uuid
         FROM journal_lines
         WHERE lacks_rows AND fenced_at > last_acceptance()
@@ -165,8 +183,11 @@ DECLARE
               OR (known_system = 0 AND destination_id <> ALL (published))
           )
     );
+    -- The ledgers of these destinations are resumed later, by `resume_answered_ledgers`.
     answered uuid[] := ARRAY(
-        SELECT id FROM destinations WHERE rules ? 'answers' AND why_rows_wait(id) = 'restored' AND id <> ALL (doubted)
+        SELECT id
+        FROM destinations
+        WHERE rules ? 'answers' AND why_rows_wait(id) = 'restored' AND id <> ALL (incomplete)
     );
     chains uuid[] := ARRAY(
         SELECT chain
@@ -175,7 +196,8 @@ DECLARE
           AND (known_system <> 0 OR last_occurrence IS NOT NULL)
     );
 BEGIN
-    -- By way of 0, the open periods are not put in doubt.
+    -- A direct change of the history would fire `mark_open_periods_uncertain`. Going through 0 avoids that, because the
+    -- journals have shown which periods were sent.
     UPDATE schedules SET known_system = 0 WHERE chain = ANY (chains);
     UPDATE schedules SET known_system = here.system, known_timeline = here.timeline WHERE chain = ANY (chains);
     UPDATE removed_schedules SET known_system = here.system, known_timeline = here.timeline
@@ -183,20 +205,21 @@ BEGIN
     UPDATE serial_numbers SET known_system = here.system, known_timeline = here.timeline
     WHERE NOT waited_before_restore(known_system, known_timeline) AND (known_system <> 0 OR last IS NOT NULL);
     PERFORM resume_restored_ledgers(
-        ARRAY(SELECT DISTINCT destination_id FROM row_records WHERE destination_id <> ALL (doubted || answered))
+        ARRAY(SELECT DISTINCT destination_id FROM row_records WHERE destination_id <> ALL (incomplete || answered))
     );
     UPDATE answer_folders SET requested_at = clock_timestamp(), token = NULL, expires_at = NULL;
     UPDATE recovered_losses SET awaits_answers = '{}';
     WITH accepted AS (
         INSERT INTO accepted_losses (system, timeline, fences_intact, statement, accepted_by, recorded_at)
         VALUES (here.system, here.timeline, true, reason, person, clock_timestamp()) RETURNING id)
-    INSERT INTO recovered_losses SELECT id, answered, doubted <> '{}' FROM accepted;
+    INSERT INTO recovered_losses SELECT id, answered, incomplete <> '{}' FROM accepted;
     DELETE FROM journal_lines WHERE attempt_id NOT IN (SELECT attempt_id FROM journal_lines WHERE lacks_rows);
     RETURN answered;
 END $$;
 COMMENT ON FUNCTION end_recovery_mode IS
-    'Accepts the loss, and resumes schedules, counters and ledgers. It returns the destinations whose answers are read '
-    'first.';
+    'Accepts the loss for all jobs, with no publish fence lost, and resumes the schedules, counters and ledgers that '
+    'the journals have brought up to date. Returns the destinations whose ledgers wait until the partner''s answers '
+    'are read.';
 
 CREATE FUNCTION resume_answered_ledgers() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -223,12 +246,13 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION resume_answered_ledgers IS
-    'After a recovery, resumes a ledger once the partner''s answers are read, unless one is about a file that no '
-    'journal had.';
+    'After a recovery, resumes a destination''s ledgers once the partner''s answers have been fetched and read. If an '
+    'answer matches no delivery, it may be about a file that no journal had, and the ledgers keep waiting for a '
+    'person.';
 
 CREATE FUNCTION lock_for_recovery() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- To wait for one of these locks while holding another could end in a deadlock.
+    -- Waiting for one of these locks while holding another could cause a deadlock, so each try takes all or none.
     LOOP
         BEGIN
             LOCK TABLE export_jobs, deliveries, export_attempt_events, final_names, journal_lines,
@@ -239,7 +263,7 @@ BEGIN
         END;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION lock_for_recovery IS 'Keeps all other writers away from jobs and rows until the transaction ends.';
+COMMENT ON FUNCTION lock_for_recovery IS 'Blocks all other writes to jobs and ledgers until the transaction ends.';
 
 CREATE FUNCTION restore_journaled() RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -260,8 +284,9 @@ BEGIN
     RETURN greatest(0, waiting - (SELECT count(*) FROM journaled_deliveries() WHERE NOT is_returned));
 END $$;
 COMMENT ON FUNCTION restore_journaled IS
-    'Restores the publishes that were handed in, and counts them. Their keys, numbers, runs and rows then bind a '
-    'person''s statements.';
+    'Restores what the imported journals have, without ending recovery mode, and returns the number of publishes '
+    'restored. waybill database accept calls it, so that what a person enters afterwards cannot contradict the '
+    'delivery keys, serial numbers, runs and rows in the journals.';
 GRANT EXECUTE ON FUNCTION restore_journaled TO waybill_corrector;
 
 CREATE FUNCTION recover_from_journals(
@@ -290,7 +315,8 @@ BEGIN
     plan := plan || restore_requests(person);
     WITH listed AS (SELECT * FROM jsonb_to_recordset(listings) AS file (destination uuid, name text, modified float8)),
     journaled AS (SELECT * FROM journaled_deliveries() WITH ORDINALITY),
-    -- A server's clock may be wrong, so its files are also compared with the last one that the backup knows.
+    -- The clock of the partner's server may be wrong. A file therefore also counts as new if it was modified after the
+    -- last file in that folder that the backup knows.
     dated AS (
         SELECT listed.*, max(modified) FILTER (WHERE job.id IS NOT NULL) OVER (PARTITION BY destination) AS last_known
         FROM listed
@@ -323,7 +349,7 @@ BEGIN
             FROM dated AS listed
             WHERE (modified >= floor(extract(epoch FROM backup)) OR modified > last_known)
               AND NOT EXISTS (SELECT FROM ours WHERE name = listed.name)
-              -- A trigger or an acknowledgment often adds an ending to the file's name.
+              -- A trigger file or an acknowledgment is often named by adding an extension to the data file's name.
               AND NOT EXISTS (SELECT FROM ours WHERE name = regexp_replace(listed.name, '\.[^.]*$', ''))
             ORDER BY 1
         ),
@@ -353,8 +379,10 @@ BEGIN
     RETURN plan || '{"ends_hold": false, "awaits_answers": []}';
 END $$;
 COMMENT ON FUNCTION recover_from_journals IS
-    'Restores the forgotten deliveries, ends recovery mode if nothing speaks against that, and describes both. A '
-    'caller who only wants the plan rolls back. listings has the files in the partners'' folders.';
+    'Restores the lost deliveries, ends recovery mode if nothing suggests a missing journal, and returns a report of '
+    'both. A caller who wants only the plan rolls back. listings has the files in the partners'' folders. '
+    'has_all_hosts is false if the person knows of a missing journal, and ignores_files means that the unknown files '
+    'in listings are not ours. Returns null outside recovery mode.';
 GRANT EXECUTE ON FUNCTION recover_from_journals TO waybill_corrector;
 
 CREATE FUNCTION wake_jobs_after_recovery() RETURNS trigger
@@ -362,13 +390,14 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     PERFORM add_wakeup(id, priority, greatest(clock_timestamp(), not_before))
     FROM export_jobs WHERE status = 'Queued' AND id = coalesce(NEW.job_id, id);
+    -- `looks` has the planned checks of the partner's server. Those for unknown outcomes become due at once.
     UPDATE looks SET next_at = least(next_at, clock_timestamp())
     WHERE purpose = 'outcome' AND ended_at IS NULL AND job_id = coalesce(NEW.job_id, job_id);
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION wake_jobs_after_recovery IS
-    'Wakes the jobs that an acceptance releases. A broker outside the database may have used up their wake-ups in the '
-    'time that was lost.';
+    'Wakes the queued jobs that an acceptance lets continue. A broker outside the database is not restored with it, '
+    'and may have used up their wake-ups after the backup.';
 
 -- Deferred, so that a dry run, which is rolled back, does none of this work.
 CREATE CONSTRAINT TRIGGER wake_released AFTER INSERT ON accepted_losses DEFERRABLE INITIALLY DEFERRED

@@ -1,13 +1,20 @@
--- A forgotten delivery returns to the record as it was, with its name, its number and its period. Only
--- restore_deliveries calls these functions, with the triggers on jobs turned off.
--- SQLSTATE WB030 says why a delivery cannot return.
+-- Restores one lost delivery from its journal entry, with its original file name, serial number and period. The entry
+-- point is `restore_delivery`, and journal_entries.sql composes the JSON that these functions get as `written`.
+--
+-- They run only within `restore_deliveries`, which disables the triggers on jobs. An error with SQLSTATE WB030 says why
+-- a delivery cannot be restored, and appears in the recovery plan.
+--
+-- A row of `turns` has a delivery's position in the delivery order and its serial number. Its `released_by` names the
+-- person who let later deliveries pass it. `looks` has the planned checks of the partner's server.
+-- `export_jobs.delivery_forgotten` marks a job that was recorded as delivered after a restore, without its publish.
 
 CREATE FUNCTION restore_turn(turn turns) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     days date[] := (SELECT serial_period(rules, turn.day) FROM destinations WHERE id = turn.destination_id);
     other export_jobs;
 BEGIN
-    -- This other delivery gave its number back in the lost time.
+    -- Another delivery may have this serial number in the backup, and have given it up afterwards. That is a conflict
+    -- if the other delivery may have been sent, or is a queued set. Otherwise it loses the number here too.
     SELECT job.* INTO other
     FROM turns
     JOIN export_jobs AS job ON id = original_job_id
@@ -52,7 +59,8 @@ BEGIN
     WHERE destination_id = turn.destination_id
       AND turn.serial IS NOT NULL
       AND (turn.day IS NOT NULL OR (round, coalesce(last, -1)) < (turn.round, turn.serial));
-    -- Pieces are sent in any order, and the next counts follow from the latest turn.
+    -- Pieces are sent in any order, but the next delivery's `day_serial` and `rows_before` are computed from the last
+    -- position. So the delivery with the counter's last number is moved to the end.
     UPDATE turns SET position = DEFAULT
     FROM serial_numbers AS counter
     WHERE counter.destination_id = turn.destination_id
@@ -61,7 +69,8 @@ BEGIN
       AND (SELECT piece_of FROM export_jobs WHERE id = turn.original_job_id) IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION restore_turn IS
-    'Gives a delivery its turn and its serial number again, and moves the counter past that number.';
+    'Restores a delivery''s position in the delivery order and its serial number, and advances the counter to that '
+    'number.';
 
 CREATE FUNCTION restore_period(job export_jobs, bound scheduled_jobs, written jsonb) RETURNS uuid LANGUAGE plpgsql AS $$
 DECLARE
@@ -70,7 +79,8 @@ DECLARE
     found_one record;
     reached timestamptz;
 BEGIN
-    -- A schedule that is newer than the backup has got another chain since.
+    -- A chain identifies a schedule's sequence of periods. A schedule that is newer than the backup got another chain
+    -- when it was registered again, so it is also looked up by its name and by its scope.
     SELECT * INTO found_one
     FROM (
         SELECT chain, name, definition, last_occurrence
@@ -104,7 +114,8 @@ BEGIN
     WHERE destination_id = job.destination_id
       AND in_force_since IS NOT NULL
       AND reached < lower(period)
-      -- Otherwise the later file has made up for the runs before it.
+      -- If the query has no period and a ledger tracks its rows, this file includes the rows of the runs before it, and
+      -- no period is left open.
       AND (
           'period_start' = ANY (parameters)
           OR NOT EXISTS (
@@ -127,14 +138,16 @@ BEGIN
     RETURN found_one.chain;
 END $$;
 COMMENT ON FUNCTION restore_period IS
-    'Moves a schedule past a returned job, leaves the time before that job open if no file covers it, and returns the '
-    'chain.';
+    'Advances a schedule past a restored job, and removes the job''s period from the open periods. The time since the '
+    'schedule''s last known run becomes an open period if no file covers it. Returns the schedule''s chain, or null if '
+    'there is no such schedule.';
 
 CREATE FUNCTION restore_files(job export_jobs, written jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     used final_name_uses := jsonb_populate_record(NULL::final_name_uses, nullif(written -> 'name', 'null'));
 BEGIN
-    -- A restore does not set a bucket back. Other content is gone.
+    -- Content in a bucket survives a restore. Content that was stored in the database is lost, so its upload is
+    -- restored as removed.
     INSERT INTO uploads (id, in_bucket, chunks, bytes, sha256, name, folded_name, named_at, review_at, removed_at)
     SELECT id, in_bucket, chunks, bytes, sha256, name, folded_name, named_at, clock_timestamp(),
            coalesce(removed_at, CASE WHEN NOT in_bucket THEN clock_timestamp() END)
@@ -166,7 +179,7 @@ BEGIN
         RETURN;
     END IF;
     INSERT INTO final_name_uses SELECT used.* ON CONFLICT DO NOTHING;
-    INSERT INTO final_names AS held (
+    INSERT INTO final_names AS taken (
         endpoint, directory, folded_name, tenant_id, delivery_key, job_id, reused, held_since
     )
     SELECT used.endpoint, used.directory, used.folded_name, job.tenant_id, job.delivery_key, job.id,
@@ -176,13 +189,14 @@ BEGIN
     ON CONFLICT (endpoint, directory, folded_name) DO UPDATE
     SET (tenant_id, delivery_key, job_id, reused, held_since)
         = (job.tenant_id, job.delivery_key, job.id, excluded.reused, used.used_at)
-    WHERE held.held_since < used.used_at;
+    WHERE taken.held_since < used.used_at;
     INSERT INTO file_references SELECT job.destination_id, job.expected_file_sha256, written ->> 'reference'
     WHERE written ->> 'reference' IS NOT NULL ON CONFLICT DO NOTHING;
     PERFORM index_job_identifiers(job) FROM destinations WHERE id = job.destination_id AND is_answered(destinations);
 END $$;
 COMMENT ON FUNCTION restore_files IS
-    'Records again what a job''s file was called, how it was kept and approved, and how an answer can quote it.';
+    'Restores what is known about a job''s file: its final name, its kept files and their approval, and the '
+    'identifiers that an answer can quote.';
 
 CREATE FUNCTION restore_job(written jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -215,7 +229,8 @@ BEGIN
     SELECT *
     FROM jsonb_populate_record(NULL::deliveries, (written -> 'delivery') - 'upload_id' - 'deadline_missed')
     ON CONFLICT DO NOTHING;
-    -- A run has more pieces in its plan than the journals return, and so builds the others again.
+    -- The run's plan is restored too. It may have more pieces than the journals restore, and the run then builds the
+    -- missing ones again.
     UPDATE deliveries AS run
     SET (last_piece, planned_pieces, pieces_built_at) = (was.last_piece, was.planned_pieces, was.pieces_built_at)
     FROM jsonb_populate_record(NULL::deliveries, written -> 'delivery') AS was
@@ -278,8 +293,8 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION restore_job IS
-    'Records what journal_job has written, unless the database knows more. A job that was being delivered gets an '
-    'unknown outcome.';
+    'Restores a job from the JSON of journal_job, keeping any outcome that the database already knows. A job that was '
+    'being delivered gets an unknown outcome, and one that was running is queued again.';
 
 CREATE FUNCTION restore_delivery(line journal_lines) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -294,8 +309,8 @@ BEGIN
     IF NOT EXISTS (SELECT FROM destinations WHERE id = first.destination_id) THEN
         RAISE EXCEPTION 'its destination is newer than the backup; start a host that serves it' USING ERRCODE = 'WB030';
     END IF;
-    -- A program may have repeated its request during the hold.
-    -- The delivery then returns under the id that the program has now.
+    -- A client may have repeated its request in recovery mode, and so created another job with this delivery key. If
+    -- that job is for the same delivery, the delivery is restored under its id, which is the one that the client has.
     SELECT * INTO repeated
     FROM export_jobs
     WHERE tenant_id = first.tenant_id
@@ -319,6 +334,7 @@ BEGIN
         END IF;
         entry := replace(entry::text, first.id::text, repeated.id::text)::jsonb;
     END IF;
+    -- A repeated request may also have created a job with another delivery key, which would send the file again.
     SELECT job.* INTO repeated
     FROM jsonb_populate_recordset(
         NULL::idempotency_keys, coalesce(entry #> '{relatives,0,requests}', entry #> '{own,requests}')
@@ -333,7 +349,7 @@ BEGIN
     END IF;
     own := jsonb_populate_record(NULL::export_jobs, (entry #> '{own,job}') || coalesce(outcome, '{}'));
     own.publish_intended_at := line.fenced_at;
-    -- All members are created together, and are returned with the first one.
+    -- All members of a set are created together, and are restored from the entry of its first file.
     IF (entry #>> '{own,delivery,position_in_set}')::integer > 1
        AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = own.member_of AND delivery_key = own.delivery_key)
     THEN
@@ -358,4 +374,5 @@ BEGIN
     WHERE attempt_id = line.attempt_id AND part = 'publish';
 END $$;
 COMMENT ON FUNCTION restore_delivery IS
-    'Puts one publish of a journal on record, with the outcome that its host concluded, if the journal has that.';
+    'Restores one publish from its journal line, with the related jobs and the ledger''s rows. The job gets the '
+    'outcome that its host recorded, if the journal has one.';

@@ -1,5 +1,10 @@
--- The rows of a forgotten file return to their record.
--- Where that record is not what it was at the publish, a person must confirm it.
+-- Restores the rows of a lost file to their ledger, so that they are not sent again. If the ledger cannot be brought to
+-- the state that it had at the publish, a person must complete and confirm it. The entry point is `restore_rows`.
+--
+-- `row_records` has the ledgers. A batch (`row_batches`) is the rows that one build took, or that a person skipped
+-- (kind `skip`) or asked to send again (kind `release`). `row_entries` has the rows of each batch, and `is_current`
+-- marks the entry because of which a row counts as sent. `row_debts` has the owed rows. The parameter `written` is JSON
+-- from journal_entries.sql.
 
 CREATE FUNCTION restore_entries(own row_batches, content jsonb) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -14,12 +19,14 @@ BEGIN
     INTO keys, digests, places
     FROM journaled_rows(content) AS one
     WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
-    -- A delivered row is sent again only by a person's decision, or under `changes` if its values differ.
+    -- A delivered row is sent again only by a person's decision, or under `changes` if its values differ. So if this
+    -- file repeats rows that had already arrived, a person must have asked for that, and the decision is recorded
+    -- again.
     PERFORM mark_rows_to_send_again(
         own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows were sent again.'
     )
     FROM (
-        SELECT array_agg(key) AS held_keys, array_agg(position) AS positions, batch_id,
+        SELECT array_agg(key) AS sent_keys, array_agg(position) AS positions, batch_id,
                -- One file of a set may have arrived while another is not settled.
                (
                    SELECT arrived_rows(earlier)
@@ -43,7 +50,7 @@ BEGIN
              ) AS entry
         WHERE own.kind <> 'skip'
         GROUP BY batch_id
-    ) AS holder, unnest(held_keys, positions) AS held (key, place)
+    ) AS sent_in, unnest(sent_keys, positions) AS sent (key, place)
     WHERE place <@ arrived
        -- The restore may also have lost the proof that the earlier file arrived.
        OR (batch_id, key) IN (
@@ -57,7 +64,8 @@ BEGIN
              AND (earlier.job_id, earlier.began_at, earlier.record_id) = (was.job_id, was.began_at, own.record_id)
        )
     GROUP BY batch_id;
-    -- That decision came before this file. With the time of the recovery, the second copy would look like an accident.
+    -- That decision was made before this file was built, so it is backdated. With the time of the recovery, the second
+    -- copy of the rows would look like an accidental duplicate.
     UPDATE row_batches SET built_at = own.began_at
     WHERE id > newest_batch AND kind = 'release' AND record_id + 0 = own.record_id;
     WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
@@ -88,15 +96,17 @@ BEGIN
     PERFORM mark_owed_rows_seen(own, keys, digests) WHERE FOUND;
 END $$;
 COMMENT ON FUNCTION restore_entries IS
-    'Gives a batch one part of its rows again, whichever batch has them in the backup.';
+    'Adds one part of a journal''s rows to the batch "own", with their amounts and labels. The new entries become the '
+    'current ones, even if another batch has these rows in the backup.';
 
 CREATE FUNCTION restore_ledger(destination uuid, written jsonb) RETURNS row_records LANGUAGE plpgsql AS $$
 DECLARE
     was row_records := jsonb_populate_record(NULL::row_records, written);
-    known row_records;
+    ledger row_records;
 BEGIN
-    -- A ledger that is newer than the backup was made again, with another secret.
-    SELECT * INTO known
+    -- `secret` is the key with which a ledger computes its digests. A ledger that is newer than the backup was created
+    -- again with another secret. It is found by its query and row key, provided that it is still empty.
+    SELECT * INTO ledger
     FROM row_records AS one
     WHERE destination_id = destination
       AND (
@@ -113,49 +123,50 @@ BEGIN
         greatest(was.checked_since, CASE WHEN secret = was.secret THEN checked_since END), was.scopes_past_purge,
         was.lacks_earlier_files, CASE WHEN question = 'takeover' THEN question END
     )
-    WHERE id = known.id;
-    RETURN known;
+    WHERE id = ledger.id;
+    RETURN ledger;
 END $$;
 COMMENT ON FUNCTION restore_ledger IS
-    'Finds the ledger that a journal describes, and gives it the state that it had then. Null if there is none.';
+    'Finds the ledger that a journal entry describes, and gives it the secret and state that it had then. Returns its '
+    'row as it was before this update, or null if there is no such ledger.';
 
 CREATE FUNCTION restore_batch(job export_jobs, written jsonb) RETURNS integer LANGUAGE plpgsql AS $$
 DECLARE
     taken row_batches := jsonb_populate_record(NULL::row_batches, written -> 'batch');
     parts text[] := ARRAY(SELECT jsonb_array_elements_text(written -> 'parts'));
-    known row_records := restore_ledger(job.destination_id, written -> 'record');
+    ledger row_records := restore_ledger(job.destination_id, written -> 'record');
     own row_batches;
     keys uuid[];
 BEGIN
-    IF known.id IS NULL THEN
+    IF ledger.id IS NULL THEN
         RETURN NULL;
     END IF;
     SELECT * INTO own
     FROM row_batches
     WHERE job_id = taken.job_id
       AND attempt_id = taken.attempt_id
-      AND record_id = known.id
+      AND record_id = ledger.id
       AND began_at = taken.began_at;
     IF NOT FOUND THEN
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, send, began_at, scope_digest, since, counts_debts, period_end, max_rows
         )
         VALUES (
-            known.id, 'file', taken.job_id, taken.attempt_id, taken.send, taken.began_at, taken.scope_digest,
+            ledger.id, 'file', taken.job_id, taken.attempt_id, taken.send, taken.began_at, taken.scope_digest,
             taken.since, taken.counts_debts, taken.period_end, taken.max_rows
         )
         RETURNING * INTO own;
     END IF;
     IF own.built_at IS NULL THEN
-        -- The backup may have caught the build halfway.
+        -- The backup may have been made in the middle of the build, so any rows that the batch already has are removed.
         WITH begun AS (DELETE FROM row_entries WHERE batch_id = own.id RETURNING key)
         SELECT array_agg(key)
         INTO keys
         FROM begun;
         DELETE FROM row_amounts WHERE batch_id = own.id;
-        PERFORM choose_current(keys), link_owed_rows(known.id, keys);
-        -- Without covers_until, the next query reaches back to the backup.
-        -- So it finds the rows of lost files that never left.
+        PERFORM choose_current(keys), link_owed_rows(ledger.id, keys);
+        -- `covers_until` stays null, so the watermark remains where it was in the backup. The next query then also
+        -- finds the rows of lost files that were never sent.
         UPDATE row_batches
         SET (
             covers_until, built_at, rows_read, rows_taken, rows_deferred, rows_left, rows_dropped, has_debts,
@@ -167,10 +178,11 @@ BEGIN
         )
         WHERE id = own.id
         RETURNING * INTO own;
-        PERFORM add_owed_rows(own, array_agg((debt ->> 0)::uuid), array_agg((debt ->> 1)::bigint), why)
-        FROM jsonb_array_elements(written -> 'debts') AS debt,
-             -- A build fails if it has only bad rows, unless it knows them to be bad.
-             CAST(CASE debt ->> 2 WHEN 'bad' THEN 'bad' ELSE 'due' END AS text) AS why
+        PERFORM add_owed_rows(own, array_agg((owed ->> 0)::uuid), array_agg((owed ->> 1)::bigint), why)
+        FROM jsonb_array_elements(written -> 'debts') AS owed,
+             -- A build fails if all of its rows are invalid, unless they are already known to be invalid. So the code
+             -- `bad`, which means invalid, is kept, and all other owed rows become `due`.
+             CAST(CASE owed ->> 2 WHEN 'bad' THEN 'bad' ELSE 'due' END AS text) AS why
         GROUP BY why;
     END IF;
     INSERT INTO row_files
@@ -183,29 +195,32 @@ BEGIN
         WHEN cardinality(parts) = (
             SELECT count(*) FROM journal_lines WHERE attempt_id = job.attempt_id AND part = ANY (parts)
         )
-        -- The journals may lack a write-off, and those of 0.4.0 have none.
+        -- The ledger must also have the last skip or write-off that it had at the publish. The journals may lack one,
+        -- and those of 0.4.0 have none.
         AND (
             written ->> 'last_skip' IS NULL
             OR EXISTS (
                 SELECT FROM row_batches
-                WHERE record_id = known.id AND kind = 'skip' AND built_at >= (written ->> 'last_skip')::timestamptz
+                WHERE record_id = ledger.id AND kind = 'skip' AND built_at >= (written ->> 'last_skip')::timestamptz
             )
         )
-        -- If a journal comes late, an older version of a row has just taken the place of a newer one.
+        -- If this journal was imported after a later file was recorded, an older version of a row may just have
+        -- replaced a newer one.
         AND NOT (
             own.send = 'changes'
             AND EXISTS (
                 SELECT FROM row_batches
-                WHERE record_id = known.id
+                WHERE record_id = ledger.id
                   AND coalesce(built_at, 'infinity') > job.publish_intended_at
                   AND began_at > job.publish_intended_at
                   AND kind = 'file'
             )
-        ) THEN known.id
+        ) THEN ledger.id
     END;
 END $$;
 COMMENT ON FUNCTION restore_batch IS
-    'Puts one of journal_batches on record. It returns the id of the record, unless that record still lacks something.';
+    'Restores one batch from journal_batches, with its rows. Returns the id of its ledger, or null if that ledger does '
+    'not exist or may still be incomplete.';
 
 CREATE FUNCTION restore_rows(job export_jobs, batches jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -219,4 +234,5 @@ BEGIN
         ) <@ whole;
 END $$;
 COMMENT ON FUNCTION restore_rows IS
-    'Puts the rows of a returned job on record. True if every record in force then has all that it had at the publish.';
+    'Restores the rows of a restored job. Returns true if every active ledger of the destination then has everything '
+    'that it had at the publish.';

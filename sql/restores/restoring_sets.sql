@@ -1,4 +1,8 @@
--- The publish of one file of a set also tells of the set's other files, whose own journal may be lost.
+-- Completes a set of files after some of its members were restored. Different hosts may have sent the members, and one
+-- of their journals may be lost, but the publish of one file also proves something about the others.
+--
+-- In `journal_lines`, `is_returned` means that a line has been restored. `delivery_forgotten` marks a job that is
+-- recorded as delivered although the database lacks its publish.
 
 CREATE FUNCTION restore_rest_of_set(of_set uuid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -17,7 +21,8 @@ BEGIN
     ) AS whole
     WHERE kept.approved_by IS NULL
       AND kept.job_id = ANY (ARRAY(SELECT id FROM members_of(of_set)));
-    -- A file leaves only after all files before it are delivered.
+    -- A file of a set is sent only after all files before it are delivered, so a restored publish proves that they
+    -- were.
     FOR closed IN
         WITH file AS (SELECT * FROM jobs_of_set(of_set))
         UPDATE export_jobs
@@ -40,4 +45,5 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION restore_rest_of_set IS
-    'Gives all files of a set its returned approval, and records those before a returned file as delivered.';
+    'Copies a restored approval to all files of a set, and records the files that come before a restored file as '
+    'delivered.';

@@ -1,17 +1,23 @@
--- A write-off or skip outlives a restore.
--- Hosts copy its rows to their journals, and a recovery records them as skipped.
+-- Keeps write-offs and skips of rows from being lost in a restore, after which those rows would be sent.
+--
+-- `note_write_off` makes an audit entry for each such decision (`write_off_rows`), and for each decision to send rows
+-- again (`resend_rows`). Hosts copy these entries to their journals together with the rows, and a recovery records the
+-- written-off rows as skipped. `row_records` has the ledgers, and `row_debts` the owed rows. In `journal_lines`,
+-- `is_returned` means that a line has been restored.
 
 CREATE FUNCTION journal_write_off(noted jsonb) RETURNS jsonb LANGUAGE sql STABLE AS $$
     SELECT jsonb_build_object(
         'batch', batch,
-        'record', known,
+        'record', ledger,
         'rows', coalesce(packed_rows(batch.id, lower(positions) >> 14, positions), '')
     )
     FROM row_batches AS batch
-    JOIN row_records AS known ON known.id = record_id, CAST(noted ->> 'positions' AS int4multirange) AS positions
+    JOIN row_records AS ledger ON ledger.id = record_id, CAST(noted ->> 'positions' AS int4multirange) AS positions
     WHERE batch.id = (noted ->> 'batch')::bigint
 $$;
-COMMENT ON FUNCTION journal_write_off IS 'What a journal keeps of an entry that note_write_off has made.';
+COMMENT ON FUNCTION journal_write_off IS
+    'Returns what a journal stores for an audit entry of note_write_off: the batch, its ledger and the packed rows. '
+    'noted is the detail of that entry.';
 
 CREATE FUNCTION write_offs_await_journal(OUT is_awaited boolean, OUT has_worker boolean)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -25,7 +31,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         )
 $$;
 COMMENT ON FUNCTION write_offs_await_journal IS
-    'Whether a write-off is in no journal yet, and whether a host is running that will copy it.';
+    'Returns whether any write-off has not been copied to a journal yet, and whether a worker is running that will '
+    'copy it.';
 GRANT EXECUTE ON FUNCTION write_offs_await_journal TO waybill_api, waybill_worker;
 
 CREATE FUNCTION restore_write_off(line journal_lines) RETURNS void LANGUAGE plpgsql AS $$
@@ -41,10 +48,11 @@ BEGIN
     END IF;
     UPDATE journal_lines SET is_returned = true WHERE attempt_id = line.attempt_id;
     IF entry.action = 'resend_rows' THEN
-        -- Only a person repeats the release of a delivered row, because the partner may have accepted it since.
+        -- This is repeated only for rows that were skipped or written off. A row that was delivered is sent again only
+        -- if a person repeats the request, because the partner may have accepted it since.
         PERFORM mark_rows_to_send_again(known.id, array_agg(key), entry.actor, entry.detail ->> 'reason')
-        FROM journaled_rows(written), delivery_of_sent_row(key) AS holder
-        WHERE holder.kind = 'skip' AND holder.began_at < entry.recorded_at
+        FROM journaled_rows(written), delivery_of_sent_row(key) AS sent_in
+        WHERE sent_in.kind = 'skip' AND sent_in.began_at < entry.recorded_at
         HAVING count(*) > 0;
         RETURN;
     END IF;
@@ -59,30 +67,33 @@ BEGIN
     PERFORM restore_entries(own, written);
 END $$;
 COMMENT ON FUNCTION restore_write_off IS
-    'Records the rows of a lost write-off as skipped, or undoes that as a person did, unless its ledger no longer '
-    'exists.';
+    'Restores one lost decision about rows from a journal line. It records the rows of a write-off as skipped, and '
+    'undoes an earlier skip for rows that a person asked to send again. Does nothing if the ledger no longer exists.';
 
 CREATE FUNCTION restore_rows_to_send_again() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     rest record;
 BEGIN
     FOR rest IN
-        WITH released AS (
-            SELECT one.key, holder.record_id, entry.actor, reason.given, is_withheld,
-                   bool_and(is_withheld) OVER (PARTITION BY entry.target, reason.given) AS can_be_repeated
+        -- `still_sent` means that the row counts as sent because of a batch from before the request, so no restored
+        -- file has sent it again. If that holds for all rows of a request, a person can safely repeat it.
+        WITH requested AS (
+            SELECT one.key, sent_in.record_id, entry.actor, reason.given, still_sent,
+                   bool_and(still_sent) OVER (PARTITION BY entry.target, reason.given) AS can_be_repeated
             FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry,
                  jsonb_extract_path_text(entry.detail, 'reason') AS reason (given),
-                 journaled_rows(content -> 'write_off') AS one, delivery_of_sent_row(one.key) AS holder,
-                 coalesce(holder.began_at < entry.recorded_at, false) AS is_withheld
+                 journaled_rows(content -> 'write_off') AS one, delivery_of_sent_row(one.key) AS sent_in,
+                 coalesce(sent_in.began_at < entry.recorded_at, false) AS still_sent
             WHERE part = 'request' AND entry.action = 'resend_rows' AND entry.recorded_at > last_acceptance())
-        SELECT record_id, actor, given, array_agg(DISTINCT key) AS keys FROM released
-        WHERE is_withheld AND NOT can_be_repeated AND filters_sent_rows(record_id) GROUP BY record_id, actor, given
+        SELECT record_id, actor, given, array_agg(DISTINCT key) AS keys FROM requested
+        WHERE still_sent AND NOT can_be_repeated AND filters_sent_rows(record_id) GROUP BY record_id, actor, given
     LOOP
         PERFORM mark_rows_to_send_again(rest.record_id, rest.keys, rest.actor, rest.given);
-        -- The partner may have accepted these rows since, so they are not sent without a person.
+        -- The partner may have accepted these rows since, so they wait for a person's decision.
         UPDATE row_debts SET why = 'unsure' WHERE key = ANY (rest.keys);
         PERFORM report_stuck_owed_rows(rest.record_id);
     END LOOP;
 END $$;
 COMMENT ON FUNCTION restore_rows_to_send_again IS
-    'Makes the remaining rows of a partly sent release owed again. Repeating the request would send the others twice.';
+    'Handles lost requests to send rows again of which only some rows have been sent, by making the remaining rows '
+    'owed again. Repeating such a request would send the other rows twice.';
