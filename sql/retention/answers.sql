@@ -1,4 +1,6 @@
--- An answer's content is kept for as long as it may be needed.
+-- Decides how long the content of a partner's answer is kept, and removes the text that was copied from it at the same
+-- time. The content is stored in `uploads`, which files.sql cleans up. The columns named `words` have the identifiers
+-- by which an answer names a row.
 
 CREATE FUNCTION answer_is_needed(upload uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -13,6 +15,8 @@ BEGIN
               OR listed_at + make_interval(
                   secs => coalesce(
                       (
+                          -- Use the present setting of the reader that read the answer, or else the longest of any
+                          -- reader. Without readers, use the setting stored with the answer.
                           SELECT own ->> 'keep_seconds'
                           FROM answer_readers_in(destinations.rules) AS own
                           ORDER BY (outcome = 'read' AND reader_key(own) = reader_key(answer.rules)) IS TRUE DESC,
@@ -26,9 +30,11 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION answer_is_needed IS
-    'True if this is the content or the text of an answer that is within its time, or that still needs a person.';
+    'True if this upload is the content or the text of an answer that must be kept, because it is unread, needs '
+    'attention, is within its retention time, or is about a job with unresolved refusals.';
 
--- A plan that was made while the tables were small would read one of them again for each answer.
+-- Sequential scans are turned off because a query plan that was cached while the tables were small would read a whole
+-- table again for each answer.
 CREATE FUNCTION erase_answer_text() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
@@ -46,7 +52,8 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION erase_answer_text IS
-    'Removes the rows'' keys and the reasons together with an answer''s content. The results stay.';
+    'When an answer''s content is removed, also removes the row identifiers and reasons that were copied from it. The '
+    'results, such as accepted or refused, are kept.';
 
 CREATE TRIGGER erase_answer_words AFTER UPDATE OF removed_at ON uploads FOR EACH ROW
     WHEN (OLD.removed_at IS NULL AND NEW.removed_at IS NOT NULL) EXECUTE FUNCTION erase_answer_text();

@@ -1,4 +1,9 @@
--- A stored file is removed only when no job or answer needs it.
+-- Removes stored files once no job or answer needs them.
+--
+-- `uploads` has a row for every stored file: those that clients upload, those that are kept after a build
+-- (`kept_files`), and partners' answers. Removal has two steps. Setting `removed_at` retires the upload, so that no job
+-- may rely on it, and `erase_upload` then deletes its content. `review_at` says when to examine an upload again.
+-- `looks` has the planned checks of the partner's server.
 
 CREATE FUNCTION kept_file_is_needed(kept kept_files) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -6,7 +11,7 @@ DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = kept.job_id);
 BEGIN
     RETURN own.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
-        -- The partner may yet refuse it.
+        -- The partner's server is still being checked, so the partner may yet refuse the file.
         OR EXISTS (SELECT FROM looks WHERE job_id = own.id AND ended_at IS NULL)
         OR (
             state_of_file(file_facts(own.tenant_id, owed_key(own))) NOT IN (
@@ -16,7 +21,7 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION kept_file_is_needed IS
-    'True while the delivery or the set of a kept file is under way, or needs a person.';
+    'True while the delivery or set that a kept file belongs to is in progress, or needs attention.';
 
 CREATE FUNCTION remove_kept_files(named uuid) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -26,7 +31,7 @@ DECLARE
         FROM export_jobs AS one
         WHERE id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = named)
     );
-    -- A resend shares the files of the first delivery, and only that one knows the uploaded file.
+    -- A resend shares the files of the first delivery, and only the first delivery refers to the uploaded file.
     first export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id));
     jobs uuid[] := ARRAY(
         SELECT id
@@ -39,7 +44,8 @@ DECLARE
     );
     stored uuid[];
 BEGIN
-    -- A statement of its own, so that the next one sees every job that was created before the locks.
+    -- The locks are taken in a separate statement, so that the next statement's snapshot includes every job that was
+    -- created before they were granted.
     stored := ARRAY(
         SELECT id
         FROM uploads
@@ -75,8 +81,9 @@ BEGIN
     RETURN 'Removed';
 END $$;
 COMMENT ON FUNCTION remove_kept_files IS
-    'Gives up the kept files of a delivery before their time, with its uploaded file. The next sweep erases their '
-    'content.';
+    'Retires the kept files and the uploaded file of the delivery of the job "named", before their retention time '
+    'ends. The next sweep erases their content. Returns Removed, NotKept if there are no such files, Held in recovery '
+    'mode, or StillNeeded.';
 GRANT EXECUTE ON FUNCTION remove_kept_files TO waybill_api;
 
 CREATE FUNCTION upload_is_needed(upload uuid, keep interval) RETURNS boolean
@@ -87,7 +94,7 @@ BEGIN
             WHEN bool_or(job.purged_at IS NOT NULL) THEN false
             WHEN bool_or(job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
                          OR EXISTS (SELECT FROM looks WHERE job_id = job.id AND ended_at IS NULL)) THEN true
-            -- A person may yet correct it, and replace it.
+            -- A person may yet correct the outcome to not delivered, and the replacement would need the file.
             WHEN bool_or(job.status = 'Completed')
                 THEN max(coalesce(job.publish_intended_at, job.created_at)) + keep > clock_timestamp()
             ELSE bool_or(job.id = key.original_job_id
@@ -96,7 +103,8 @@ BEGIN
         WHERE key.upload_id = upload), false);
 END $$;
 COMMENT ON FUNCTION upload_is_needed IS
-    'True while the job that came with this file, or a replacement, may still need it.';
+    'True while an answer needs this upload, or the job that was created with it or a replacement may still need it. '
+    'keep is how long an uploaded file is kept after its delivery.';
 
 CREATE FUNCTION erase_upload(upload uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -107,7 +115,9 @@ BEGIN
     END IF;
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION erase_upload IS 'Removes the content of a retired upload.';
+COMMENT ON FUNCTION erase_upload IS
+    'Deletes the content that a retired upload has in the database, and ends its reviews. Returns false if the upload '
+    'is not retired.';
 GRANT EXECUTE ON FUNCTION erase_upload TO waybill_recovery;
 
 CREATE FUNCTION retire_uploads(keep interval, with_bucket boolean) RETURNS SETOF uploads
@@ -116,7 +126,8 @@ SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
     due uuid[];
 BEGIN
-    -- A statement of its own, so that the next one sees every job that was created before the locks.
+    -- The locks are taken in a separate statement, so that the next statement's snapshot includes every job that was
+    -- created before they were granted.
     due := ARRAY(
         SELECT id
         FROM uploads
@@ -147,5 +158,8 @@ BEGIN
     WHERE id = next.upload;
     RETURN QUERY SELECT * FROM uploads WHERE id = ANY (due) AND removed_at IS NOT NULL;
 END $$;
-COMMENT ON FUNCTION retire_uploads IS 'Marks and returns the uploads that nothing can need any more.';
+COMMENT ON FUNCTION retire_uploads IS
+    'Examines up to 1,000 uploads that are due for review, and retires those that nothing can need any more. Returns '
+    'the retired ones, whose content the caller erases. with_bucket includes uploads in a bucket. Does nothing in '
+    'recovery mode.';
 GRANT EXECUTE ON FUNCTION retire_uploads TO waybill_recovery;

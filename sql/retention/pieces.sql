@@ -1,4 +1,6 @@
--- A piece's value is purged with its history. A digest keeps the name of its file taken.
+-- Removes the value of a piece when its history is purged. The value, such as an order number, is what the query was
+-- split by, and can appear in file names and messages, where it is masked. The file's final name is replaced by a
+-- digest, so that the name still cannot be used again. `quotes` has the identifiers that an answer can quote.
 
 CREATE FUNCTION files_without_value(files jsonb, job uuid, piece_value text) RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
     SELECT jsonb_agg(
@@ -11,7 +13,8 @@ CREATE FUNCTION files_without_value(files jsonb, job uuid, piece_value text) RET
     )
     FROM jsonb_array_elements(files) WITH ORDINALITY AS listed (entry, place)
 $$;
-COMMENT ON FUNCTION files_without_value IS 'The files that an incident lists, with the value of one piece masked.';
+COMMENT ON FUNCTION files_without_value IS
+    'Returns an incident''s list of files, with the piece''s value masked in the name of this job''s file.';
 
 CREATE FUNCTION purge_piece_value(piece deliveries) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -30,7 +33,8 @@ BEGIN
         WHERE job_id = job.id;
         UPDATE events SET detail = detail || jsonb_build_object('why', without_value(detail ->> 'why', value))
         WHERE job_id = job.id AND type = 'job.contradicted';
-        -- An incident keeps the names that its files had. Once the value is gone, nothing could mask them any more.
+        -- An incident stores the names of its files. They must be masked here, because that is impossible once the
+        -- value is gone.
         as_listed := jsonb_build_array(jsonb_build_object('job', job.id));
         UPDATE events
         SET detail = jsonb_set(
@@ -48,4 +52,5 @@ BEGIN
     WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
     UPDATE deliveries SET piece_value = NULL WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
 END $$;
-COMMENT ON FUNCTION purge_piece_value IS 'Removes a piece''s value from the rows that outlast its history.';
+COMMENT ON FUNCTION purge_piece_value IS
+    'Masks or removes a piece''s value in all rows that remain after its history is purged.';

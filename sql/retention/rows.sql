@@ -1,5 +1,11 @@
--- Rows are forgotten only under `keep_rows`, and only once their file is settled. A purge cannot read the source, so
--- builds record which sent rows the query still returns. Their keys stay, or the next build would send them again.
+-- Purges old rows from a ledger. This happens only if the destination sets `keep_rows`, and only once the rows' file is
+-- settled.
+--
+-- If a purge removed the key of a row that the query still returns, the next build would send that row again. A purge
+-- cannot read the source, so builds record such rows in `reread_rows`, and the purge keeps their keys.
+--
+-- `row_records` has the ledgers, and `of_record` is the id of one. A batch (`row_batches`) is the rows that one build
+-- or one decision took, and `row_entries` has those rows. `has_debts` means that a batch may have owed rows.
 
 CREATE FUNCTION note_rereads(named bigint, keys uuid[]) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -7,7 +13,7 @@ DECLARE
     own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
 BEGIN
     PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
-    -- A recent time is left as it is, so that most builds write nothing.
+    -- A time that is recent enough is not updated, so that most builds write nothing.
     INSERT INTO reread_rows (key, read_at)
     SELECT DISTINCT one, own.began_at
     FROM unnest(keys) AS one
@@ -17,11 +23,12 @@ BEGIN
     ) < own.reads_since
     ON CONFLICT (key) DO UPDATE SET read_at = excluded.read_at;
 END $$;
-COMMENT ON FUNCTION note_rereads IS 'Records that a build has read these rows within its usual lookback.';
+COMMENT ON FUNCTION note_rereads IS
+    'Records that the build of the batch "named" has read these already sent rows again, within its usual lookback.';
 GRANT EXECUTE ON FUNCTION note_rereads TO waybill_worker;
 
--- This counts back from the last builds, and not from now, because a pause says nothing about what the query returns.
--- A build without reads_since has recorded nothing, so it may have read any row.
+-- The time is counted back from the last builds, and not from the present, because a pause in building says nothing
+-- about what the query returns. A build without `reads_since` did not record what it read, so it may have read any row.
 CREATE FUNCTION keys_needed_since(of_record integer) RETURNS timestamptz LANGUAGE sql STABLE AS $$
     SELECT coalesce(min(coalesce(reads_since, '-infinity')), '-infinity')
     FROM (
@@ -33,7 +40,8 @@ CREATE FUNCTION keys_needed_since(of_record integer) RETURNS timestamptz LANGUAG
     WHERE began_at >= latest - (SELECT keep_rows(of_record))
 $$;
 COMMENT ON FUNCTION keys_needed_since IS
-    'A row that was last read before this time is no longer returned by the query, with any parameters in use.';
+    'Returns the time from which a purge must keep keys. A row that was last read before it is no longer returned by '
+    'the query, in any scope that is in use.';
 
 CREATE FUNCTION may_purge_rows(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -42,7 +50,8 @@ BEGIN
     RETURN coalesce(coalesce(batch.built_at, batch.began_at) < before, false)
         AND NOT installation_in_recovery_mode()
         AND NOT (status_of_batch(batch)).is_open
-        -- The query reaches back for owed rows, and could no longer tell late rows from forgotten ones.
+        -- An owed row keeps the watermark as early as it was for the batch that found the row. If the query then reads
+        -- purged rows, it cannot tell them from rows that were committed late.
         AND NOT EXISTS (
             SELECT FROM row_batches AS origin
             WHERE record_id = batch.record_id
@@ -52,9 +61,10 @@ BEGIN
         )
         AND isempty(rows_to_owe_again(batch))
         AND NOT is_needed_for_returns(batch)
-        -- A file may have left long after it was built.
+        -- A file may have been sent long after it was built.
         AND NOT EXISTS (SELECT FROM jobs_with_batch(batch) WHERE (job).delivery_authorized_at >= before)
-        -- Only the entries can show that a kept file has become too old to be sent again.
+        -- The entries are needed while a file is kept, because only they can show that it is too outdated to send
+        -- again.
         AND NOT EXISTS (
             SELECT FROM row_files
             JOIN uploads ON uploads.id = upload_id
@@ -62,9 +72,11 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION may_purge_rows IS
-    'True if a batch is settled and older than keep_rows, and no file with its rows is kept.';
+    'True if a batch may be purged: it is settled and older than keep_rows, and no owed row, possible return or kept '
+    'file depends on it.';
 
--- A plan that was made for a few large batches would read the whole ledger again for each batch.
+-- Sequential scans are turned off because a query plan that was cached for a few large batches would read the whole
+-- ledger again for each batch.
 CREATE FUNCTION rows_to_purge(of_record integer) RETURNS TABLE (batch bigint, chunk integer, read_before timestamptz)
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
@@ -78,9 +90,11 @@ BEGIN
         WHERE record_id = of_record AND (is_open OR (SELECT true FROM row_entries WHERE batch_id = own.id LIMIT 1))
         ORDER BY id
     LOOP
-        -- If a newer entry of a row went before an older one, the older version would count as the last one sent.
+        -- Batches are purged strictly in order. If a row's newer entry were removed before an older one, the older
+        -- version would count as the last one sent.
         IF NOT may_purge_rows(one) THEN
-            -- Statements take each batch before purged_until for purged, so that time must not pass this one.
+            -- Statements of what was sent treat every batch before `purged_until` as purged, so that time must not
+            -- advance past this batch.
             cutoff := least(cutoff, one.began_at);
             EXIT;
         END IF;
@@ -92,8 +106,8 @@ BEGIN
     FROM unnest(expired) AS id;
 END $$;
 COMMENT ON FUNCTION rows_to_purge IS
-    'The entries that a purge examines, oldest first, in chunks of at most 16,384. It stops at the first batch that '
-    'must stay. A key is removed only if it was last read before read_before.';
+    'Lists the chunks of at most 16,384 entries that a purge of this ledger examines, oldest first. The list ends '
+    'before the first batch that must be kept. A key is removed only if it was last read before read_before.';
 
 CREATE FUNCTION purge_rows(
     named bigint, chunk integer, read_before timestamptz, is_dry_run boolean, OUT removed bigint, OUT kept bigint
@@ -119,7 +133,8 @@ BEGIN
     FROM row_entries AS entry
     LEFT JOIN LATERAL (SELECT read_at FROM reread_rows WHERE key = entry.key AND is_current LIMIT 1) AS again ON true
     CROSS JOIN LATERAL (SELECT is_current AND greatest(read_at, own.began_at) >= read_before AS is_read) AS query
-    -- Only its entries show that a refused row was retried or written off. Without them, its job would need a person.
+    -- A refused row keeps its entries, because only they show that it was sent again or written off. Without them, its
+    -- job would need attention again.
     CROSS JOIN LATERAL (
         SELECT is_read OR EXISTS (SELECT FROM findings_about(entry.key) WHERE result = 'refused') AS stays OFFSET 0
     ) AS judged
@@ -132,7 +147,8 @@ BEGIN
     DELETE FROM row_search_terms WHERE key = ANY (keys);
     DELETE FROM row_labels WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     DELETE FROM row_amounts WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
-    -- Builds that recorded nothing may have read these rows for longer, so a balance must not take them for unsent.
+    -- A build without `reads_since` may have read the purged rows later than is recorded. `checked_since` advances to
+    -- the last such build, so that a balance does not mistake those rows for unsent ones.
     UPDATE row_records
     SET purged_until = greatest(purged_until, own.began_at, last_read),
         checked_since = greatest(checked_since, (
@@ -144,17 +160,19 @@ BEGIN
     WHERE id = own.record_id;
 END $$;
 COMMENT ON FUNCTION purge_rows IS
-    'Purges or counts one chunk that rows_to_purge has named. Amounts and labels go even where the key is kept. The '
-    'counts are null if the batch must stay after all.';
+    'Purges one chunk from rows_to_purge, or only counts it in a dry run. named is the batch, and kept counts the keys '
+    'that stay because the query may still return them. Amounts and labels are removed even where the key is kept. '
+    'Both counts are null if the batch may not be purged after all.';
 
 CREATE FUNCTION is_needed_for_returns(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    -- After a purge, a query reaches only half of the way back for a released row.
+    -- The period is doubled because, after a purge, the watermark can be rewound only halfway to the purged rows
+    -- (`earliest_safe_watermark`). A returned row must still be within that range to be sent again.
     since timestamptz := (
         SELECT statement_timestamp() - 2 * make_interval(secs => max((reader ->> 'period_seconds')::float8))
-        FROM row_records AS known
+        FROM row_records AS ledger
         JOIN destinations ON destinations.id = destination_id, answer_readers_in(rules) AS reader
-        WHERE known.id = batch.record_id AND reader ? 'reads_returns'
+        WHERE ledger.id = batch.record_id AND reader ? 'reads_returns'
     );
 BEGIN
     RETURN (since IS NOT NULL OR batch.has_returns)
@@ -164,5 +182,5 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION is_needed_for_returns IS
-    'True for twice the time in which a row of this batch can come back, and while a person has to decide on one that '
-    'did.';
+    'True if a batch must be kept because of a bank''s returns. That holds for twice the period in which one of its '
+    'rows can be returned, and while a person still has to decide on a row that was returned.';
