@@ -1,4 +1,8 @@
--- A retired destination has no schedules, expects no files and takes no new jobs. What it owes stays visible.
+-- Retires a destination, and undoes that when it is enabled again. A retired destination is disabled, has no schedules,
+-- expects no files and accepts no new jobs. Whatever it still owes the partner continues to be reported.
+--
+-- `retirements` stores the schedules and expected files for the undoing. A `chain` identifies a schedule's sequence of
+-- periods, and `looks` has the planned checks of the partner's server.
 
 CREATE FUNCTION awaited_answers(destination uuid, OUT files bigint, OUT until timestamptz) LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -19,8 +23,8 @@ BEGIN
     WHERE (SELECT status FROM public.export_jobs WHERE id = job_id) = 'Completed';
 END $$;
 COMMENT ON FUNCTION awaited_answers IS
-    'How many delivered files the partner may still answer within the agreed time, and when the last of those times '
-    'ends.';
+    'Returns how many delivered files still await an answer or acknowledgment within the agreed time, and when the '
+    'last of those times ends.';
 GRANT EXECUTE ON FUNCTION awaited_answers TO PUBLIC;
 
 CREATE FUNCTION still_owed(destination uuid) RETURNS jsonb
@@ -68,7 +72,9 @@ BEGIN
         FROM awaited_answers(destination)
     );
 END $$;
-COMMENT ON FUNCTION still_owed IS 'What is unfinished between us and a destination''s partner.';
+COMMENT ON FUNCTION still_owed IS
+    'Returns, as JSON, what is unfinished at a destination: open jobs, unknown outcomes, problems, owed rows, open '
+    'periods and awaited answers. It also gives the last run of each schedule.';
 GRANT EXECUTE ON FUNCTION still_owed TO waybill_api;
 
 CREATE FUNCTION retire_destination(destination uuid, person text, reason text) RETURNS jsonb
@@ -78,8 +84,8 @@ DECLARE
     definitions jsonb;
     owed jsonb;
 BEGIN
-    -- The scheduler and the registrar lock this row too.
-    -- A job that another request creates at this very moment waits, and is a concern.
+    -- The scheduler and the registrar lock this row too. Another request can still create a job at this very moment.
+    -- That job stays queued, and `retirement_concerns` reports it.
     SELECT tenant_id INTO STRICT tenant FROM destinations WHERE id = destination FOR UPDATE;
     IF NOT is_retired(destination) THEN
         UPDATE destinations SET enabled = false WHERE id = destination;
@@ -100,7 +106,8 @@ BEGIN
     RETURN owed;
 END $$;
 COMMENT ON FUNCTION retire_destination IS
-    'Retires a destination, and records and returns what is still owed. Its schedules keep their positions.';
+    'Retires a destination, and returns still_owed, which it also writes to the audit log. Each schedule remembers its '
+    'last run.';
 GRANT EXECUTE ON FUNCTION retire_destination TO waybill_api;
 
 CREATE FUNCTION end_retirement() RETURNS trigger
@@ -117,8 +124,8 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION end_retirement IS
-    'Gives a destination that is enabled again its schedules and expected files back. Each schedule goes on where its '
-    'last period ended.';
+    'Restores the schedules and expected files of a retired destination that is enabled again. Each schedule continues '
+    'where its last period ended.';
 
 CREATE TRIGGER end_retirement AFTER UPDATE OF enabled ON destinations FOR EACH ROW
     WHEN (NEW.enabled AND NOT OLD.enabled) EXECUTE FUNCTION end_retirement();
@@ -154,6 +161,8 @@ BEGIN
     WHERE retired.id = destination AND applies;
 END $$;
 COMMENT ON FUNCTION retirement_concerns IS
-    'What a retired destination still owes, and what would otherwise wait in silence.';
+    'Lists the unfinished work of a retired destination, which would otherwise wait unnoticed. subject is queued_jobs, '
+    'owed_rows, open_periods or awaited_answers. Answers are listed only if the destination needs attention, for the '
+    'reason in why, or no host serves it.';
 GRANT EXECUTE ON FUNCTION retirement_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -1,4 +1,11 @@
--- One version of a destination is in force, and a host with older files does not bring an older one back.
+-- Decides which version of a destination is active. Each host has its own copy of a bundle, and the copies can differ.
+-- The active version determines the schedules and rules for all hosts, so a host with outdated files must not bring an
+-- older version back. docs/reference/destinations.md has the rules, under "Hosts with different bundles".
+--
+-- `destination_versions` has every version that a host has served, and `in_force_since` marks the active one.
+-- `chosen_at` is when a version first became active or a person last edited the files into it, and `was_edited` means
+-- that such an edit was seen. `revision` is the number in partner.toml, or 0 if it has none. `served_versions` has the
+-- version that each host uses, and the directory that it reads. "Protection" means encryption, signing and approval.
 
 CREATE FUNCTION add_version(version jsonb) RETURNS destination_versions LANGUAGE sql
 BEGIN ATOMIC
@@ -23,7 +30,9 @@ CREATE FUNCTION describe_changes(before jsonb, after jsonb) RETURNS text LANGUAG
                               '; ' ORDER BY key)
             FROM jsonb_each_text(before) AS earlier FULL JOIN jsonb_each_text(after) AS later USING (key)
             WHERE earlier.value IS DISTINCT FROM later.value);
-COMMENT ON FUNCTION describe_changes IS 'Says in words how the descriptions of two versions differ.';
+COMMENT ON FUNCTION describe_changes IS
+    'Returns a text that lists the settings that differ between the descriptions of two versions, or null if none '
+    'does.';
 GRANT EXECUTE ON FUNCTION describe_changes TO PUBLIC;
 
 CREATE FUNCTION audit_version(own_host text, destination uuid, what text, reason text) RETURNS void LANGUAGE sql
@@ -33,12 +42,14 @@ BEGIN ATOMIC
            format('%s, login %s', coalesce(host(inet_client_addr()), 'local socket'), session_user), 'Done'
     FROM destinations WHERE id = destination;
 END;
-COMMENT ON FUNCTION audit_version IS 'Writes an entry of the audit about a change in a host''s partners directory.';
+COMMENT ON FUNCTION audit_version IS
+    'Writes an audit entry about a change in a host''s partners directory. what is the action.';
 
 CREATE FUNCTION describe_signers(version jsonb) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN (SELECT 'signed by ' || string_agg(name, ', ')
             FROM jsonb_array_elements_text(nullif(version -> 'signed_by', 'null')) AS name);
-COMMENT ON FUNCTION describe_signers IS 'Names the signers of a version as a host presents it. Null if it has none.';
+COMMENT ON FUNCTION describe_signers IS
+    'Returns "signed by" and the signers of a version that a host presents, or null if it has none.';
 GRANT EXECUTE ON FUNCTION describe_signers TO PUBLIC;
 
 CREATE FUNCTION revision_of(revision integer, digest text) RETURNS text LANGUAGE sql IMMUTABLE
@@ -52,54 +63,58 @@ CREATE FUNCTION may_take_effect(
 ) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    in_force public.destination_versions;
+    active public.destination_versions;
     -- This host's version, if it is stored.
     known public.destination_versions;
     own CONSTANT text := public.revision_of(own_revision, own_digest);
     -- The revisions that this host's directory was last seen with.
     seen text[];
 BEGIN
-    SELECT * INTO in_force
+    SELECT * INTO active
     FROM public.destination_versions
     WHERE destination_id = destination AND in_force_since IS NOT NULL;
-    IF NOT FOUND OR in_force.digest = own_digest OR own_revision > nullif(in_force.revision, 0) THEN
+    IF NOT FOUND OR active.digest = own_digest OR own_revision > nullif(active.revision, 0) THEN
         RETURN true;
     END IF;
     SELECT * INTO known FROM public.destination_versions WHERE destination_id = destination AND digest = own_digest;
-    -- Where an edit has added protection, only an edit brings back a version without it. Where hosts are replaced
-    -- instead, starting them with the earlier files is the way to go back.
-    IF occasion <> 'edit' AND in_force.was_edited AND known.chosen_at < in_force.chosen_at
-       AND NOT public.protection_of(known.description) @> public.protection_of(in_force.description)
+    -- If an edit added protection, only another edit can bring back an earlier version without it. This does not apply
+    -- if the change came with replaced hosts, because there, starting hosts with the earlier files is how one rolls
+    -- back.
+    IF occasion <> 'edit' AND active.was_edited AND known.chosen_at < active.chosen_at
+       AND NOT public.protection_of(known.description) @> public.protection_of(active.description)
        AND NOT EXISTS (
            SELECT FROM public.served_versions
-           WHERE destination_id = destination AND directory = own_directory AND digest = in_force.digest
+           WHERE destination_id = destination AND directory = own_directory AND digest = active.digest
        )
     THEN
         RETURN false;
     END IF;
-    -- Without two numbers, only the history tells which partner.toml is newer.
-    IF 0 IN (own_revision, in_force.revision) AND own <> public.revision_of(in_force.revision, in_force.digest) THEN
+    -- Unless both versions have a revision number, only the order in which they were seen tells which partner.toml is
+    -- newer.
+    IF 0 IN (own_revision, active.revision) AND own <> public.revision_of(active.revision, active.digest) THEN
         seen := ARRAY(
             SELECT public.revision_of(revision, digest)
             FROM public.served_versions JOIN public.destination_versions USING (destination_id, digest)
             WHERE destination_id = destination AND directory = own_directory
               AND (occasion <> 'edit' OR host_id = own_host)
         );
-        -- An edit of destinations.toml alone does not make the partner.toml beside it newer.
+        -- An edit takes effect at once if it changed partner.toml. Editing destinations.toml alone does not make the
+        -- partner.toml beside it newer.
         IF occasion = 'edit' AND own <> ALL (seen) THEN
             RETURN true;
         END IF;
-        -- A revision that was replaced returns only in a directory that had the one in force.
-        IF public.revision_of(in_force.revision, in_force.digest) <> ALL (seen) AND EXISTS (
+        -- A superseded revision becomes active again only from a directory that had the active revision, which shows
+        -- that somebody reverted it there.
+        IF public.revision_of(active.revision, active.digest) <> ALL (seen) AND EXISTS (
             SELECT FROM public.destination_versions
             WHERE destination_id = destination AND chosen_at IS NOT NULL AND public.revision_of(revision, digest) = own
         ) THEN
             RETURN false;
         END IF;
-    ELSIF own_revision = in_force.revision
+    ELSIF own_revision = active.revision
        AND (
            occasion = 'edit'
-           OR in_force.chosen_at < (
+           OR active.chosen_at < (
                SELECT chosen_at
                FROM public.destination_versions
                WHERE destination_id = destination AND digest = own_digest AND was_edited
@@ -108,11 +123,11 @@ BEGIN
     THEN
         RETURN true;
     END IF;
-    -- This version may be an outdated one, so it takes effect only if it takes nothing away from another host.
-    -- An earlier version without a row_key would send every row again, so it does not return just because it is the
-    -- last one served.
+    -- From here on, this version may be outdated, so it normally becomes active only if no other host serves the active
+    -- one. Even then, a version without a `row_key` does not replace one that has it, except by an edit, because it
+    -- would send every row again.
     IF occasion <> 'edit'
-       AND EXISTS (SELECT FROM jsonb_object_keys(in_force.description) AS key WHERE key LIKE 'queries.%.row_key')
+       AND EXISTS (SELECT FROM jsonb_object_keys(active.description) AS key WHERE key LIKE 'queries.%.row_key')
        AND EXISTS (
            SELECT FROM public.destination_versions
            WHERE destination_id = destination
@@ -122,10 +137,11 @@ BEGIN
     THEN
         RETURN false;
     END IF;
-    -- A new version that adds protection does not wait for the other hosts. A restore may have lost it.
-    IF known.chosen_at IS NULL AND own_revision NOT BETWEEN 1 AND in_force.revision - 1
-       AND public.protection_of(known.description) @> public.protection_of(in_force.description)
-       AND public.protection_of(known.description) <> public.protection_of(in_force.description)
+    -- A version that was never active and adds protection does not wait for the other hosts. It may be a change that
+    -- was lost in a restore.
+    IF known.chosen_at IS NULL AND own_revision NOT BETWEEN 1 AND active.revision - 1
+       AND public.protection_of(known.description) @> public.protection_of(active.description)
+       AND public.protection_of(known.description) <> public.protection_of(active.description)
     THEN
         RETURN true;
     END IF;
@@ -133,14 +149,14 @@ BEGIN
         SELECT FROM public.served_versions AS other
         LEFT JOIN public.hosts AS process ON process.id = other.host_id
         WHERE other.destination_id = destination
-          AND other.digest = in_force.digest
+          AND other.digest = active.digest
           AND other.host_id <> own_host
           AND CASE occasion
               -- A process that read the same directory was killed, or is about to see the same edit.
               WHEN 'start' THEN public.is_still_served(other) AND other.directory <> own_directory
               WHEN 'edit' THEN public.is_still_served(other)
-              -- A host that has just stopped may be restarting.
-              -- After an outage, a silent one has had no time to report.
+              -- A host that has just stopped may be restarting, so it still counts. After a database outage, so does a
+              -- host that has not stopped, because it has had no time to report.
               ELSE public.is_still_served(other)
                   OR process.stopped_at > statement_timestamp() - interval '30 seconds'
                   OR (occasion = 'reconnected' AND process.stopped_at IS NULL)
@@ -148,8 +164,9 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION may_take_effect IS
-    'Decides whether a host''s version of a destination replaces the one in force. The occasion is start, edit, '
-    'comparison or reconnected.';
+    'True if a host''s version of a destination should become the active one. occasion is start (the host begins to '
+    'serve the destination), edit (its files changed while it ran), comparison (a periodic check) or reconnected (such '
+    'a check soon after connecting to the database, when other hosts may not have reported yet).';
 GRANT EXECUTE ON FUNCTION may_take_effect TO PUBLIC;
 
 CREATE FUNCTION activate_version(own_host text, own_directory text, occasion text, version jsonb,
@@ -160,7 +177,7 @@ DECLARE
     signers CONSTANT text := describe_signers(version);
     own destination_versions := add_version(version);
     former destination_versions;
-    -- The files changed under this host, or since the last process that read its directory.
+    -- True if the files changed while this host ran, or since the last process read its directory.
     is_edit boolean := occasion = 'edit'
         OR (
             occasion = 'start'
@@ -173,7 +190,8 @@ DECLARE
     this_transaction CONSTANT timestamptz := transaction_timestamp();
 BEGIN
     removed := '{}';
-    -- Only a version that takes effect is recorded as signed, so that one which never does cannot lock the others out.
+    -- Signatures are recorded only for a version that becomes active. Hosts refuse bundles that were signed earlier, so
+    -- a version that never became active could otherwise lock out the others.
     UPDATE destination_versions
     SET signed_by = presented.signed_by, signed_at = presented.signed_at, signed_list = presented.signed_list
     WHERE destination_id = own.destination_id AND digest = own.digest
@@ -187,7 +205,8 @@ BEGIN
     END IF;
     UPDATE destination_versions SET in_force_since = NULL
     WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL RETURNING * INTO former;
-    -- A bundle that is numbered again may use an earlier number for other contents.
+    -- A bundle that had no revision number for a while may reuse an earlier number for different contents, so the
+    -- stored details of the version are replaced.
     IF own.revision > 0
        AND EXISTS (SELECT FROM destination_versions WHERE destination_id = own.destination_id AND revision = 0)
     THEN
@@ -198,21 +217,24 @@ BEGIN
         )
         WHERE destination_id = own.destination_id AND digest = own.digest RETURNING * INTO own;
     END IF;
-    -- An older version that only fills in for absent hosts stays older, so that they take over again when they return.
+    -- An older version that is active only because other hosts are down keeps its `chosen_at`. It thus still counts as
+    -- older, and their version becomes active again when they come back.
     UPDATE destination_versions
     SET in_force_since = clock_timestamp(), was_edited = was_edited OR is_edit,
         chosen_at = CASE WHEN chosen_at IS NULL OR is_edit THEN clock_timestamp() ELSE chosen_at END
     WHERE destination_id = own.destination_id AND digest = own.digest;
-    -- An unsigned copy of a version must not show the signers of an earlier, signed one. Their time stays, so that
+    -- An unsigned copy of a version must not show the signers of an earlier, signed copy. `signed_at` is kept, so that
     -- older signed copies are still refused.
     UPDATE destination_versions SET signed_by = NULL
     WHERE destination_id = own.destination_id AND digest = own.digest AND signers IS NULL AND signed_by IS NOT NULL;
     PERFORM sync_receiver(own, former);
 
-    -- The row in destinations keeps the highest revision, so its trigger does not see the schedules of a lower one.
+    -- `destinations` keeps the rules of the highest revision, so its trigger `follow_rules` does not see the schedules
+    -- of a lower one.
     PERFORM sync_schedules(own.destination_id, version -> 'schedules');
-    -- A schedule that a newer version had removed must not come back merely because that version's hosts are away.
-    -- Other schedules may have exported its rows since, so it waits for a person, as it does after a restore.
+    -- A schedule that a newer version had removed must not run again merely because that version's hosts are down.
+    -- Other schedules may have exported its rows since. Setting `known_system` to 0 makes it wait for a person, as
+    -- after a restore. `returned_at` is when the schedule came back from `removed_schedules`.
     UPDATE schedules
     SET known_system = 0
     WHERE destination_id = own.destination_id
@@ -223,7 +245,8 @@ BEGIN
     removed := ARRAY(SELECT name FROM removed_schedules
                      WHERE destination_id = own.destination_id AND removed_at = this_transaction ORDER BY name);
 
-    -- Jobs and open periods from before the upgrade belong to the revision that the database had then.
+    -- Jobs and open periods from before the upgrade that added `query_digest` have none. They belong to the revision
+    -- that the database had at that upgrade.
     IF own.revision = (SELECT revision FROM destinations WHERE id = own.destination_id) THEN
         UPDATE scheduled_jobs
         SET query_digest = own.query_digest
@@ -246,8 +269,9 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION activate_version IS
-    'Makes a version the one in force, and writes what changed to the audit. It returns that text and the schedules '
-    'that were removed.';
+    'Makes a version the active one, and writes what changed to the audit log. Returns that text, and the names of the '
+    'schedules that were removed. changes is null for a destination''s first version, and for one that was already '
+    'active.';
 GRANT EXECUTE ON FUNCTION activate_version TO waybill_worker;
 
 CREATE FUNCTION record_served_version(own_host text, own_directory text, version jsonb) RETURNS boolean
@@ -265,7 +289,8 @@ BEGIN
     ON CONFLICT (destination_id, host_id) DO UPDATE
     SET digest = excluded.digest, directory = excluded.directory, recorded_at = excluded.recorded_at
     WHERE served.digest <> excluded.digest;
-    -- A worker delivers with what it serves, even if that is not in force.
+    -- A worker delivers with its own version even if that is not the active one, so the difference goes into the audit
+    -- log.
     IF FOUND AND own.in_force_since IS NULL AND session_user = 'waybill_worker' THEN
         PERFORM audit_version(
             own_host, own.destination_id, 'destination.serve_other_version',
@@ -290,8 +315,8 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION record_served_version IS
-    'Records which version a host serves, and forgets hosts that have ended. False if the destination is not '
-    'registered.';
+    'Records which version a host serves. It also removes the rows of hosts that have ended, if they read the same '
+    'directory or were last seen over a day ago. Returns false if the destination is not registered.';
 GRANT EXECUTE ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
 
 CREATE FUNCTION withdraw_served_versions(own_host text, withdrawn uuid[], reason text) RETURNS void
@@ -313,7 +338,8 @@ GRANT EXECUTE ON FUNCTION withdraw_served_versions TO waybill_recovery, waybill_
 CREATE FUNCTION sync_rules() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- The backup may be older than the rule, so a counter that appears in recovery mode is not known either.
+    -- The backup may be older than the `serial` rule, so a counter that appears after a restore may already have been
+    -- used. A `known_system` of 0 makes it wait until its last number is known.
     INSERT INTO serial_numbers (destination_id, known_system, known_timeline)
     SELECT NEW.id, CASE WHEN may_have_lost_rules(NEW.id) THEN 0 ELSE system END, timeline FROM database_history()
     WHERE NEW.rules ? 'serial' ON CONFLICT DO NOTHING;
@@ -323,7 +349,9 @@ BEGIN
     END IF;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION sync_rules IS 'Keeps a row for each schedule and counter that a destination''s rules have.';
+COMMENT ON FUNCTION sync_rules IS
+    'Applies a change of a destination''s rules: creates its serial number counter, updates its schedules, and wakes '
+    'the next job if in_order was turned off.';
 
 CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations
 FOR EACH ROW
