@@ -1,11 +1,12 @@
-//! A person says what a restored or failed-over database lost, so that jobs known from before may move again.
+//! Records a person's acceptance of what a restore or failover lost, which lets jobs in recovery mode continue.
 //!
-//! The acceptance names the database's system identifier and timeline as the statement finds them: a later failover needs
-//! a new one, unless it was given as a standing one. It is append-only, and takes nothing back: a fence that may be lost
-//! stays so until words about that very job.
+//! An acceptance applies to the system identifier and timeline that the database has at that moment. A later failover
+//! needs a new one, unless it was accepted in advance (`standing`). Acceptances are append-only, and a later one does
+//! not override an earlier doubt: once a job's publish fence may have been lost, only an acceptance for that very job
+//! can declare it intact.
 //!
-//! Not checked: whether the words are true. A person who says that no publish fence was lost, and errs, lets the host
-//! record as not delivered what was delivered.
+//! Nothing here can check that the person is right. If somebody wrongly declares that no publish fence was lost, the
+//! host may record a delivered file as not delivered.
 
 use uuid::Uuid;
 
@@ -17,7 +18,7 @@ use crate::database::pools::Pool;
 pub enum LossOf {
     /// This job only.
     Job(Uuid),
-    /// All jobs, and, if `standing`, later timelines of this system too: the standby is synchronous.
+    /// All jobs. With `standing`, later failovers of this system are accepted too, because the standby is synchronous.
     All { standing: bool },
 }
 
@@ -37,7 +38,7 @@ pub struct LossAcceptance {
 #[must_use = "only `Recorded` lets anything move"]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LossAcceptanceOutcome {
-    /// It stands, for this database as it is now.
+    /// It was recorded for the database's present system identifier and timeline.
     Recorded { system: i64, timeline: i64 },
     /// There is no such job. Nothing was written.
     NoSuchJob,
@@ -47,7 +48,7 @@ pub enum LossAcceptanceOutcome {
     WordsMissing,
 }
 
-/// Records an acceptance. Repeating it after a lost reply is safe: a second row of the same words says no more.
+/// Records an acceptance. Repeating this after a lost reply is safe, because a second identical row changes nothing.
 pub async fn accept_loss(pool: &Pool, acceptance: LossAcceptance) -> Result<LossAcceptanceOutcome, StoreError> {
     const ACT: &str = "accept_loss";
     let (statement, accepted_by) = (acceptance.statement.trim(), acceptance.accepted_by.trim());

@@ -1,4 +1,4 @@
-//! A named person records that the partner has the file of a job that is held back.
+//! Records a named person's confirmation that the partner has the file of a job in recovery mode.
 
 use uuid::Uuid;
 
@@ -6,7 +6,8 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::outcomes::decision::OutcomeDecision;
 
-/// False if the job is not held back, and nothing was written. `attempt` is the one that the event is filed under.
+/// Closes the job as delivered, and records the decision as an event of `attempt`. Returns false, and writes nothing,
+/// if the job is not one that a restore has affected.
 pub async fn close_held(
     pool: &Pool,
     tenant: Uuid,

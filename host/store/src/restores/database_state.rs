@@ -1,4 +1,5 @@
-//! What this database is (system, timeline), and how many jobs wait because it is no longer the one they were written in.
+//! Reads the database's system identifier and timeline, and counts the jobs that are in recovery mode because those
+//! have changed since the jobs were written.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +11,14 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// The database's identity and what it holds back.
+/// The database's identity, and the jobs that wait in recovery mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DatabaseState {
     pub system: i64,
     pub timeline: i64,
     pub held_back: HeldBack,
-    /// A person said that the standby is synchronous, so that later timelines of this system are accepted too.
+    /// A person has declared that the standby is synchronous, so later failovers of this system are accepted in
+    /// advance.
     pub standing: bool,
 }
 
@@ -25,9 +27,9 @@ pub struct DatabaseState {
 pub struct HeldBack {
     /// Queued, and not claimed.
     pub queued: i64,
-    /// Running or Delivering, and neither requeued nor taken over when their lease ends.
+    /// Running or Delivering. They are neither requeued nor taken over when their lease ends.
     pub owned: i64,
-    /// `OutcomeUnknown` without a publish fence, which proves nothing.
+    /// `OutcomeUnknown` without a publish fence. The fence may have been lost, so its absence proves nothing.
     pub unproven: i64,
 }
 
@@ -38,7 +40,7 @@ impl HeldBack {
     }
 }
 
-/// Reads both in one statement, over live jobs only.
+/// Reads the identity and the counts in one statement. Jobs that have ended with a known outcome are not counted.
 pub async fn database_state(pool: &Pool) -> Result<DatabaseState, StoreError> {
     const ACT: &str = "database_state";
     let mut connection = pool.acquire(ACT).await?;
@@ -71,7 +73,7 @@ pub async fn database_state(pool: &Pool) -> Result<DatabaseState, StoreError> {
     })
 }
 
-/// True if PostgreSQL makes each commit wait for a standby. It cannot see what a storage system copies.
+/// True if PostgreSQL makes each commit wait for a standby. Replication by a storage system is not detected.
 pub async fn waits_for_standby(pool: &Pool) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::waits_for_standby
@@ -80,8 +82,8 @@ pub async fn waits_for_standby(pool: &Pool) -> Result<bool, StoreError> {
     run!(pool, "waits_for_standby", query.fetch_one)
 }
 
-/// The deliveries that a host's witness shows to be forgotten, and of which no person has spoken yet. Each is named by
-/// its key, or by the id of its job if that is forgotten too. `only` asks about one job.
+/// Returns the deliveries that a host's witness shows to be lost, and whose loss nobody has accepted yet. Each is named
+/// by its delivery key, or by its job's id if the job is lost too. `only` limits the result to one job.
 pub async fn forgotten_deliveries(pool: &Pool, only: Option<Uuid>) -> Result<Vec<String>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::forgotten_deliveries

@@ -1,9 +1,9 @@
-//! A person says that the database was restored. From the commit on, every job is held back.
+//! Records a person's declaration that the database was restored. Once it commits, every job is in recovery mode.
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Repeating it is safe: it holds back again what was accepted in between.
+/// Declares a restore. Repeating this is safe, but starts recovery mode again if the loss was accepted in between.
 pub async fn declare_restore(pool: &Pool, statement: &str, declared_by: &str) -> Result<(), StoreError> {
     const ACT: &str = "declare_restore";
     let mut connection = pool.acquire(ACT).await?;

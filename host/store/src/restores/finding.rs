@@ -1,4 +1,4 @@
-//! Puts into words what the database reports about the time that a restore has lost.
+//! Turns the database's reports about lost deliveries into phrases for messages.
 
 use serde::{Deserialize, Deserializer};
 use uuid::Uuid;

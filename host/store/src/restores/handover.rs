@@ -1,6 +1,6 @@
-//! During a hold, copies to the database the lines of a journal that it has forgotten.
+//! In recovery mode, imports into the database the journal lines that it has lost.
 //!
-//! Each host does this by itself, so whoever recovers needs no access to the hosts' disks.
+//! Each host imports its own journal, so the person who runs the recovery needs no access to the hosts' disks.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::hosts::JournalGap;
 
-/// A statement hands in about this much.
+/// The approximate size of the lines that one statement imports.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// Tells the database of this data directory's journal, and hands it in if a restore needs it. Only a worker begins a journal, and
-/// copies people's requests to it.
+/// Registers this data directory's journal in the database, and imports it if a recovery needs it. Only a worker
+/// creates a journal, and copies people's requests to it.
 pub async fn register_journal(pool: &Pool) -> Result<(), StoreError> {
     let is_worker = pool.role() == Role::Worker;
     let journal = pool.witness().map(|witness| &witness.journal);
@@ -35,8 +35,8 @@ pub async fn register_journal(pool: &Pool) -> Result<(), StoreError> {
         end
     );
     if let Some(history) = run!(pool, "register_journal", query.fetch_one)? {
-        let (forgotten, has_gap) = find_forgotten(pool, journal, state).await?;
-        hand_in(pool, journal, state, &forgotten).await?;
+        let (lost, has_gap) = find_lost(pool, journal, state).await?;
+        import_lines(pool, journal, state, &lost).await?;
         let query = sqlx::query!(
             "-- store::finish_journal_import
              SELECT FROM finish_journal_import($1, $2, $3, $4)",
@@ -53,7 +53,8 @@ pub async fn register_journal(pool: &Pool) -> Result<(), StoreError> {
     if is_worker { journal_requests(pool, state.id).await } else { Ok(()) }
 }
 
-/// The latest gap in the journal of a worker's pool. A journal that cannot be opened has one that has not ended.
+/// Returns the latest gap in the journal of a worker's pool. A journal that cannot be opened counts as having a gap
+/// that has not ended.
 pub async fn journal_gap(pool: &Pool) -> Option<JournalGap> {
     let journal = &pool.witness()?.journal;
     let ended_at = match journal.with_files(Journal::end).await {
@@ -63,13 +64,10 @@ pub async fn journal_gap(pool: &Pool) -> Option<JournalGap> {
     Some(JournalGap { place: place(journal), ended_at })
 }
 
-/// Returns the ids of the forgotten lines, and whether the journal lacks a part that may be newer than the backup.
-async fn find_forgotten(
-    pool: &Pool,
-    journal: &Arc<Journal>,
-    state: State,
-) -> Result<(HashSet<Uuid>, bool), StoreError> {
-    let (mut forgotten, mut has_gap, mut is_past_backup) = (HashSet::new(), false, false);
+/// Returns the attempt ids of the lines that the database has lost, and whether the journal lacks a part that may be
+/// newer than the backup.
+async fn find_lost(pool: &Pool, journal: &Arc<Journal>, state: State) -> Result<(HashSet<Uuid>, bool), StoreError> {
+    let (mut lost, mut has_gap, mut is_past_backup) = (HashSet::new(), false, false);
     for number in 1..=state.last_file {
         let lines = journal.with_files(move |journal| journal.read(number)).await?;
         let dated = lines.iter().flatten().filter_map(|line| Some((line.job, line.attempt, line.at?.0)));
@@ -82,33 +80,33 @@ async fn find_forgotten(
                 &attempts,
                 &times
             );
-            forgotten.extend(run!(pool, "lost_attempts", query.fetch_one)?);
+            lost.extend(run!(pool, "lost_attempts", query.fetch_one)?);
         }
         for line in lines {
             match line {
                 None => has_gap = true,
                 Some(Line { part, attempt, .. }) if part == "publish" => {
-                    is_past_backup |= forgotten.contains(&attempt);
+                    is_past_backup |= lost.contains(&attempt);
+                    // A gap is harmless if it is followed by a publish that the backup contains.
                     has_gap &= is_past_backup;
                 }
                 Some(_) => {}
             }
         }
     }
-    Ok((forgotten, has_gap))
+    Ok((lost, has_gap))
 }
 
-async fn hand_in(
+async fn import_lines(
     pool: &Pool,
     journal: &Arc<Journal>,
     state: State,
-    forgotten: &HashSet<Uuid>,
+    lost: &HashSet<Uuid>,
 ) -> Result<(), StoreError> {
     const ACT: &str = "import_journal_lines";
     for number in 1..=state.last_file {
         let lines = journal.with_files(move |journal| journal.read(number)).await?;
-        let mut lines: Vec<Line> =
-            lines.into_iter().flatten().filter(|line| forgotten.contains(&line.attempt)).collect();
+        let mut lines: Vec<Line> = lines.into_iter().flatten().filter(|line| lost.contains(&line.attempt)).collect();
         while !lines.is_empty() {
             let (mut page, mut bytes) = (Vec::new(), 0);
             while let Some(line) = lines.pop_if(|_| bytes < PAGE_BYTES) {
@@ -128,7 +126,7 @@ async fn hand_in(
     Ok(())
 }
 
-/// The machine and the data directory, by which a person knows the host.
+/// Names the machine and the data directory, by which a person recognizes the host.
 fn place(journal: &Journal) -> String {
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let folder = std::path::absolute(journal.folder()).unwrap_or_else(|_| journal.folder().to_owned());

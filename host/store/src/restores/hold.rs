@@ -1,4 +1,5 @@
-//! Everything that waits for a person after a restore or failover: now, and as it would be after an acceptance.
+//! Lists everything that waits for a person in recovery mode, either at present or as it would be after an acceptance
+//! of the loss. In the names here, "hold" means recovery mode, and a "standing order" is an automatic retry.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,24 +12,26 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
+/// What waits for a person after a restore or failover.
 pub struct Hold {
-    /// The loss is not accepted for all jobs yet, so new jobs are held too.
+    /// True until the loss is accepted for all jobs. New jobs wait too during that time.
     pub installation: bool,
-    /// The held jobs that have not ended, or whose record proves nothing.
+    /// The waiting jobs that have not ended, and those with an unknown outcome whose publish fence may have been lost.
     pub jobs: Vec<HeldJob>,
-    /// The originals of the other held keys that are not recorded as delivered. A forgotten replacement may have delivered them.
+    /// The original jobs of the other affected deliveries that are not recorded as delivered. A replacement that was
+    /// lost in the restore may have delivered them.
     pub undelivered: Vec<HeldJob>,
-    /// The destination and name of each schedule that waits for its own statement.
+    /// The destination and name of each schedule that waits for a person to enter its last run.
     pub schedules: Vec<(Uuid, String)>,
-    /// All counters, whether they wait or not.
+    /// All serial number counters, whether they wait or not.
     pub counters: Vec<CounterInHold>,
-    /// All standing orders that are in force, whether they wait or not.
+    /// All automatic retries that are turned on, whether they wait or not.
     pub standing_orders: Vec<OrderInHold>,
-    /// All destinations that withhold rows, whether they wait or not.
+    /// All destinations whose ledger filters out rows that were already sent, whether they wait or not.
     pub rows: Vec<RowsInHold>,
 }
 
-/// A job whose record may be behind what happened.
+/// A job whose recorded state may be out of date after a restore or failover.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HeldJob {
     pub job: Uuid,
@@ -47,31 +50,31 @@ pub struct CounterInHold {
     pub destination_name: String,
     /// The last number that the database knows of.
     pub last: Option<i64>,
-    /// No job of the destination starts until a person has stated the last number.
+    /// No job of the destination starts until a person has entered the last number.
     pub waits: bool,
 }
 
-/// A standing order after a restore or failover.
+/// A destination's automatic retry after a restore or failover.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct OrderInHold {
     pub tenant: Uuid,
     pub destination: Uuid,
     pub destination_name: String,
-    /// How often it replaces one delivery at most.
+    /// The maximum number of retries for one delivery.
     pub times: i32,
-    /// The failed deliveries that it covers. It may have replaced them in the time that was lost.
+    /// The failed deliveries that it covers. It may already have retried them after the backup.
     pub delivery_keys: Vec<String>,
-    /// It replaces nothing until a person gives it again.
+    /// It retries nothing until a person turns it on again.
     pub waits: bool,
 }
 
-/// A destination's record of rows after a restore or failover.
+/// A destination's ledger after a restore or failover.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct RowsInHold {
     pub tenant: Uuid,
     pub destination: Uuid,
     pub destination_name: String,
-    /// Why no job of the destination starts until a person has confirmed the record. Null if its jobs go on.
+    /// Why no job of the destination starts until a person has confirmed the ledger. Null if its jobs continue.
     pub waits_because: Option<RowsWait>,
 }
 
@@ -80,8 +83,8 @@ pub async fn read_hold(pool: &Pool) -> Result<Hold, StoreError> {
     read(&mut *pool.acquire(ACT).await?).await.map_err(|error| StoreError::sort(ACT, error))
 }
 
-/// What would still be held after this acceptance. The acceptance is written and rolled back, so the answer comes from the
-/// rules that enforce the hold.
+/// Returns what would still wait after this acceptance. The acceptance is written and rolled back, so the result comes
+/// from the same rules that enforce recovery mode.
 pub async fn hold_after(pool: &Pool, acceptance: &LossAcceptance) -> Result<Hold, StoreError> {
     const ACT: &str = "hold_after";
     let sort = |error| StoreError::sort(ACT, error);
@@ -114,7 +117,7 @@ pub async fn installation_in_recovery_mode(pool: &Pool) -> Result<bool, StoreErr
     installation(&mut *pool.acquire(ACT).await?).await.map_err(|error| StoreError::sort(ACT, error))
 }
 
-/// True if the destination's standing order replaces nothing until a person gives it again.
+/// True if the destination's automatic retry is paused until a person turns it on again.
 pub async fn automatic_retry_in_recovery_mode(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::automatic_retry_in_recovery_mode

@@ -1,8 +1,8 @@
-//! The journal is a host's record of its publishes, in files outside the database.
+//! The journal is a host's log of its publishes, kept in files outside the database so that it survives a restore.
 //!
-//! It is a folder of numbered files with a line of JSON for each entry. The database composes the entries and reads them again
-//! (`sql/restores/`). Whatever the journal lacks, because it was trimmed, removed or could not be written, shows as a missing
-//! number. Processes that share a data directory share its journal.
+//! It is a folder of numbered files, with one line of JSON for each entry. The database composes the entries, and reads
+//! them again in a recovery (`sql/restores/`). Anything that the journal lacks, because it was trimmed, removed or
+//! could not be written, shows as a gap in the file numbers. Processes that share a data directory share its journal.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _, Write as _};
@@ -26,7 +26,7 @@ const KEPT_FOR: Duration = Duration::from_hours(35 * 24);
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Line {
     pub job: Uuid,
-    /// A line that is about a request has an id of its own here.
+    /// For a line about a request, this is an id derived from its audit entry.
     pub attempt: Uuid,
     /// `publish`, `outcome`, `witness`, `request`, or the name of a part of the file's rows.
     pub part: String,
@@ -39,14 +39,16 @@ pub(crate) struct Line {
 pub(super) struct State {
     pub id: Uuid,
     pub last_file: u64,
-    /// The Julian day of the latest entry. Each day begins a file, so that old entries can be removed.
+    /// The Julian day of the latest entry. Each day starts a new file, so that old entries can be removed.
     day: Option<i32>,
     pub gap: Option<Gap>,
 }
 
-/// The latest failure to write. Only a later publish that a backup knows proves that the gap is older than that backup.
+/// The latest failure to write. The gap is harmless for a backup that contains a later publish, because only that
+/// proves that the gap is older than the backup.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Gap {
+    /// The first publish that was written after the failure, if there has been one.
     pub next_publish: Option<Timestamp>,
 }
 
@@ -57,7 +59,7 @@ pub(crate) struct Journal {
     writer: Mutex<()>,
 }
 
-/// The lines that have come during the last flush, and share the next.
+/// The lines that arrived during the last flush. They are written and flushed together.
 #[derive(Debug, Default)]
 struct Batch {
     text: Vec<u8>,
@@ -76,8 +78,8 @@ impl Journal {
         &self.folder
     }
 
-    /// When this succeeds, the disk has either these lines or a gap in their place. Only an outcome is not flushed: without
-    /// it, a delivery returns as unknown.
+    /// Appends lines. When this succeeds, the disk has either the lines or a recorded gap in their place. Outcomes
+    /// alone are not flushed, because losing one only means that the delivery is restored with an unknown outcome.
     pub async fn append(self: &Arc<Self>, lines: &[Line]) -> Result<(), StoreError> {
         let (caller, written) = oneshot::channel();
         {
@@ -109,23 +111,23 @@ impl Journal {
         done.map_err(|error| self.failure(&error))
     }
 
-    /// The state, and a text that changes with every line. This begins a journal if there is none.
+    /// Returns the state, and a text that changes with every new line. Creates the journal if there is none.
     pub(super) fn end(&self) -> io::Result<(State, String)> {
         let (_lock, state) = self.lock()?;
-        let bytes = present(fs::metadata(self.file(state.last_file)))?.map(|file| file.len());
+        let bytes = if_exists(fs::metadata(self.file(state.last_file)))?.map(|file| file.len());
         Ok((state, format!("{}:{bytes:?}", state.last_file)))
     }
 
     /// The lines of one file. `None` stands for what is missing or damaged.
     pub(super) fn read(&self, number: u64) -> io::Result<Vec<Option<Line>>> {
-        let Some(text) = present(fs::read(self.file(number)))? else { return Ok(vec![None]) };
+        let Some(text) = if_exists(fs::read(self.file(number)))? else { return Ok(vec![None]) };
         let lines = text.split(|byte| *byte == b'\n').map(serde_json::from_slice);
-        // A line that was cut short was never flushed, so no publish has followed it.
+        // A truncated line was never flushed, so no publish followed it, and it does not count as a gap.
         Ok(lines.filter(|line| !line.as_ref().is_err_and(serde_json::Error::is_eof)).map(Result::ok).collect())
     }
 
     fn write_waiting(&self) {
-        let _turn = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         let batch = std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
         let written = self.write(&batch).or_else(|error| {
             tracing::error!(folder = %self.folder.display(), %error, "the journal cannot be written; after restoring an earlier backup, you would have to ask the \
@@ -134,14 +136,14 @@ impl Journal {
             save(&file, State { last_file: state.last_file + 1, gap: Some(Gap { next_publish: None }), ..state })
         });
         for caller in batch.callers {
-            // A caller that has gone publishes nothing.
+            // A failure to notify is harmless, because a caller that has stopped waiting does not publish.
             let _ = caller.send(written.as_ref().copied().map_err(ToString::to_string));
         }
     }
 
     fn write(&self, batch: &Batch) -> io::Result<()> {
         let (lock, mut state) = self.lock()?;
-        let mut file = match present(File::options().append(true).open(self.file(state.last_file)))? {
+        let mut file = match if_exists(File::options().append(true).open(self.file(state.last_file)))? {
             Some(file) if batch.day <= state.day && file.metadata()?.len() < FILE_BYTES => file,
             _ => {
                 self.trim(MOST_BYTES - FILE_BYTES, KEPT_FOR)?;
@@ -172,7 +174,8 @@ impl Journal {
         if let Ok(state) = serde_json::from_slice(&text) {
             return Ok((file, state));
         }
-        // Under its new id, this journal does not pass for the one that has lost its state.
+        // The state is missing or damaged. The journal gets a new id, so that a recovery does not mistake it for the
+        // complete journal that the database knows.
         let state = State {
             id: Uuid::new_v4(),
             last_file: self.files()?.first().map_or(1, |(last, _)| last + 1),
@@ -189,7 +192,8 @@ impl Journal {
         save(lock, state).map(|()| file)
     }
 
-    /// One file that is too old stays. Its entries show that nothing newer is missing.
+    /// Removes the files beyond the size and age limits. The newest of the expired files is kept, because its entries
+    /// show that nothing after it is missing.
     fn trim(&self, most_bytes: u64, kept_for: Duration) -> io::Result<()> {
         let (mut bytes, mut newest, mut old_files) = (0, None, 0);
         for (number, file) in self.files()? {
@@ -203,7 +207,7 @@ impl Journal {
         Ok(())
     }
 
-    /// The newest comes first.
+    /// Lists the files with their numbers, newest first.
     fn files(&self) -> io::Result<Vec<(u64, fs::Metadata)>> {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.folder)? {
@@ -228,13 +232,13 @@ impl Journal {
     }
 }
 
-/// One write of one length in place, which a full disk does not prevent.
+/// Overwrites the state in place with a line of fixed length, which succeeds even on a full disk.
 fn save(file: &File, state: State) -> io::Result<()> {
     file.write_all_at(format!("{:<255}\n", serde_json::to_string(&state)?).as_bytes(), 0)?;
     file.sync_data()
 }
 
-fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),

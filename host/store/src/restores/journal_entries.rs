@@ -13,10 +13,12 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// `journal_requests` ends a page after this many write-offs.
+/// A page from `journal_requests` with this many lines may have been cut short by its limit on written-off rows, so the
+/// next page is fetched at once.
 const FEWEST_IN_FULL_PAGE: usize = 15;
 
-/// Writes the digests of the rows in a job's file. Call it before the publish fence, so that the publish follows that at once.
+/// Writes the digests of the rows in a job's file. Call this before the publish fence, so that nothing slow lies
+/// between the fence and the publish.
 pub async fn journal_rows(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), StoreError> {
     let Some(witness) = pool.witness() else { return Ok(()) };
     let parts = sqlx::query!(
@@ -40,7 +42,7 @@ pub async fn journal_rows(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), S
     written.await
 }
 
-/// Nothing may be published unless this succeeds.
+/// Writes the entry for a publish, and makes its fence the witness. The caller must not publish unless this succeeds.
 pub(crate) async fn journal_publish(
     pool: &Pool,
     fence: &CommittedFence,
@@ -62,7 +64,8 @@ pub(crate) async fn journal_outcome(pool: &Pool, job: Uuid, attempt: Uuid, outco
     }
 }
 
-/// Copies the witness to the journal, before a host publishes. If it was left by a host without a journal, a recovery can tell.
+/// Copies the witness to the journal, before this host publishes anything and so overwrites it. If a host without a
+/// journal left that witness, a recovery can then still tell that its publish is in no journal.
 pub async fn journal_witness(pool: &Pool) -> Result<(), StoreError> {
     let Some(witness) = pool.witness() else { return Ok(()) };
     let Some(CommittedFence { job, attempt, at }) = witness.read() else { return Ok(()) };

@@ -1,7 +1,9 @@
 //! Handles a database that may have lost commits in a restore or failover.
 //!
-//! Triggers enforce the hold (`guard_job_in_recovery_mode` in `sql/history/recovery_mode.sql`). To every statement of this crate, a held job is a row that
-//! does not meet its conditions: the write is refused, and `JobSnapshot::history_known` is false.
+//! Such a database is in recovery mode, which names in this module call the "hold". Triggers enforce it
+//! (`guard_job_in_recovery_mode` in `sql/history/recovery_mode.sql`). To every statement of this crate, a job in
+//! recovery mode looks like a row that does not meet the statement's conditions: the write is refused, and
+//! `JobSnapshot::history_known` is false.
 
 pub mod accept_loss;
 pub mod close_held;

@@ -1,4 +1,4 @@
-//! Puts the deliveries of the hosts' journals on record again. A plan is the same transaction, rolled back.
+//! Restores lost deliveries from the hosts' journals. To show a plan, the same transaction is run and rolled back.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::database::timestamp::Timestamp;
 
 const LONGEST_STATEMENT: Duration = Duration::from_hours(1);
 
-/// What the journals and the partners' folders show about the time that a restore has lost.
+/// What the journals and the partners' folders show about the time after the backup.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct RestoreEvidence {
     /// The restored database knows of no later publish.
@@ -28,20 +28,20 @@ pub struct RestoreEvidence {
     pub unjournaled: Vec<String>,
     /// New files in the partners' folders that have names like ours, and that no journal has.
     pub unknown_files: Vec<String>,
-    /// Requests of the lost time. None of them is repeated.
+    /// Requests that were lost in the restore. None of them is repeated.
     pub lost_requests: Vec<LostRequest>,
-    /// The destinations that are disabled, because a lost request was to keep something from leaving.
+    /// The destinations that are disabled because a lost request was meant to keep something from being sent.
     pub disabled: Vec<String>,
     /// The open jobs of the backup that the journals show to have ended.
     pub ended_jobs: Vec<Uuid>,
-    /// How many periods of schedules have no job afterwards.
+    /// How many periods of schedules are open after the recovery.
     pub open_periods: u64,
-    /// How many rows are written off or skipped again, as they were in the lost time.
+    /// How many rows are restored as written off or skipped.
     #[serde(default)]
     pub written_off_rows: u64,
-    /// False if a journal is missing. A person must then state the rest.
+    /// True if recovery mode ends. If a journal is missing, a person must enter the rest instead.
     pub ends_hold: bool,
-    /// The destinations whose jobs go on once the partner's answers are read, if each answer fits a delivery.
+    /// The destinations whose jobs continue once the partner's answers are read, if each answer matches a delivery.
     pub awaits_answers: Vec<Uuid>,
 }
 
@@ -51,7 +51,7 @@ pub struct HostJournal {
     pub place: String,
     pub state: JournalState,
     pub seen_at: Timestamp,
-    /// How many forgotten publishes it has.
+    /// How many of its publishes the database has lost.
     pub publishes: u64,
 }
 
@@ -75,9 +75,9 @@ pub struct ForgottenDelivery {
     pub serial: Option<i64>,
     pub rows: Option<u64>,
     pub published_at: Timestamp,
-    /// The state in which its job returns to the record.
+    /// The state in which its job is restored.
     pub status: Option<String>,
-    /// Why it cannot return.
+    /// Why it cannot be restored.
     #[serde(deserialize_with = "super::finding::optional")]
     pub obstacle: Option<String>,
     /// The partner's folder has a file of this name.
@@ -107,7 +107,7 @@ pub struct ListedFile {
 pub struct RecoveryRequest {
     /// The code of the plan that the person has seen. Nothing is written unless the plan is still that one.
     pub confirm: Option<String>,
-    /// A host has delivered since the backup whose journal was not read.
+    /// The person knows of a host that has delivered since the backup, and whose journal was not read.
     pub host_missing: bool,
     /// The unknown files in the partners' folders are not ours.
     pub anyway: bool,
@@ -116,7 +116,7 @@ pub struct RecoveryRequest {
 }
 
 impl RestoreEvidence {
-    /// A code that changes with whatever a person confirms.
+    /// Returns a short digest of the parts of the plan that a person confirms, so that a changed plan can be refused.
     pub fn code(&self) -> String {
         let hosts: Vec<_> = self.hosts.iter().map(|host| (&host.place, host.state)).collect();
         let deliveries: Vec<_> = self.deliveries.iter().map(|one| (&one.delivery_key, &one.status)).collect();
@@ -125,7 +125,8 @@ impl RestoreEvidence {
     }
 }
 
-/// Returns the evidence, and what is held after the recovery. `None` if nothing was held before.
+/// Runs the recovery, and commits it only if `request.confirm` is the code of its plan. Returns the evidence and what
+/// still waits afterwards, or `None` if the installation was not in recovery mode.
 pub async fn recover(
     pool: &Pool,
     request: &RecoveryRequest,
@@ -151,7 +152,7 @@ pub async fn recover(
     Ok(Some((evidence, after)))
 }
 
-/// A delivery that has arrived according to a journal, and that is not on record again.
+/// A delivery that arrived according to a journal, and that has not been restored.
 pub struct JournaledArrival {
     pub tenant: Uuid,
     pub key: String,
@@ -167,7 +168,8 @@ pub async fn journaled_arrivals(pool: &Pool) -> Result<Vec<JournaledArrival>, St
     run!(pool, "journaled_arrivals", query.fetch_all)
 }
 
-/// Puts on record what the journals have, for a person who ends the hold without a recovery. Returns the number of files.
+/// Restores what the imported journals have, for a person who ends recovery mode with `waybill database accept`.
+/// Returns the number of files restored.
 pub async fn restore_journaled(pool: &Pool) -> Result<u64, StoreError> {
     const ACT: &str = "restore_journaled";
     let sort = |error| StoreError::sort(ACT, error);

@@ -1,9 +1,9 @@
-//! The witness is a host's latest publish fence, kept in a small file beside its journal. A database that does not
-//! know this fence has lost commits.
+//! Detects a restore by means of the witness, which is a host's latest publish fence, kept in a small file beside its
+//! journal. A database that does not have this fence has lost commits.
 //!
-//! Each new connection presents the witness before any other statement, so a restore under a running host is noticed
-//! too. The file is written before the publish is sent. It is not flushed, so after a power cut it may hold an older
-//! fence.
+//! Each new connection checks the witness against the database before any other statement, so a restore is noticed even
+//! while the host is running. The file is written before the publish is sent. It is not flushed, so after a power cut
+//! it may contain an older fence.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -31,7 +31,8 @@ pub(crate) struct CommittedFence {
 }
 
 impl Witness {
-    /// `installation` survives every restore. It keeps the witness of one installation from being presented to another.
+    /// `installation` is an id that survives every restore. It is part of the file names, so that the witness of one
+    /// installation is never checked against the database of another.
     pub fn new(directory: &Path, installation: i64) -> Self {
         Self {
             file: directory.join(format!("witness-{installation}.json")),
@@ -39,9 +40,11 @@ impl Witness {
         }
     }
 
+    /// Stores a fence that has just been committed. A failure is only logged.
     pub fn remember(&self, fence: &CommittedFence) {
         let write = || -> io::Result<()> {
-            // One write of one length in place: the file is never empty, and a full disk does not prevent it.
+            // The line has a fixed length and overwrites the last one in place. The file is thus never empty, and the
+            // write succeeds even on a full disk.
             let line = format!("{:<255}\n", serde_json::to_string(fence)?);
             std::fs::File::options()
                 .write(true)
@@ -66,16 +69,17 @@ impl Witness {
         }
     }
 
+    /// Checks that the database has the stored fence. If it does not, the database enters recovery mode.
     pub async fn present(&self, connection: impl PgExecutor<'_>) -> Result<(), sqlx::Error> {
         let Some(fence) = self.read() else { return Ok(()) };
-        let forgotten = sqlx::query_scalar!(
+        let is_lost = sqlx::query_scalar!(
             r#"-- store::check_witnessed_fence
                SELECT check_witnessed_fence($1, $2, $3) AS "forgotten!""#,
             fence.job,
             fence.attempt,
             fence.at
         );
-        if forgotten.fetch_one(connection).await? {
+        if is_lost.fetch_one(connection).await? {
             tracing::error!(job = %fence.job, "a delivery by this host is missing from the database; recovery mode blocks all jobs (waybill \
                  database recover)");
         }
