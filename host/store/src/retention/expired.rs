@@ -1,4 +1,4 @@
-//! Purges rows that only need to be old enough.
+//! Purges events, idempotency keys and sessions, which expire by age.
 
 use std::time::Duration;
 
@@ -7,14 +7,15 @@ use crate::database::error::StoreError;
 
 #[derive(Debug, Clone, Copy)]
 pub enum Expiring {
-    /// Of the stream, with their webhooks' outbox rows. Contradictions stay, and what a webhook has still to get.
+    /// Events of the event stream, with their webhooks' outbox rows. `job.contradicted` events are kept, and so are
+    /// events that a webhook has not received yet.
     Events,
     IdempotencyKeys,
-    /// Sign-ins and links that have ended.
+    /// Console sessions and sign-in links that have expired.
     Sessions,
 }
 
-/// Removes up to `most` rows that are older than `age`, and answers how many.
+/// Removes up to `most` rows that are older than `age`, and returns how many it removed.
 pub async fn purge_expired(
     session: &mut OwnerSession,
     what: Expiring,

@@ -1,4 +1,5 @@
-//! Purges the history of delivery keys that are wholly settled.
+//! Purges the history of deliveries that are completely settled: their attempts' events, checks and outbox rows. The
+//! jobs' own rows are kept, without their scope.
 
 use std::time::Duration;
 
@@ -17,11 +18,11 @@ pub struct HistoryCursor(OffsetDateTime, Uuid);
 pub struct HistoryBatch {
     /// For each job, its row and what was removed, as JSON.
     pub removed: Vec<String>,
-    /// None at the end.
+    /// Where the next batch starts, or `None` at the end.
     pub next: Option<HistoryCursor>,
 }
 
-/// Examines the next `most` keys, and purges those of which nothing is open or younger than `age`.
+/// Examines the next `most` delivery keys, and purges those that have nothing unfinished and nothing newer than `age`.
 pub async fn purge_history(
     session: &mut OwnerSession,
     age: Duration,
@@ -29,7 +30,8 @@ pub async fn purge_history(
     most: u16,
 ) -> Result<HistoryBatch, StoreError> {
     let HistoryCursor(created, id) = after.unwrap_or(HistoryCursor(OffsetDateTime::UNIX_EPOCH, Uuid::nil()));
-    // A statement of its own, so that the next one sees all that happened before the locks.
+    // The locks are taken in a separate statement, so that the purge's snapshot includes everything that committed
+    // before they were granted.
     let locked = sqlx::query!(
         "-- store::lock_for_purge
         SELECT original.id, original.created_at
@@ -50,7 +52,8 @@ pub async fn purge_history(
     let originals: Vec<Uuid> = locked.iter().map(|row| row.id).collect();
     let purge = sqlx::query_file_scalar!("src/retention/history.sql", &originals, age.as_secs_f64());
     let removed = purge.fetch_all(&mut session.0).await.map_err(sort)?;
-    // The last batch is empty, and takes pieces whose history version 0.4.0 has purged.
+    // This also removes the values of the purged pieces. The last batch has no jobs, and instead handles pieces whose
+    // history was purged by version 0.4.0, which left their values.
     let values = sqlx::query!(
         "-- store::purge_piece_values
         SELECT count(purge_piece_value(piece)) FROM (

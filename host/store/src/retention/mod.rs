@@ -1,7 +1,9 @@
-//! Removes what is no longer needed, under the owner's role. No login of a host can do any of it.
+//! Purges data that is no longer needed. This runs as the schema's owner, because no database role of a host may do any
+//! of it.
 //!
-//! What guards against a second delivery stays: the jobs' rows, `deliveries`, `final_names` and their uses. The witness
-//! asks only for a job's row, so a purge never looks like a restore.
+//! Whatever prevents a second delivery is kept: the rows of `export_jobs`, `deliveries`, `final_names` and
+//! `final_name_uses`. The witness, by which a host detects a restore, checks only a job's row, so a purge never looks
+//! like a restore.
 
 mod expired;
 mod history;

@@ -1,4 +1,4 @@
-//! A session under the owner's role, in which each batch is a transaction that its caller ends.
+//! A database session as `waybill_owner`, for purges. Each batch is one transaction, which the caller ends.
 
 use sqlx::{Executor, PgConnection};
 
@@ -21,7 +21,7 @@ impl OwnerSession {
         Ok(session)
     }
 
-    /// True after a restore or failover that nobody has accepted.
+    /// True in recovery mode, that is, after a restore or failover that nobody has accepted.
     pub async fn is_held(&mut self) -> Result<bool, StoreError> {
         sqlx::query_scalar("SELECT installation_in_recovery_mode()").fetch_one(&mut self.0).await.map_err(sort)
     }

@@ -1,9 +1,10 @@
-//! Purges the record of rows, at destinations that have set `keep_rows`. The batches stay, and their entries go.
+//! Purges old rows from the ledgers (`row_records`) of destinations that set `keep_rows`. It removes the entries of a
+//! batch, and keeps the batch itself.
 
 use super::owner::{OwnerSession, sort};
 use crate::database::error::StoreError;
 
-/// The records whose destinations have set `keep_rows`.
+/// Returns the ids of the ledgers whose destinations set `keep_rows`.
 pub async fn expiring_records(session: &mut OwnerSession) -> Result<Vec<i32>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::expiring_records
@@ -20,13 +21,13 @@ pub struct PurgedRows {
     pub kept: u64,
 }
 
-/// Removes the old entries of one record. A build waits for one short transaction at most.
-pub async fn purge_rows(session: &mut OwnerSession, record: i32, dry_run: bool) -> Result<PurgedRows, StoreError> {
-    // The time travels as text, because it can be infinite.
+/// Removes the old entries of one ledger. Each chunk has its own short transaction, so a build waits for at most one.
+pub async fn purge_rows(session: &mut OwnerSession, ledger: i32, dry_run: bool) -> Result<PurgedRows, StoreError> {
+    // The time is passed as text, because it can be infinite.
     let chunks = sqlx::query!(
         r#"-- store::rows_to_purge
            SELECT batch AS "batch!", chunk AS "chunk!", read_before::text AS "read_before!" FROM rows_to_purge($1) ORDER BY 1, 2"#,
-        record
+        ledger
     );
     let mut all = PurgedRows::default();
     for (index, one) in chunks.fetch_all(&mut session.0).await.map_err(sort)?.into_iter().enumerate() {
@@ -39,9 +40,9 @@ pub async fn purge_rows(session: &mut OwnerSession, record: i32, dry_run: bool) 
             dry_run
         );
         let purged = purge.fetch_one(&mut session.0).await.map_err(sort)?;
-        // The entry commits with the first rows, so that an interrupted purge is in the audit too.
+        // The audit entry commits with the first chunk, so that an interrupted purge is in the audit log too.
         if index == 0 && purged.removed.is_some() && !dry_run {
-            audit(session, record).await?;
+            audit(session, ledger).await?;
         }
         session.end_batch(!dry_run).await?;
         let Some((removed, kept)) = purged.removed.zip(purged.kept) else { break };
@@ -51,14 +52,14 @@ pub async fn purge_rows(session: &mut OwnerSession, record: i32, dry_run: bool) 
     Ok(all)
 }
 
-async fn audit(session: &mut OwnerSession, record: i32) -> Result<(), StoreError> {
+async fn audit(session: &mut OwnerSession, ledger: i32) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::audit_purged_rows
          INSERT INTO audit (tenant_id, actor, action, target, origin, outcome)
          SELECT tenant_id, session_user, 'retention.purge', 'the record of old rows of ' || name,
                 coalesce(host(inet_client_addr()), 'local socket'), 'Done'
          FROM row_records AS known JOIN destinations ON destinations.id = destination_id WHERE known.id = $1",
-        record
+        ledger
     );
     query.execute(&mut session.0).await.map(drop).map_err(sort)
 }
