@@ -1,7 +1,8 @@
-//! How a write at a boundary is run: in a task of its own, and settled by the row if its reply is lost.
+//! Runs a write that changes a job's state (a "boundary"), and finds out whether it committed. If the database's reply
+//! is lost, the job's row is read again to see whether the write took effect.
 //!
-//! Dropping an sqlx future may still commit, so a caller that gives up must not take the answer with it. The task goes
-//! on, settles, and is waited for when the pool closes.
+//! A statement may still commit after its sqlx future is dropped. The write therefore runs in a task of its own, which
+//! continues even if the caller gives up, and which the pool waits for when it closes.
 
 use std::future::Future;
 use std::time::Duration;
@@ -23,10 +24,12 @@ pub const REREAD_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) enum AskTheRow {
     /// Only after a lost reply.
     AfterALostAnswer,
-    /// Only after a lost reply, and a row without the effect proves nothing, because the statement may still be
-    /// running. This is for requests by people, who would act on "nothing was written".
+    /// Only after a lost reply, and only to confirm success. If the row does not show the write, the result stays
+    /// unknown, because the statement may still be running. This is for people's requests, since a person would act on
+    /// "nothing was written".
     OnlyForSuccess,
-    /// Also when the statement matched nothing: an earlier call of this very attempt may have committed late.
+    /// After a lost reply, and also when the statement matched no row, because an earlier call for the same attempt may
+    /// have committed late.
     Always,
 }
 
@@ -39,7 +42,7 @@ pub(crate) struct Boundary<T> {
     /// The transition's name, for errors.
     pub act: &'static str,
     pub job: Uuid,
-    /// The tenant on whose behalf it is; a job of another one is absent.
+    /// The tenant for whom the write is made. Another tenant's job counts as absent.
     pub tenant: Option<Uuid>,
     pub ask: AskTheRow,
     pub landed: Landed<T>,
@@ -56,7 +59,7 @@ pub(crate) fn landed_if<T: Send + 'static>(
 }
 
 impl<T: Send + 'static> Boundary<T> {
-    /// Runs the statement in a tracked task. It returns the written value, or `None` if it matched nothing.
+    /// Runs the statement in a tracked task. The statement returns the written value, or `None` if it matched no row.
     pub async fn run<S, F>(self, pool: &Pool, statement: S) -> Result<Write<T>, StoreError>
     where
         S: FnOnce(Box<Connection>) -> F + Send + 'static,
@@ -69,7 +72,7 @@ impl<T: Send + 'static> Boundary<T> {
         });
         match task.await {
             Ok(answer) => answer,
-            // The task panicked or the runtime ends: what it wrote, only the row can tell.
+            // The task panicked or the runtime is shutting down, so it is unknown whether the write committed.
             Err(lost) => Err(StoreError::MaybeCommitted { act, source: lost.into() }),
         }
     }

@@ -1,4 +1,4 @@
-//! The database's clock, for sentences about times on record. No statement is decided by what it says.
+//! Reads the database's clock, for messages that compare stored times with the present. No write depends on this value.
 
 use time::OffsetDateTime;
 

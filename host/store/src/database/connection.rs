@@ -27,7 +27,7 @@ pub(crate) struct Connection {
     /// `None` only while the connection is being dropped.
     pooled: Option<PoolConnection<Postgres>>,
     cache: Arc<ConnectionCache>,
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
     /// Its last statement succeeded, and was read to its end.
     succeeded: bool,
     answers_within: Duration,
@@ -36,9 +36,16 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(super) async fn borrow(cache: Arc<ConnectionCache>, statement_timeout: Duration) -> Result<Self, sqlx::Error> {
-        let (pooled, turn) = cache.lend().await?;
+        let (pooled, permit) = cache.lend().await?;
         let answers_within = statement_timeout.saturating_add(BEYOND);
-        Ok(Self { pooled: Some(pooled), cache, _turn: turn, succeeded: false, answers_within, in_transaction: false })
+        Ok(Self {
+            pooled: Some(pooled),
+            cache,
+            _permit: permit,
+            succeeded: false,
+            answers_within,
+            in_transaction: false,
+        })
     }
 
     async fn ask<'c, T>(
@@ -59,7 +66,8 @@ impl Connection {
         self.execute(sqlx::AssertSqlSafe(setting)).await.map(drop)
     }
 
-    /// Begins a transaction. What is not committed is rolled back, at the latest with the connection's end.
+    /// Begins a transaction. If it is not committed, dropping the connection closes it, and so rolls the transaction
+    /// back.
     pub async fn begin(&mut self) -> Result<(), sqlx::Error> {
         self.in_transaction = true;
         let how = if self.cache.is_dry_run { "SAVEPOINT own" } else { "BEGIN" };
@@ -98,7 +106,7 @@ impl Drop for Connection {
     }
 }
 
-/// Whether the server still answers on a connection that rested.
+/// True if the server still replies on a connection that has been idle.
 pub(crate) async fn answers(connection: &mut PgConnection) -> bool {
     within(AT_ONCE, connection.ping()).await.is_ok()
 }

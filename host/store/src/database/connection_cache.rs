@@ -22,46 +22,47 @@ pub(super) struct ConnectionCache {
     pub connector: Connector,
     /// One permit for each connection of the pool. Callers queue here, because the pool does not see cached
     /// connections.
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// The cached connections. It is `Some` while a timer is running that will return them to the pool.
     kept: Mutex<Option<Vec<PoolConnection<Postgres>>>>,
-    /// It has only the connection of a dry run, which is never replaced and never goes to another pool.
+    /// True if this cache has only the connection of a dry run, which is never replaced or passed to another pool.
     pub is_dry_run: bool,
 }
 
 impl ConnectionCache {
     pub fn of(connector: Connector) -> Arc<Self> {
-        let turns = Arc::new(Semaphore::new(connector.pool.options().get_max_connections() as usize));
-        Arc::new(Self { connector, turns, kept: Mutex::default(), is_dry_run: false })
+        let permits = Arc::new(Semaphore::new(connector.pool.options().get_max_connections() as usize));
+        Arc::new(Self { connector, permits, kept: Mutex::default(), is_dry_run: false })
     }
 
     /// A cache for a dry run, with one of this pool's connections.
     pub async fn for_dry_run(&self) -> Result<Arc<Self>, sqlx::Error> {
-        let (mut only, _turn) = self.lend().await?;
+        let (mut only, _permit) = self.lend().await?;
         only.close_on_drop();
-        let (turns, kept) = (Arc::new(Semaphore::new(1)), Mutex::new(Some(vec![only])));
-        Ok(Arc::new(Self { connector: self.connector.apart(), turns, kept, is_dry_run: true }))
+        let (permits, kept) = (Arc::new(Semaphore::new(1)), Mutex::new(Some(vec![only])));
+        Ok(Arc::new(Self { connector: self.connector.apart(), permits, kept, is_dry_run: true }))
     }
 
-    /// Closes the connection, which rolls its transaction back. No later statement can run outside of that.
+    /// Closes the connection, which rolls back its transaction. Later statements fail, so none can run outside the dry
+    /// run.
     pub fn end_dry_run(&self) {
         self.kept().iter_mut().for_each(Vec::clear);
     }
 
     pub async fn lend(&self) -> Result<(PoolConnection<Postgres>, OwnedSemaphorePermit), sqlx::Error> {
         let lent = async {
-            let turn = Arc::clone(&self.turns).acquire_owned().await.map_err(|_| sqlx::Error::PoolClosed)?;
+            let permit = Arc::clone(&self.permits).acquire_owned().await.map_err(|_| sqlx::Error::PoolClosed)?;
             let kept = self.kept().as_mut().and_then(Vec::pop);
             if self.is_dry_run && kept.is_none() {
                 return Err(sqlx::Error::PoolClosed);
             }
-            Ok((if let Some(kept) = kept { kept } else { Box::pin(self.connector.acquire()).await? }, turn))
+            Ok((if let Some(kept) = kept { kept } else { Box::pin(self.connector.acquire()).await? }, permit))
         };
         tokio::time::timeout(self.connector.within(), lent).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
     }
 
     pub fn keep(self: &Arc<Self>, connection: PoolConnection<Postgres>) {
-        if self.turns.is_closed() {
+        if self.permits.is_closed() {
             return return_to_pool(connection);
         }
         let start_timer = || {
@@ -85,7 +86,7 @@ impl ConnectionCache {
     }
 
     pub async fn close(&self) {
-        self.turns.close();
+        self.permits.close();
         self.return_all();
         self.connector.pool.close().await;
     }

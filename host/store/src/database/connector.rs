@@ -1,7 +1,7 @@
-//! Keeps a pool of sqlx pointed at the primary, with the current password.
+//! Keeps an sqlx pool pointed at the primary, with the current password.
 //!
-//! Such a pool knows one server and one password, and asks nobody before it connects. So both are brought up to date
-//! here, before each connection is taken from it.
+//! An sqlx pool knows one server and one password, and has no hook that runs before it connects. So both are brought up
+//! to date here, each time before a connection is taken from it.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ use waybill_postgres::place;
 use super::login::{Login, Secrets};
 use super::servers::{self, Servers};
 
-/// How long the last primary may take before the other servers are asked.
+/// How long to wait for the last known primary before the other servers are asked.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The pause between two searches while no server is the primary.
 const SEARCH_AGAIN: Duration = Duration::from_millis(200);
@@ -32,9 +32,9 @@ pub(crate) struct Connector {
 
 #[derive(Clone)]
 struct Known {
-    /// What was read last. `None` if a file could not be read.
+    /// The URL and password that were read last. `None` if a file could not be read.
     secrets: Option<Secrets>,
-    /// From the last secrets that could be used.
+    /// The servers according to the last usable URL and password.
     servers: Arc<Servers>,
 }
 
@@ -90,7 +90,8 @@ impl Connector {
         self.pool.acquire().await
     }
 
-    /// Reads the files again. If they cannot be used, as while one is being written, the last values stay.
+    /// Reads the files with the URL and the password again. If they are unusable, for example while one is being
+    /// written, the last values are kept.
     fn refresh(&self) -> Arc<Servers> {
         let mut known = self.known();
         let read = self.login.secrets();
@@ -135,7 +136,7 @@ impl Connector {
     }
 }
 
-/// Shows no secret.
+/// Leaves out the credentials.
 impl fmt::Debug for Connector {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Connector").field("pool", &self.pool).finish_non_exhaustive()

@@ -1,4 +1,4 @@
-//! The environment that this database is for.
+//! Reads and sets the environment that this database is for, such as production.
 
 use sqlx::Executor as _;
 use waybill_rules::environment::Environment;
@@ -27,7 +27,8 @@ pub struct EnvironmentChange {
     pub disabled: i32,
 }
 
-/// Names the environment. A database in use keeps the one that it has, unless it is held as a restored copy.
+/// Sets the environment. A database that is in use keeps its present one, unless it is a restored copy in recovery
+/// mode.
 pub async fn set(admin_url: &str, environment: Environment) -> Result<EnvironmentChange, StoreError> {
     const ACT: &str = "set_environment";
     let failed = |error| StoreError::sort(ACT, error);

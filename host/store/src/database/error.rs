@@ -1,4 +1,4 @@
-//! Database errors, sorted by the only thing that matters to a writer: was it written?
+//! Database errors, classified by what a writer needs to know: whether its write may have committed.
 
 use std::error::Error;
 use std::sync::{Mutex, PoisonError};
@@ -24,13 +24,13 @@ pub enum StoreError {
          these credentials"
     )]
     NeverSent { act: &'static str, source: Box<dyn Error + Send + Sync> },
-    /// The reply was lost. Only the row can tell.
+    /// The reply was lost. Only reading the row again can show whether the write committed.
     #[error(
         "{act}: the database's response was lost, so it is not known whether the change was saved; check before \
          you try again"
     )]
     MaybeCommitted { act: &'static str, source: Box<dyn Error + Send + Sync> },
-    /// The database said no, and wrote nothing.
+    /// The database refused the statement, and wrote nothing.
     #[error("{act}: {} (SQLSTATE {})", refusal(.code.as_deref()), .code.as_deref().unwrap_or("unknown"))]
     Answered {
         act: &'static str,
@@ -39,7 +39,7 @@ pub enum StoreError {
         constraint: Option<String>,
         source: Box<dyn Error + Send + Sync>,
     },
-    /// A row holds what this version does not know. Nothing was written.
+    /// A row contains a value that this version does not know. Nothing was written.
     #[error("{act}: a stored value cannot be read; a newer version of the host may have written it")]
     Unreadable { act: &'static str, source: Box<dyn Error + Send + Sync> },
 }
@@ -53,8 +53,8 @@ fn refusal(code: Option<&str>) -> &'static str {
 }
 
 impl StoreError {
-    /// Sorts an error of a statement that was handed to a connection. A failure to get the connection is
-    /// [`StoreError::never_sent`], since sqlx reports both as the same I/O error.
+    /// Classifies the error of a statement that was given to a connection. For a failure to get the connection, use
+    /// [`StoreError::never_sent`] instead, because sqlx reports both as the same I/O error.
     pub(crate) fn sort(act: &'static str, error: sqlx::Error) -> Self {
         use sqlx::Error as E;
         if matches!(&error, E::Database(answer) if answer.code().as_deref() == Some(sqlstate::DISK_FULL)) {
@@ -92,7 +92,7 @@ impl StoreError {
         Self::Unreadable { act, source: Box::new(error) }
     }
 
-    /// The SQLSTATE of an answer.
+    /// The SQLSTATE with which the database refused the statement.
     pub fn code(&self) -> Option<&str> {
         match self {
             Self::Answered { code, .. } => code.as_deref(),
@@ -109,13 +109,13 @@ impl StoreError {
     }
 }
 
-/// Class 08 (connection exceptions), 57P (operator intervention: shutdown, crash, dropped database) and 40003
-/// (completion unknown) say nothing about a commit that was on its way.
+/// True for the codes that leave open whether a commit took effect: class 08 (connection exceptions), 57P (operator
+/// intervention: shutdown, crash, dropped database) and 40003 (completion unknown).
 fn ends_the_connection(code: &str) -> bool {
     code.starts_with("08") || code.starts_with("57P") || code == "40003"
 }
 
-/// Reads a stored name, or says which one this version does not know.
+/// Parses a stored code, such as a status. The error names a code that this version does not know.
 pub(crate) fn stored<T: std::str::FromStr<Err = UnknownName>>(act: &'static str, text: &str) -> Result<T, StoreError> {
     text.parse().map_err(|error| StoreError::unreadable(act, error))
 }

@@ -1,4 +1,5 @@
-//! State and ownership of a job, read together: after a refused write, and after a lost reply.
+//! Reads a job's state and owner together. This explains why a write was refused, and shows whether a write took effect
+//! when its reply was lost.
 
 use uuid::Uuid;
 use waybill_rules::job::status::{FailureReason, Status};
@@ -26,9 +27,9 @@ pub struct JobSnapshot {
     pub failure_reason: Option<FailureReason>,
     /// False while the job is scheduled for later.
     pub due: bool,
-    /// False while its destination is switched off.
+    /// False while its destination is disabled.
     pub destination_enabled: bool,
-    /// False after a failover or restore that nobody accepted for this job.
+    /// False while the job is in recovery mode, after a restore or failover that nobody has accepted for it.
     pub history_known: bool,
     /// On a replacement: its original's status.
     pub original: Option<Status>,

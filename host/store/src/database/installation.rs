@@ -1,4 +1,4 @@
-//! Whether a database is one that this program can work with.
+//! Checks that a database's schema is compatible with this program.
 
 use sqlx::migrate::Migrator;
 
@@ -7,14 +7,15 @@ use crate::database::pools::Pool;
 
 pub(super) static MIGRATIONS: Migrator = sqlx::migrate!("../../migrations");
 
-/// A database with this program's schema, or with a newer one that admits this program.
+/// A database with this program's schema, or with a newer schema that is declared compatible with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Installation {
-    /// When it was first migrated, in microseconds: the same in every copy, and another in every other installation.
+    /// When it was first migrated, in microseconds. This is the same in every backup or copy, and differs between
+    /// installations.
     pub id: i64,
     /// The number of its last migration.
     pub schema: i64,
-    /// The server's setting, which no session can change.
+    /// The server's `fsync` setting, which no session can change.
     pub fsync: bool,
 }
 
@@ -50,7 +51,8 @@ pub async fn installation(pool: &Pool) -> Result<Installation, SchemaError> {
     Ok(installation)
 }
 
-/// Fails if the schema is newer than this program's, unless each of the later migrations admits this program.
+/// Fails if the schema is newer than this program's, unless `migration_compatibility` says that this program can work
+/// with each of the later migrations.
 pub(crate) async fn admit(connection: impl sqlx::PgExecutor<'_>, found: i64) -> Result<(), SchemaError> {
     let needed = needed_schema();
     if found <= needed {
@@ -68,7 +70,7 @@ pub(crate) async fn admit(connection: impl sqlx::PgExecutor<'_>, found: i64) -> 
     if is_admitted { Ok(()) } else { Err(SchemaError::Newer { found, needed }) }
 }
 
-/// Fails if the schema is missing or too old. The caller must also ask [`admit`].
+/// Fails if the schema is missing or too old. The caller must also call [`admit`], which checks that it is not too new.
 pub(crate) async fn read(connection: impl sqlx::PgExecutor<'_>) -> Result<Installation, SchemaError> {
     let row = sqlx::query!(
         r#"-- store::installation

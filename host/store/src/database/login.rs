@@ -24,11 +24,11 @@ pub(crate) struct Secrets {
 
 pub(crate) struct Login {
     pub role: Role,
-    /// They apply where there is no file.
+    /// The configured values, which apply where no file is given.
     pub given: Secrets,
     pub files: LoginFiles,
     pub application: String,
-    /// The time for a connection, unless the address has its own.
+    /// The connection timeout, unless the address sets its own.
     pub within: Duration,
 }
 
@@ -59,7 +59,7 @@ impl Login {
     }
 }
 
-/// The content of a file with one secret, without the line's end. An error names the file.
+/// Reads a file that contains one credential, without its trailing line break. An error names the file.
 pub fn read_secret(path: &Path) -> io::Result<String> {
     let text = std::fs::File::open(path)
         .and_then(waybill_rules::text::bounded)

@@ -1,7 +1,7 @@
-//! Roles and schema. May run twice, and on several hosts at once.
+//! Creates the database roles and migrates the schema. It is safe to run this twice, or on several hosts at once.
 //!
-//! Roles belong to the cluster and not to a database, so they are created here and not in a migration; a migration only
-//! grants. The schema's objects belong to `waybill_owner`, whatever login the administrator used.
+//! Roles belong to the cluster and not to a database, so they are created here, and migrations only grant them
+//! permissions. The schema's objects belong to `waybill_owner`, whichever role the administrator connects as.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -16,11 +16,12 @@ use super::error::sqlstate::{DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE};
 use super::installation::{self, MIGRATIONS, needed_schema};
 use super::servers::Servers;
 
-/// Serialises migrations of one database. Any number does, as long as it is always this one.
+/// The advisory lock that serializes migrations of one database. The number is arbitrary, but must never change.
 const MIGRATION_LOCK: i64 = 0x5761_7962_696c_6c01;
 
-/// Running hosts queue behind a migration that waits for a table, so it gives way after this time and tries again. It is
-/// longer than `deadlock_timeout`, after which PostgreSQL ends an autovacuum that is in the way.
+/// While a migration waits for a table's lock, the statements of running hosts queue behind it. So it gives up after
+/// this time and tries again. The time is longer than `deadlock_timeout`, after which PostgreSQL cancels an autovacuum
+/// that is in the way.
 const GIVE_WAY: &str = "SET lock_timeout = '2s'";
 const MOST_TRIES: u32 = 20;
 const BETWEEN_TRIES: Duration = Duration::from_secs(1);
@@ -69,7 +70,7 @@ pub async fn migrate(admin_url: &str) -> Result<Migrated, MigrateError> {
     Ok(migrated)
 }
 
-/// A session of its own, with the login that the address names.
+/// Opens a session outside any pool, as the database role that the URL names.
 pub(crate) fn administrator(url: &str) -> BoxFuture<'_, Result<PgConnection, sqlx::Error>> {
     Box::pin(async move {
         let address = waybill_postgres::parse(url, None).map_err(|error| sqlx::Error::Configuration(error.into()))?;
@@ -97,7 +98,7 @@ async fn migrate_on(connection: &mut PgConnection) -> Result<Migrated, MigrateEr
         }
     }
 
-    hand_over(connection).await.map_err(|error| MigrateError::HandOver(error.into()))?;
+    become_owner(connection).await.map_err(|error| MigrateError::HandOver(error.into()))?;
 
     let before = applied(connection).await.map_err(|error| MigrateError::Migration(error.into()))?;
     match before.last() {
@@ -160,14 +161,16 @@ async fn create_role(connection: &mut PgConnection, role: Role) -> Result<bool, 
     let statement = format!("CREATE ROLE {} LOGIN NOINHERIT NOSUPERUSER NOCREATEDB NOCREATEROLE", role.login());
     match sqlx::query(AssertSqlSafe(statement)).execute(&mut *connection).await {
         Ok(_) => Ok(true),
-        // Duplicate object, or the unique index of the catalogue when both were at it at once.
+        // Another session created the role first. If both did so at once, the error is a unique violation in the
+        // catalog.
         Err(sqlx::Error::Database(answer)) if matches!(answer.code().as_deref(), Some("42710" | "23505")) => Ok(false),
         Err(error) => Err(error),
     }
 }
 
-/// From here on the session acts as `waybill_owner`, which may create in the schema; the other logins may only use it.
-async fn hand_over(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
+/// Switches the session to `waybill_owner`, after making sure that this role may create objects in the schema. The
+/// other roles may only use the schema.
+async fn become_owner(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
     // From PostgreSQL 16 on, the creator of a role is its member, but may not switch to it.
     const MAY_ACT: &str = "SELECT pg_has_role(current_user, 'waybill_owner', \
         CASE WHEN current_setting('server_version_num')::integer < 160000 THEN 'MEMBER' ELSE 'SET' END)";
@@ -186,7 +189,7 @@ async fn hand_over(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
             logins.join(", ")
         );
         sqlx::raw_sql(AssertSqlSafe(statement)).execute(&mut *connection).await?;
-        // A grant by someone who may not give it ends with only a warning.
+        // A grant by a role that may not give it produces only a warning, so the result is checked.
         if !owner_may_create(connection).await? {
             return Err(sqlx::Error::InvalidArgument("it may not grant CREATE on the schema public".to_owned()));
         }

@@ -1,4 +1,6 @@
-//! Connections, migrations, and how a conditional write is run and answered.
+//! Connections, migrations, and the running of conditional writes.
+//!
+//! Throughout this crate, `act` or `ACT` is the name of an operation, which appears in its error messages.
 
 pub mod boundary;
 pub mod clock;

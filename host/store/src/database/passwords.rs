@@ -1,5 +1,5 @@
-//! Gives logins their passwords. Unless the server demands more, only a SCRAM verifier is sent, so that no log of the
-//! server has a password.
+//! Sets the passwords of the database roles. Unless the server insists on plain text, only a SCRAM verifier is sent, so
+//! that no password can end up in the server's logs.
 
 use std::num::NonZeroU32;
 
@@ -18,9 +18,9 @@ const ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(4095);
 /// How a password travels to the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PasswordForm {
-    /// The password must be ASCII, which SCRAM takes as it is.
+    /// As a SCRAM verifier. The password must be ASCII, which SCRAM uses without normalizing it.
     Verifier,
-    /// For a server that refuses verifiers.
+    /// As plain text, for a server that refuses verifiers.
     Plain,
 }
 
@@ -32,7 +32,8 @@ pub async fn set_passwords(
 ) -> Result<(), StoreError> {
     const ACT: &str = "set_passwords";
     let mut connection = administrator(admin_url).await.map_err(|error| StoreError::never_sent(ACT, error))?;
-    // Neither can be a parameter. The login is a constant, and a verifier is Base64.
+    // `ALTER ROLE` takes no parameters, so the statement is built as text. The role's name is a constant, a verifier is
+    // Base64, and a plain password is escaped.
     let alter = |(role, password): &(Role, String)| {
         let literal = match form {
             PasswordForm::Verifier => format!("'{}'", verifier(password, uuid::Uuid::new_v4().as_bytes(), ITERATIONS)),
@@ -44,7 +45,7 @@ pub async fn set_passwords(
     connection.execute(AssertSqlSafe(statements)).await.map(drop).map_err(|error| StoreError::sort(ACT, error))
 }
 
-/// The other installations in the cluster whose logins would get new passwords too.
+/// The other installations in the PostgreSQL cluster. They share its roles, so new passwords would apply to them too.
 #[derive(Debug)]
 pub struct Neighbors {
     /// Their databases, the oldest first.
@@ -80,7 +81,8 @@ pub async fn locked_out_by(admin_url: &str, passwords: &[(Role, String)]) -> Res
     Ok(None)
 }
 
-/// Only a superuser can read the stored verifier. Anybody else has to try the login.
+/// True if the role's present password differs from this one. Only a superuser can read the stored verifier, so any
+/// other administrator finds out by trying to log in.
 async fn has_another_password(
     connection: &mut PgConnection,
     url: &str,
@@ -105,7 +107,7 @@ fn matches_verifier(password: &str, stored: &str) -> Option<bool> {
     Some(verifier(password, &BASE64.decode(salt.as_bytes()).ok()?, iterations.parse().ok()?) == stored)
 }
 
-/// RFC 5803.
+/// Computes a SCRAM-SHA-256 verifier in the format of RFC 5803.
 fn verifier(password: &str, salt: &[u8], iterations: NonZeroU32) -> String {
     let mut salted = [0; 32];
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, salt, password.as_bytes(), &mut salted);

@@ -1,17 +1,17 @@
-//! Finds out a pooler that hands one server connection from client to client. Settings, prepared statements, locks and
-//! notifications all belong to a session, so only session pooling works.
+//! Detects a connection pooler that passes one server connection from client to client. Settings, prepared statements,
+//! locks and notifications all belong to a session, so only session pooling works with Waybill.
 
 use std::time::Duration;
 
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection, Executor, PgConnection, Row};
 
-/// The cause of the error.
+/// The error message for such a pooler.
 pub const SHARED_SESSIONS: &str = "a connection pooler such as PgBouncer shares the database's sessions between its clients; \
     connect directly, or set pool_mode = session for this database";
 
-/// Two clients must each keep a server process of their own. Nothing is prepared or set, so the pooler's other clients
-/// inherit nothing. `first` is a connection that was made with these options.
+/// Fails unless two clients each keep a server process of their own. The check prepares and sets nothing, so it leaves
+/// no state behind for the pooler's other clients. `first` is a connection that was made with these options.
 pub(crate) async fn require_own_sessions(
     first: &mut PgConnection,
     options: &PgConnectOptions,

@@ -1,5 +1,5 @@
-//! Connections. A pool logs in as one role, which is what the schema's triggers compare; a process opens only the pools
-//! of the roles that it runs.
+//! Connection pools. Each pool logs in as one database role, by which the schema's triggers decide what it may do. A
+//! process opens pools only for the roles that it runs.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -22,17 +22,18 @@ use crate::restores::witness::Witness;
 /// How to reach the database.
 #[derive(Clone)]
 pub struct ConnectOptions {
-    /// A PostgreSQL URL. Its user, or `{login}` in its user, is replaced by the role's login.
+    /// A PostgreSQL URL. Its user name, or `{login}` within that name, is replaced by the name of the database role.
     pub url: String,
-    /// The login's password, where the database asks for one.
+    /// The role's password, if the database asks for one.
     pub password: Option<String>,
-    /// Shown in `pg_stat_activity`: the process, so that an operator finds it.
+    /// The name of this process in `pg_stat_activity`, by which an operator finds it.
     pub application: String,
-    /// Most connections of this pool.
+    /// The maximum number of connections in this pool.
     pub connections: u32,
     /// Longest wait for a free connection, and for a new one.
     pub acquire_timeout: Duration,
-    /// Longest run of one statement; the database ends it, and its answer is not waited for much longer.
+    /// The time limit for one statement. The database enforces it, and the host waits only slightly longer for the
+    /// reply.
     pub statement_timeout: Duration,
 }
 
@@ -82,7 +83,7 @@ pub fn connect_with_own_sessions(
     boxed(role, options, files, true)
 }
 
-/// Boxes the login, so that it is compiled once and does not enlarge each caller's future.
+/// Boxes the future that connects, so that it is compiled once and does not enlarge each caller's future.
 fn boxed(
     role: Role,
     options: &ConnectOptions,
@@ -128,23 +129,24 @@ async fn open(login: Login, options: &ConnectOptions, checks_pooler: bool) -> Re
         })
         .max_connections(options.connections)
         .acquire_timeout(within)
-        // A round trip before each statement costs as much as the statement; only a connection that rested is tried.
+        // A ping before each statement would cost as much as the statement, so only idle connections are tested.
         .test_before_acquire(false)
         .before_acquire(|connection, meta| {
-            Box::pin(async move { Ok(meta.idle_for < RESTED || connection::answers(connection).await) })
+            Box::pin(async move { Ok(meta.idle_for < PING_AFTER_IDLE || connection::answers(connection).await) })
         })
         .connect_with(settings.clone())
         .await;
     let inner = match inner {
-        Err(sqlx::Error::PoolTimedOut) => return Err(why_none(&settings, within).await),
+        Err(sqlx::Error::PoolTimedOut) => return Err(cause_of_timeout(&settings, within).await),
         inner => inner?,
     };
     let cache = ConnectionCache::of(Connector::new(inner, login, secrets, servers));
     Ok(Pool { role, cache, statement_timeout, writes: TaskTracker::new(), witness })
 }
 
-/// No statement of ours runs long enough to gain by being compiled, or by parallel workers. The search path equals
-/// that of our SECURITY DEFINER functions, because PostgreSQL plans again whenever it changes.
+/// Turns off JIT compilation and parallel workers, because no statement of ours runs long enough to gain from them. The
+/// search path equals that of our SECURITY DEFINER functions, because PostgreSQL plans statements again whenever it
+/// changes.
 pub(crate) const PLANNING: &str =
     "SET jit = off; SET max_parallel_workers_per_gather = 0; SET search_path = pg_catalog, public, pg_temp";
 
@@ -155,10 +157,12 @@ async fn prepare_session(
     statement_timeout: Duration,
     witness: Option<Witness>,
 ) -> Result<(), sqlx::Error> {
-    // Set for the session even where it is right already, so that a reload of the server's settings cannot weaken it.
+    // Commits must be durable. This is set for the session even if the server's default is right, so that a reload of
+    // the server's settings cannot weaken it.
     const DURABLE: &str = "SELECT set_config('synchronous_commit', \
         CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, false)";
-    // These logins touch a few rows by index. A plan that was made while the queue was empty must also do for a backlog.
+    // These roles touch a few rows by index. Scans and their joins are turned off, because a query plan that was cached
+    // while the queue was empty must also work for a backlog.
     let plans = if matches!(role, Role::Worker | Role::Dispatcher) {
         "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off;"
     } else {
@@ -179,15 +183,15 @@ async fn prepare_session(
 }
 
 /// Connects once more to learn why the pool timed out, because the pool's own error gives no cause.
-async fn why_none(settings: &PgConnectOptions, within: Duration) -> sqlx::Error {
+async fn cause_of_timeout(settings: &PgConnectOptions, within: Duration) -> sqlx::Error {
     match tokio::time::timeout(within, PgConnection::connect_with(settings)).await {
         Ok(Err(error)) => error,
         Ok(Ok(_)) | Err(_) => sqlx::Error::PoolTimedOut,
     }
 }
 
-/// A connection that rested this long may have been closed by the server or by something between.
-const RESTED: Duration = Duration::from_secs(2);
+/// A connection that was idle this long may have been closed by the server or by something on the way to it.
+const PING_AFTER_IDLE: Duration = Duration::from_secs(2);
 
 impl Pool {
     /// The role that it logs in as.
@@ -195,7 +199,8 @@ impl Pool {
         self.role
     }
 
-    /// Makes the pool present the witness in this directory, now and on each new connection, and record its publish
+    /// Makes the pool use the witness in this directory, which is the file with the host's latest publish fence. The
+    /// pool checks it against the database now and on each new connection, to detect a restore, and records its own
     /// fences there.
     pub async fn keep_witness(&self, directory: &Path, installation: i64) -> Result<(), StoreError> {
         const ACT: &str = "check_witnessed_fence";
@@ -208,7 +213,8 @@ impl Pool {
     #[doc(hidden)]
     pub async fn dry_run<T>(&self, work: impl AsyncFnOnce(&Self) -> T) -> Result<T, StoreError> {
         const ACT: &str = "dry_run";
-        // It gives up a wait before the database looks for a deadlock, so that it does not end a host's transaction.
+        // The lock timeout expires before PostgreSQL looks for deadlocks, so that a dry run does not cause a host's
+        // transaction to be aborted.
         const BEGIN: &str =
             "BEGIN; SET LOCAL lock_timeout = '300ms'; SET LOCAL idle_in_transaction_session_timeout = '10s'";
         let cache = self.cache.for_dry_run().await.map_err(|error| StoreError::never_sent(ACT, error))?;
@@ -231,7 +237,7 @@ impl Pool {
         self.cache.close().await;
     }
 
-    /// True while writes run whose callers may be gone.
+    /// True while any write is still running, even one whose caller has given up.
     pub fn is_writing(&self) -> bool {
         !self.writes.is_empty()
     }
@@ -256,18 +262,20 @@ impl Pool {
         self.lend(Arc::clone(&self.cache)).await.map_err(|error| StoreError::never_sent(act, error))
     }
 
-    /// A connection outside the pool: after a lost reply, those inside may be lost too.
+    /// Opens a connection outside the pool. After a lost reply, the pool's own connections may be broken too.
     pub(crate) async fn fresh(&self) -> Result<Box<Connection>, sqlx::Error> {
         self.lend(ConnectionCache::of(self.cache.connector.apart())).await
     }
 
-    /// Boxed, or every statement's future would have room for a whole login, TLS included.
+    /// The future is boxed, because every statement's future would otherwise be large enough for a whole login, TLS
+    /// included.
     fn lend(&self, from: Arc<ConnectionCache>) -> BoxFuture<'_, Result<Box<Connection>, sqlx::Error>> {
         Box::pin(async move { Ok(Box::new(Connection::borrow(from, self.statement_timeout).await?)) })
     }
 
-    /// A connection that only listens. It is none of the pool's, so that it keeps no statement waiting. Once it is lost,
-    /// ask for a new one: by itself it would return to the same server, with the same password.
+    /// Opens a connection for notifications. It is outside the pool, so that it keeps no statement waiting. If it is
+    /// lost, call this again: reconnecting by itself, it would use the same server and password, which may have
+    /// changed.
     pub(crate) fn listener(&self) -> BoxFuture<'_, Result<PgListener, sqlx::Error>> {
         Box::pin(async move {
             let apart = self.cache.connector.apart();

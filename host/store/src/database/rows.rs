@@ -1,4 +1,4 @@
-//! A row of `export_jobs` as the model of the host, shared by the reads.
+//! Converts a row of `export_jobs` into the host's `Job`, for all queries that read jobs.
 
 use time::OffsetDateTime;
 use uuid::Uuid;

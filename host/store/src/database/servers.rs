@@ -1,8 +1,9 @@
-//! Finds the primary among the servers of an address.
+//! Finds the primary among the servers that a database address lists.
 //!
-//! After a failover, the former primary can start again as a primary, with jobs that its successor has delivered since.
-//! So all servers are asked, and two primaries are refused. A process never returns to an earlier timeline, and asks all
-//! servers again before it uses one that has been restarted.
+//! After a failover, the former primary can start again as a primary. It still has queued jobs that its successor has
+//! since delivered, and using it would send them twice. So all servers are asked, and finding two primaries is an
+//! error. A process also never goes back to an earlier timeline, and asks all servers again before it uses one that has
+//! been restarted.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,7 +16,7 @@ use waybill_postgres::{Address, Target, place};
 /// The pause before a server that has refused a login is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
-/// A connection to a server that will do, with its identity if the address has other servers.
+/// A connection to a suitable server, with its identity if the address lists other servers too.
 type Tried = Result<(PgConnection, Option<Identity>), sqlx::Error>;
 
 /// The primary that this process has found last, by the identifier of each database system.
@@ -25,7 +26,7 @@ static PRIMARIES: Mutex<BTreeMap<i64, Identity>> = Mutex::new(BTreeMap::new());
 pub(crate) struct Servers {
     pub all: Vec<PgConnectOptions>,
     pub target: Target,
-    /// The time for a connection to one of them.
+    /// The timeout for connecting to one of them.
     pub within: Duration,
 }
 
@@ -36,7 +37,7 @@ pub(crate) struct Requirement {
     has_rivals: bool,
 }
 
-/// What tells one primary from another. Two names of one server give the same.
+/// Distinguishes one primary from another. Two host names of the same server give the same identity.
 #[derive(PartialEq, Eq)]
 struct Identity {
     system: i64,
@@ -45,7 +46,8 @@ struct Identity {
 }
 
 impl Servers {
-    /// Only a primary will do, whatever the address says. `within` applies unless the address has a time of its own.
+    /// Requires a primary even if the address allows any server. `within` is the connection timeout, unless the address
+    /// sets its own.
     pub fn of(address: Address, within: Duration) -> Self {
         Self {
             // Poolers refuse start-up parameters that they do not know.
@@ -64,8 +66,8 @@ impl Servers {
         Requirement { target: self.target, has_rivals: self.only().is_none() }
     }
 
-    /// Returns the primary with a connection to it. A refusal by any server ends the search, because that server may be
-    /// the true primary.
+    /// Returns the primary with a connection to it. If any server refuses the login or the certificate check fails, the
+    /// search fails, because that server may be the true primary.
     pub async fn reach(&self) -> Result<(&PgConnectOptions, PgConnection), sqlx::Error> {
         let (mut primaries, mut failures) = (Vec::new(), Vec::new());
         for (server, tried) in self.all.iter().zip(self.connect_to_all().await) {
@@ -100,9 +102,9 @@ impl Servers {
         Ok((server, connection))
     }
 
-    /// Tries all servers at once. A standby learns of a new login or password later than its primary, so a server that
-    /// refuses what a primary accepts gets time to catch up. Its refusal stands until it accepts the login, also if it
-    /// stops answering meanwhile.
+    /// Tries all servers at once. A standby learns of a new role or password later than its primary, so a server that
+    /// refuses a login that a primary accepts gets time to catch up. It counts as refusing until it accepts the login,
+    /// even if it stops responding meanwhile.
     async fn connect_to_all(&self) -> Vec<Tried> {
         let connect = |server| Box::pin(self.examine(PgConnection::connect_with(server)));
         let mut tries = futures::future::join_all(self.all.iter().map(connect)).await;
@@ -147,8 +149,8 @@ async fn wait_for_login(server: &PgConnectOptions) -> PgConnection {
 }
 
 impl Requirement {
-    /// Fails unless this connection's server will do. A primary cannot become a standby without ending its sessions, so
-    /// asking once is enough.
+    /// Fails unless this connection's server is suitable. A primary cannot become a standby without ending its
+    /// sessions, so one check for each connection is enough.
     pub async fn check(self, connection: &mut PgConnection) -> Result<(), sqlx::Error> {
         match self.identify(connection).await? {
             Some(identity) if known_primaries().get(&identity.system) != Some(&identity) => {
@@ -191,7 +193,7 @@ pub(crate) fn is_refusal(error: &sqlx::Error) -> bool {
     waybill_postgres::is_tls_failure(error) || is_refused_login(error)
 }
 
-/// True if the server does not know the login, its password or the database.
+/// True if the server does not know the role, its password or the database.
 fn is_refused_login(error: &sqlx::Error) -> bool {
     let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
     code.is_some_and(|code| code.starts_with("28") || code.starts_with("3D"))

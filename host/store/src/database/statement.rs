@@ -1,6 +1,6 @@
-//! A statement whose lost reply needs no settling, because it only reads or can be repeated.
+//! Runs statements that only read or can safely be repeated, so that a lost reply needs no further check.
 
-/// Runs a query of sqlx on a connection of the pool, by the method that is named, and sorts its error.
+/// Runs an sqlx query on a connection of the pool with the named method, and classifies its error as a `StoreError`.
 macro_rules! run {
     ($pool:expr, $act:expr, $query:ident.$method:ident) => {{
         let mut connection = $pool.acquire($act).await?;
@@ -8,8 +8,8 @@ macro_rules! run {
     }};
 }
 
-/// Like [`run`], for a statement that looks up many rows. A plan that was made while their table was small would read
-/// all of it again for each.
+/// Like [`run`], but with sequential scans turned off, for a statement that looks up many rows. A query plan that was
+/// cached while their table was small would read the whole table again for each row.
 macro_rules! run_by_index {
     ($pool:expr, $act:expr, $query:ident.$method:ident) => {{
         let mut connection = $pool.acquire($act).await?;

@@ -1,4 +1,5 @@
-//! What servers and plugins say, in a form that PostgreSQL can hold: neither `text` nor `jsonb` has a NUL.
+//! Makes text from servers and plugins storable. PostgreSQL's `text` and `jsonb` cannot contain a NUL character, so
+//! each is replaced by the symbol U+2400.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! A time as programs and people read it.
+//! A timestamp with one format for programs and one for people.
 
 use std::borrow::Cow;
 use std::fmt;
