@@ -1,30 +1,39 @@
--- A balance compares the record with what the source has now. It finds owed rows, and takes none.
+-- A balance compares a ledger with what the source has now, to find rows that were missed. It records them as owed, and
+-- puts none into a file. host/rows/src/balance.rs calls begin_balance, balance_rows for each chunk of the query's
+-- result, and finish_balance.
+--
+-- Each balance has a batch in `row_batches`, whose id is the parameter `named`. Its horizon is the earlier watermark
+-- with which it runs the query. `row_records` has the ledgers, and `row_debts` the owed rows. Their reason (`why`) is
+-- `due` if the next run will find the row, `late` if the row is older than the lookback, and `unsure` if it is late and
+-- the ledger cannot tell whether it was sent. Late and unsure rows wait for a person's decision.
 
 CREATE FUNCTION begin_balance(of_record integer, asked jsonb, reach interval) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    known row_records;
+    ledger row_records;
     own row_batches;
     scope bytea;
 BEGIN
-    SELECT * INTO known FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
-    scope := sha256(known.secret || convert_to(asked ->> 'scope', 'UTF8'));
-    IF installation_in_recovery_mode() OR why_rows_wait(known.destination_id) IS NOT NULL
-       OR ((asked -> 'covers')::boolean AND may_read_purged_rows(known, scope)) THEN
+    SELECT * INTO ledger FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    scope := sha256(ledger.secret || convert_to(asked ->> 'scope', 'UTF8'));
+    IF installation_in_recovery_mode() OR why_rows_wait(ledger.destination_id) IS NOT NULL
+       OR ((asked -> 'covers')::boolean AND may_read_purged_rows(ledger, scope)) THEN
         RETURN NULL;
     END IF;
     INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon)
-    SELECT of_record, 'balance', known.send, false, scope, (asked ->> 'period_end')::timestamptz,
-           usual, least(usual, greatest(wanted, earliest_safe_watermark(known)))
+    SELECT of_record, 'balance', ledger.send, false, scope, (asked ->> 'period_end')::timestamptz,
+           usual, least(usual, greatest(wanted, earliest_safe_watermark(ledger)))
     FROM watermark(of_record, scope) AS usual,
          least(clock_timestamp() - reach, delivered_until(of_record, scope)) AS wanted
     RETURNING * INTO own;
     RETURN jsonb_build_object('batch', own.id, 'delivered_until', own.since, 'horizon', own.horizon,
                               'stops_at_purge',
-                              coalesce(earliest_safe_watermark(known) > clock_timestamp() - reach, false));
+                              coalesce(earliest_safe_watermark(ledger) > clock_timestamp() - reach, false));
 END $$;
 COMMENT ON FUNCTION begin_balance IS
-    'Begins the balance of one query with one scope. Null while the record waits for a person.';
+    'Begins the balance of one ledger for the scope in `asked`. `reach` is how far back to check. Returns the batch, '
+    'the usual watermark, the horizon, and whether a purge has limited the horizon. Returns null in recovery mode, '
+    'while a ledger needs a person''s decision, or if a new scope could read purged rows.';
 GRANT EXECUTE ON FUNCTION begin_balance TO waybill_worker;
 
 CREATE FUNCTION begin_search(named bigint) RETURNS TABLE (batch bigint, back_to timestamptz)
@@ -48,8 +57,8 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET 
     RETURNING id, horizon
 $$;
 COMMENT ON FUNCTION begin_search IS
-    'Continues a balance beyond its horizon, if owed or withdrawn rows lie further back. The search considers no other '
-    'rows, so it can also go past a purge.';
+    'Continues a balance beyond its horizon if owed or withdrawn rows lie further back, and returns a new batch and '
+    'the watermark for that search. The search ignores all other rows, so it can safely go back past a purge.';
 GRANT EXECUTE ON FUNCTION begin_search TO waybill_worker;
 
 CREATE FUNCTION sought_rows(keys uuid[]) RETURNS uuid[]
@@ -58,7 +67,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         SELECT key FROM row_debts WHERE key = ANY (keys) UNION ALL SELECT key FROM withdrawn_rows WHERE key = ANY (keys)
     )
 $$;
-COMMENT ON FUNCTION sought_rows IS 'Those of these rows that are owed or withdrawn.';
+COMMENT ON FUNCTION sought_rows IS
+    'Returns those of these keys whose rows are owed or withdrawn, which are the rows that a search considers.';
 GRANT EXECUTE ON FUNCTION sought_rows TO waybill_worker;
 
 CREATE FUNCTION balance_rows(
@@ -83,15 +93,20 @@ DECLARE
     unpriced uuid[];
     come_back uuid[];
 BEGIN
-    WITH judged AS MATERIALIZED (
+    -- `classified` has each row's status in the ledger, and `priced` adds its present amount and the one that was sent.
+    -- `edited` keeps the rows whose amount has changed or whose key was reused.
+    WITH classified AS MATERIALIZED (
         SELECT place, standing, digest <> digests[place] AS differs,
                CASE WHEN digest <> digests[place] AND own.send = 'once' THEN created_by END AS created_by,
-               -- A row whose values are unchanged has the amount with which it was sent.
+               -- The amount that was sent is looked up only if the row's values have changed. Otherwise it equals the
+               -- amount in the source.
                job IS NOT NULL
                    AND standing <> 'owed'
                    AND digest IS DISTINCT FROM digests[place]
                    AND cardinality(amounts) > 0 AS needs_ledger,
-               -- A file that was built since the balance began may have a newer version than the balance sees.
+               -- A row is new if no file has it or, under send = "changes", if its values have changed. A file that was
+               -- built since the balance began does not show a change, because it may have a newer version than the
+               -- balance sees.
                standing IS NULL
                    OR coalesce(
                        own.send = 'changes'
@@ -128,7 +143,7 @@ BEGIN
             SELECT array_agg(CASE WHEN is_new THEN 'owed' ELSE standing END) AS standings,
                    array_agg(differs) AS differences, array_agg(needs_ledger) AS needs, array_agg(is_new) AS news,
                    array_agg(created_by) AS limits
-            FROM (SELECT * FROM judged ORDER BY place) AS sorted
+            FROM (SELECT * FROM classified ORDER BY place) AS sorted
         ) AS listed,
              unnest(standings, differences, needs, news, limits, amounts, currencies, creations)
                  WITH ORDINALITY AS one (
@@ -150,7 +165,7 @@ BEGIN
            ARRAY(SELECT keys[place] FROM priced WHERE needs_ledger AND (sent).amount IS NULL),
            ARRAY(
                SELECT place
-               FROM judged
+               FROM classified
                WHERE is_new
                   OR CASE
                       WHEN standing <> 'delivered'
@@ -199,20 +214,20 @@ BEGIN
     IF owed IS NULL THEN
         RETURN;
     END IF;
-    -- Builds wait only for this part.
+    -- The ledger is locked only now, so that builds do not wait for the comparison above.
     PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
     UPDATE row_debts
     SET seen_by = named, is_missing = false,
         why = CASE WHEN why <> 'due' THEN why WHEN is_ordinary THEN 'due' ELSE 'late' END
     WHERE key = ANY (owed) AND (why IN ('late', 'unsure') OR (why = 'due' AND is_missing));
-    INSERT INTO row_debts AS debt (key, batch_id, owed_by, digest, why, seen_by, balanced_by, amount, currency)
+    INSERT INTO row_debts AS owed_row (key, batch_id, owed_by, digest, why, seen_by, balanced_by, amount, currency)
     SELECT DISTINCT ON (key) key, named, (SELECT id_range_of(own)), digest, reason, named, named, amount,
            CASE WHEN amount IS NOT NULL THEN currency END
     FROM unnest(owed, versions, owed_amounts, owed_currencies) AS one (key, digest, amount, currency)
     ON CONFLICT (key) DO UPDATE
-    SET balanced_by = CASE WHEN debt.balanced_by IS NOT NULL THEN greatest(debt.balanced_by, named) END,
+    SET balanced_by = CASE WHEN owed_row.balanced_by IS NOT NULL THEN greatest(owed_row.balanced_by, named) END,
         amount = excluded.amount, currency = excluded.currency
-    WHERE debt.balanced_by < named OR debt.amount IS NULL AND excluded.amount IS NOT NULL;
+    WHERE owed_row.balanced_by < named OR owed_row.amount IS NULL AND excluded.amount IS NOT NULL;
     UPDATE row_batches
     SET has_debts = true
     WHERE id = named AND NOT has_debts AND (SELECT true FROM row_debts WHERE batch_id = named LIMIT 1);
@@ -221,9 +236,11 @@ BEGIN
     PERFORM link_owed_rows(own.record_id, owed);
 END $$;
 COMMENT ON FUNCTION balance_rows IS
-    'Counts rows by how they stand, and records those as owed that no file has. is_ordinary says that the next run '
-    'would return them. found_places are the owed and the refused rows, and reused_places the new '
-    'rows under old keys.';
+    'Compares a chunk of source rows with the ledger, and records those that no file has as owed. is_ordinary says '
+    'that the next regular run would also return the chunk. `tallies` has counts and sums by status and currency. The '
+    'other results name rows by their place in the chunk, from 1: found_places are the newly owed and the refused '
+    'rows, changed_amounts has the sent amount and currency of rows whose amount differs now, and reused_places are '
+    'new rows that reuse the key of an old one.';
 GRANT EXECUTE ON FUNCTION balance_rows TO waybill_worker;
 
 CREATE FUNCTION report_old_rows(named bigint, keys uuid[], digests bigint[]) RETURNS uuid[]
@@ -238,13 +255,15 @@ DECLARE
     is_past_purge boolean;
 BEGIN
     SELECT CASE WHEN own.since < checked_since THEN 'unsure' ELSE 'late' END,
-           coalesce(own.since < earliest_safe_watermark(known), false)
+           coalesce(own.since < earliest_safe_watermark(ledger), false)
     INTO reason, is_past_purge
-    FROM row_records AS known
+    FROM row_records AS ledger
     WHERE id = own.record_id
     FOR NO KEY UPDATE;
-    -- A row that was reported before keeps waiting, even if its values have changed.
-    -- Past a purge, a row that the ledger lacks has most likely been sent, so it is left out without a report.
+    -- must_wait is true for a row that already waits for a person's decision. It keeps waiting, even if its values have
+    -- changed. It is false for other owed or withdrawn rows, which the build may take, and null for the rest. If the
+    -- query has read back past a purge, those have most likely been sent and purged, so they are left out of the file
+    -- without being reported.
     SELECT array_agg(key), array_agg(key) FILTER (WHERE must_wait OR NOT is_past_purge),
            array_agg(digests[place]) FILTER (WHERE must_wait OR NOT is_past_purge)
     INTO unsent, reported, versions
@@ -273,8 +292,8 @@ BEGIN
     RETURN unsent;
 END $$;
 COMMENT ON FUNCTION report_old_rows IS
-    'Takes rows that a build has met beyond the usual lookback. It returns those that are neither sent nor owed, and '
-    'records them as a balance would.';
+    'Checks rows that a build has read beyond its usual lookback, because it went back for owed rows. Returns the '
+    'unsent ones that the build must not take, and records them as late or unsure, as a balance would.';
 GRANT EXECUTE ON FUNCTION report_old_rows TO waybill_worker;
 
 CREATE FUNCTION store_row_keys(named bigint, names jsonb) RETURNS void
@@ -288,7 +307,8 @@ BEGIN
       AND coalesce(row_key = '{}', to_jsonb(words) <> names -> row_digest::text);
 END $$;
 COMMENT ON FUNCTION store_row_keys IS
-    'Stores the keys that a balance has found: of owed rows, and of refused rows that the partner names by a label.';
+    'Stores the values of row keys in plain text, so that people can list the rows. `names` maps the digest of each '
+    'key to its values. They are stored for owed rows, and for refused rows that the partner names by a label.';
 GRANT EXECUTE ON FUNCTION store_row_keys TO waybill_worker;
 
 CREATE FUNCTION finish_balance(named bigint) RETURNS bigint
@@ -317,11 +337,12 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     claimed uuid;
 BEGIN
-    -- The first balance follows the first file by a day, and a host that dies in one delays the next by an hour.
+    -- A destination's first balance is due a day after its first batch. A claim moves the due time an hour ahead, so if
+    -- the host dies during the balance, the next one begins an hour later.
     INSERT INTO row_balances (destination_id, due_at, query_digest)
     SELECT destination_id, min(began_at) + interval '1 day', query_digests[array_position(served, destination_id)]
-    FROM row_records AS known,
-         LATERAL (SELECT began_at FROM row_batches WHERE record_id = known.id ORDER BY id LIMIT 1) AS first
+    FROM row_records AS ledger,
+         LATERAL (SELECT began_at FROM row_batches WHERE record_id = ledger.id ORDER BY id LIMIT 1) AS first
     WHERE destination_id = ANY (served)
     GROUP BY destination_id
     ON CONFLICT DO NOTHING;
@@ -347,7 +368,9 @@ BEGIN
     RETURN claimed;
 END $$;
 COMMENT ON FUNCTION claim_balance IS
-    'Chooses one of these destinations whose daily balance is due, or whose queries have changed since the last.';
+    'Claims and returns one of the served destinations whose daily balance is due, or whose queries have changed since '
+    'its last balance. query_digests identify the host''s queries for each, which must be those of the active version. '
+    'Returns null if there is none.';
 GRANT EXECUTE ON FUNCTION claim_balance TO waybill_worker;
 
 CREATE FUNCTION record_balance(
@@ -355,8 +378,9 @@ CREATE FUNCTION record_balance(
 ) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- Whatever the record had forgotten within this reach is an unsure debt now.
-    UPDATE row_records AS known
+    -- The ledger may have lost rows in a restore or a change of its key. Back to this horizon, the balance has recorded
+    -- all of those as unsure, so any further row that turns up in that range is merely late.
+    UPDATE row_records AS ledger
     SET checked_since = reached.horizon
     FROM (
         SELECT record_id, max(horizon) AS horizon
@@ -364,7 +388,7 @@ BEGIN
         WHERE id = ANY (batches) AND built_at IS NOT NULL
         GROUP BY record_id
     ) AS reached
-    WHERE known.id = reached.record_id AND reached.horizon < checked_since AND NOT failed;
+    WHERE ledger.id = reached.record_id AND reached.horizon < checked_since AND NOT failed;
     INSERT INTO row_balances AS last (
         destination_id, due_at, query_digest, ended_at, sentence, has_failed, why_incomplete, figures
     )
@@ -375,5 +399,8 @@ BEGIN
     SET due_at = CASE WHEN failed THEN last.due_at ELSE excluded.due_at END, ended_at = excluded.ended_at,
         sentence = said, has_failed = failed, why_incomplete = not_run, figures = counted;
 END $$;
-COMMENT ON FUNCTION record_balance IS 'Keeps the result of a destination''s balance.';
+COMMENT ON FUNCTION record_balance IS
+    'Stores the result of a destination''s balance and, unless it failed, makes the next one due in a day. `queries` '
+    'is the digest of the queries, `said` the summary for people, not_run why the balance is incomplete, and `counted` '
+    'its figures.';
 GRANT EXECUTE ON FUNCTION record_balance TO waybill_worker;

@@ -1,5 +1,9 @@
--- Rows change after they were sent, as when an order is shipped. Under send = "once", only two changes suggest that the
--- partner lacks something: another amount, and a creation time which shows that a new row has reused the key.
+-- Tracks rows that have changed in the source after they were sent. Most such changes are harmless, as when an order is
+-- shipped. Under send = "once", only two of them suggest that the partner lacks something: a different amount, and a
+-- creation time which shows that a new row has reused the key.
+--
+-- A balance stores those two kinds in `changed_rows`. `row_records` has the ledgers, and a batch is the rows of one
+-- query in one build.
 
 CREATE FUNCTION note_latest_creation(named bigint, created text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -8,8 +12,8 @@ $$;
 COMMENT ON FUNCTION note_latest_creation IS 'Records the latest creation time among some rows that a batch has taken.';
 GRANT EXECUTE ON FUNCTION note_latest_creation TO waybill_worker;
 
--- A batch's own times have the clock and the time zone of the source. Where none was recorded, the time of its build
--- stands in, with a margin because the column may hold the local time of any zone.
+-- `latest_creation` comes from the source, so it has the source's clock and time zone. If a batch has none, the time of
+-- its build is used instead. That needs a margin, because the source's column may have the local time of any zone.
 CREATE FUNCTION creation_limit(batch row_batches) RETURNS text LANGUAGE sql STABLE AS $$
     SELECT coalesce(
         batch.latest_creation,
@@ -25,7 +29,8 @@ BEGIN
         RETURN;
     END IF;
     PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
-    -- Once a purge has removed the amount that was sent, nothing shows that its change was undone.
+    -- Remove the changes that were undone. A row whose sent amount was purged stays listed, because nothing can show
+    -- that its amount is the same again.
     DELETE FROM changed_rows
     WHERE key = ANY (ARRAY(
         SELECT key FROM changed_rows WHERE key = ANY (compared) EXCEPT SELECT unnest(keys || unpriced)
@@ -37,8 +42,9 @@ BEGIN
     WHERE earlier.digest <> excluded.digest;
 END $$;
 COMMENT ON FUNCTION note_changed_rows IS
-    'Records which of the rows that a balance has compared need a person. A change that is already known keeps its '
-    'time, so that a snooze still covers it.';
+    'Updates changed_rows for the rows that a balance has compared. `keys` are those whose change needs attention, and '
+    '`digests` identify each change. `unpriced` are those whose sent amount is not stored. A change that is already '
+    'known keeps its time, so that a snooze still covers it.';
 
 CREATE FUNCTION rows_changed_at(destination uuid) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -49,5 +55,6 @@ BEGIN
         WHERE destination_id = destination AND retired_at IS NULL AND send = 'once'
     );
 END $$;
-COMMENT ON FUNCTION rows_changed_at IS 'When a balance last found a change that needs a person. Null if there is none.';
+COMMENT ON FUNCTION rows_changed_at IS
+    'Returns when a balance last found a changed row that needs attention at a destination, or null if there is none.';
 GRANT EXECUTE ON FUNCTION rows_changed_at TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;

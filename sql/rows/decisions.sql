@@ -1,5 +1,10 @@
--- A person decides about the rows that a delivery owes.
--- Each function does one short step, and is called until it returns 0.
+-- Carries out a person's decision about the rows that a delivery owes: send them in the next file, put them on hold,
+-- write them off, or withdraw them. The functions that handle many rows do one short step, and the host calls them
+-- until nothing is left.
+--
+-- `row_records` has the ledgers, and `row_debts` the owed rows. Their reason (`why`) is `held` for a row on hold,
+-- `late` for one older than the lookback, and `unsure` for a late one that may have been sent. A write-off is stored as
+-- a skip: a batch without a file, whose rows count as already sent. `words_of_person` is the person's reason.
 
 CREATE FUNCTION note_write_off(
     named bigint, positions int4multirange, person text, why text, is_undone boolean DEFAULT false
@@ -18,8 +23,9 @@ LANGUAGE sql AS $$
     WHERE known.id = (SELECT record_id FROM row_batches WHERE id = named)
 $$;
 COMMENT ON FUNCTION note_write_off IS
-    'Records a write-off or skip, or the release that may undo one, in the audit, in parts of at most 16,384 rows. '
-    'From there, hosts copy it to their journals.';
+    'Adds a write-off or skip of these positions of the batch `named` to the audit, in entries of at most 16,384 rows. '
+    'With is_undone, it adds a decision to send them again, which may undo a write-off. Hosts copy these entries to '
+    'their journals, so that the decision survives a restore.';
 
 CREATE FUNCTION write_off(of_record integer, keys uuid[], person text, words_of_person text) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -36,7 +42,8 @@ BEGIN
     ORDER BY least(since, horizon) LIMIT 1
     RETURNING id
     INTO skip;
-    -- A waiting file that has one of these rows must not leave any more.
+    -- A waiting file that has one of these rows must not be sent. `was_passed` makes the guard at cutoff 2 look for
+    -- such rows.
     WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
     UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
     WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING key, digest)
@@ -45,7 +52,8 @@ BEGIN
     FROM ended;
     PERFORM note_write_off(skip, int4multirange(int4range(0, cardinality(keys))), person, words_of_person);
 END $$;
-COMMENT ON FUNCTION write_off IS 'Ends these debts with a skip, so that their rows go into no file.';
+COMMENT ON FUNCTION write_off IS
+    'Writes off these owed rows of a ledger. They move to a new skip, so that no later file takes them.';
 
 CREATE FUNCTION hold_rows_of(named uuid, holds boolean) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -58,8 +66,9 @@ BEGIN
     WHERE id = ANY (ARRAY(SELECT id FROM batches_of_delivery(own.tenant_id, owed_key(own))));
 END $$;
 COMMENT ON FUNCTION hold_rows_of IS
-    'Says whether the rows of a delivery are held when they return. No build can then take them between its end and a '
-    'person''s decision.';
+    'Sets whether the rows of the delivery of the job `named` go on hold if they become owed again. The host sets this '
+    'before it ends the delivery, so that no build can take the rows before the person''s decision about them is '
+    'applied.';
 GRANT EXECUTE ON FUNCTION hold_rows_of TO waybill_api;
 
 CREATE FUNCTION decide_rows_of(
@@ -78,14 +87,23 @@ BEGIN
         IF update_owed_rows(batch.record_id) THEN
             RETURN 1;
         END IF;
-        keys := ARRAY(SELECT key FROM owed_rows_in(batch.record_id)
-                      WHERE owed_by @> batch.id AND (needs_person OR NOT (is_surplus AND batch_id = batch.id))
-                        AND (selected IS NULL OR key IN (SELECT unnest(selected)))
-                        AND CASE decision WHEN 'owed' THEN why = 'held' WHEN 'held' THEN why <> 'held'
-                                                                  ELSE needs_person OR NOT only_stuck END LIMIT 16384);
+        keys := ARRAY(
+            SELECT key
+            FROM owed_rows_in(batch.record_id)
+            WHERE owed_by @> batch.id
+              AND (needs_person OR NOT (is_surplus AND batch_id = batch.id))
+              AND (selected IS NULL OR key IN (SELECT unnest(selected)))
+              AND CASE decision
+                  WHEN 'owed' THEN why = 'held'
+                  WHEN 'held' THEN why <> 'held'
+                  ELSE needs_person OR NOT only_stuck
+              END
+            LIMIT 16384
+        );
         IF keys = '{}' THEN
-            UPDATE row_batches SET rows_dropped = 0 WHERE id = batch.id AND decision = 'written_off'
-                                                     AND selected IS NULL;
+            UPDATE row_batches
+            SET rows_dropped = 0
+            WHERE id = batch.id AND decision = 'written_off' AND selected IS NULL;
             CONTINUE;
         ELSIF decision = 'written_off' THEN
             PERFORM write_off(batch.record_id, keys, person, words_of_person);
@@ -97,8 +115,9 @@ BEGIN
     RETURN 0;
 END $$;
 COMMENT ON FUNCTION decide_rows_of IS
-    'Makes the rows that a delivery owes owed, held or written_off. With only_stuck, it writes off only those that '
-    'need a person. A selection limits it to those rows.';
+    'Applies a decision to up to 16,384 rows that the delivery of the job `named` owes. The decision is owed (take '
+    'them off hold), held (put them on hold) or written_off. With only_stuck, it writes off only rows that need a '
+    'person. If `selected` is not null, it considers only those keys. Call it until it returns 0.';
 GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
 
 CREATE FUNCTION make_due(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -108,7 +127,8 @@ BEGIN
     WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held');
 END $$;
 COMMENT ON FUNCTION make_due IS
-    'Lets late and held rows go into the next file, whose query then reaches back as far as the balance did.';
+    'Makes these rows due for the next file if they are late, unsure or on hold. For late and unsure rows, the query '
+    'of that file reads as far back as the balance that found them.';
 
 CREATE FUNCTION withdraw_missing_rows(named uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -127,7 +147,8 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION withdraw_missing_rows IS
-    'Withdraws some rows that a delivery owes and its query no longer returns. True if the call must be repeated.';
+    'Withdraws up to 16,384 rows that the delivery of the job `named` owes, and that its query no longer returns. '
+    'Returns true if the caller must call it again.';
 GRANT EXECUTE ON FUNCTION withdraw_missing_rows TO waybill_api;
 
 CREATE FUNCTION owed_rows_among(keys uuid[], is_due boolean) RETURNS uuid[]
@@ -145,5 +166,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     )
 $$;
 COMMENT ON FUNCTION owed_rows_among IS
-    'Those of these rows that a build may reach back for, or else those that wait for a person to send them.';
+    'With is_due, returns those of these rows that a build may take even beyond its usual lookback: owed rows that are '
+    'neither late nor unsure, and withdrawn rows that need no decision. Otherwise it returns those that wait for a '
+    'person to send them, because they are late, unsure or on hold.';
 GRANT EXECUTE ON FUNCTION owed_rows_among TO waybill_api, waybill_worker;

@@ -1,10 +1,18 @@
--- What people are told about the rows of a job comes from the record. Nothing here changes it.
+-- Describes what the ledger (`row_records`) says about the rows of a job, for people. Nothing here writes.
+--
+-- A batch is the rows of one query in one build, and its `held` has the positions of those that have arrived or still
+-- may. `returned_at` is when rows of it turned out not to have arrived, and so became owed again. `revived_at` is when
+-- such rows turned out to have possibly arrived after all. An entry has `released_by` if a person has decided to send
+-- its row again.
 
 CREATE FUNCTION sample_of_rows(keys uuid[]) RETURNS TABLE (batch_id bigint, chunk integer) LANGUAGE sql STABLE AS $$
-    SELECT entry.batch_id, entry.position >> 14 FROM generate_series(128, cardinality(keys), 128) AS place,
+    SELECT entry.batch_id, entry.position >> 14
+    FROM generate_series(128, cardinality(keys), 128) AS place,
          LATERAL (SELECT * FROM row_entries WHERE key = keys[place] AND is_current LIMIT 1) AS entry
 $$;
-COMMENT ON FUNCTION sample_of_rows IS 'Looks up every 128th key, and says where the record has those that it knows.';
+COMMENT ON FUNCTION sample_of_rows IS
+    'Looks up every 128th of these keys. For each that has a current entry, returns its batch and its chunk of 16,384 '
+    'positions.';
 
 CREATE FUNCTION successor_of_batch(batch row_batches) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -19,24 +27,24 @@ BEGIN
             WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.returned_at
             ORDER BY coalesce(built_at, 'infinity') LIMIT 1000
         ) AS next,
-             public.status_of_batch(later) AS now
+             public.status_of_batch(later) AS batch_status
         WHERE (later).kind = 'file'
           AND (later).repeats IS NULL
           AND NOT is_batch_of_piece(later)
           AND (later).scope_digest = batch.scope_digest
           AND (later).began_at >= batch.returned_at
           AND (later).rows_deferred = 0
-          AND NOT now.is_open
-          AND NOT isempty(now.held)
-          AND int4range(0, (later).rows_read) <@ now.held
+          AND NOT batch_status.is_open
+          AND NOT isempty(batch_status.held)
+          AND int4range(0, (later).rows_read) <@ batch_status.held
         LIMIT 1
     );
 END $$;
 COMMENT ON FUNCTION successor_of_batch IS
-    'A job that asked the same query with the same scope after this batch had returned its rows, and delivered all '
-    'that were due.';
+    'For a batch whose file did not arrive, returns a later job that made up for it: one that ran the same query with '
+    'the same scope after the rows became owed again, and delivered all rows that were due. Null if there is none.';
 
--- For a small file, planning the statement takes longer than running it, so it keeps one plan.
+-- For a small file, planning the statement takes longer than running it, so the function uses a generic plan.
 CREATE FUNCTION describe_rows_of(named uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
 SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
@@ -44,14 +52,14 @@ DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
     of_set uuid := set_of(own);
     senders export_jobs[] := ARRAY[own];
-    fate text := outcome_of_rows(own);
+    rows_outcome text := outcome_of_rows(own);
 BEGIN
-    -- The job of a set speaks for all its files.
+    -- The description of a set's own job covers all files of the set.
     IF of_set IS NOT NULL AND own.member_of IS NULL THEN
         senders := senders || ARRAY(SELECT job FROM jobs_of_set(of_set) WHERE (job).member_of IS NOT NULL);
     END IF;
     RETURN jsonb_build_object(
-        'fate', CASE WHEN is_unconfirmed_member(own) THEN 'in_doubt' ELSE fate END,
+        'fate', CASE WHEN is_unconfirmed_member(own) THEN 'in_doubt' ELSE rows_outcome END,
         'owed', owed_rows_of(own),
         'has_unconfirmed_rows', CASE
             WHEN of_set IS NULL THEN false
@@ -68,7 +76,7 @@ BEGIN
         'sums', (SELECT sums FROM sums_of(senders)),
         'queries', ARRAY(
             SELECT jsonb_build_object(
-                'query', known.query,
+                'query', ledger.query,
                 'send', batch.send,
                 'taken', rows_taken,
                 'deferred', rows_deferred,
@@ -77,14 +85,14 @@ BEGIN
                     ELSE 0
                 END,
                 'left_owed', rows_left,
-                'withholds_taken', known.retired_at IS NULL
+                'withholds_taken', ledger.retired_at IS NULL
                     AND (
                         SELECT true
                         FROM row_entries
                         WHERE batch_id = batch.id AND position <@ carried.positions AND is_current
                         LIMIT 1
                     ) IS NOT NULL,
-                'gone', CASE fate WHEN 'pending' THEN rows_gone ELSE 0 END,
+                'gone', CASE rows_outcome WHEN 'pending' THEN rows_gone ELSE 0 END,
                 'delivered_until', since,
                 'is_complete', built_at IS NOT NULL,
                 'followed_by', (
@@ -92,14 +100,14 @@ BEGIN
                     FROM export_jobs
                     WHERE id = (
                         SELECT successor_of_batch(batch)
-                        WHERE fate = 'returned' AND NOT EXISTS (SELECT FROM rows_owed_by(batch))
+                        WHERE rows_outcome = 'returned' AND NOT EXISTS (SELECT FROM rows_owed_by(batch))
                     )
                 )
             )
             FROM rows_in_file_of(own) AS carried
             JOIN row_batches AS batch ON batch.id = carried.batch_id
-            JOIN row_records AS known ON known.id = batch.record_id
-            ORDER BY known.query
+            JOIN row_records AS ledger ON ledger.id = batch.record_id
+            ORDER BY ledger.query
         ),
         'depends_on_period', EXISTS (
             SELECT FROM destination_versions
@@ -126,7 +134,9 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION describe_rows_of IS
-    'What the record says about the rows of a job: how many it took, what has become of them, and which arrived twice.';
+    'Describes the rows of the job `named`: how many it took, what has become of them, and which arrived twice. In the '
+    'result, `fate` is the outcome of the rows, where `returned` means owed again, and `withheld` counts the rows that '
+    'were left out as already sent. RowsOfJob in host/store/src/rows/of_job.rs describes all fields.';
 GRANT EXECUTE ON FUNCTION describe_rows_of TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -137,12 +147,13 @@ LANGUAGE plpgsql STABLE AS $$
 DECLARE
     carried record;
 BEGIN
-    -- The constraint lets a row into a second file only while the first has returned it. So one of the two was revived.
+    -- The unique index lets a row into a second file only while the first counts as not delivered. So a row can have
+    -- arrived twice only if such a file later turned out to have arrived, which sets `revived_at`.
     FOR carried IN
-        SELECT batch.id, batch.send, own.positions, known.query
+        SELECT batch.id, batch.send, own.positions, ledger.query
         FROM public.rows_in_file_of(sender) AS own
         JOIN public.row_batches AS batch ON batch.id = own.batch_id
-        JOIN public.row_records AS known ON known.id = batch.record_id
+        JOIN public.row_records AS ledger ON ledger.id = batch.record_id
         WHERE sender.status = 'Completed'
           AND batch.send <> 'all'
           AND EXISTS (SELECT FROM public.row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at)
@@ -167,7 +178,7 @@ BEGIN
                  ) AS other
             WHERE other.batch_id <> carried.id AND own.released_by IS NULL AND other.released_by IS NULL
         ),
-        -- A resend has the same rows as the file that it repeats.
+        -- A resend has the same rows as the file that it repeats, so only the earliest job with those rows is listed.
         arrived AS MATERIALIZED (
             SELECT DISTINCT ON (batch.id, carrier.positions) batch.id AS batch_id, batch.send, carrier.positions,
                    (carrier.job).id AS job_id, public.owed_key(carrier.job) AS delivery_key,
@@ -183,7 +194,8 @@ BEGIN
                arrived.expected_file_name, max(place.other_number)
         FROM arrived,
              LATERAL (
-                 -- Grouping joins the two lists in one pass, whatever the planner knows of their sizes.
+                 -- This joins the two lists by grouping their union. That takes one pass, even if the planner misjudges
+                 -- their sizes.
                  SELECT position, NULL::bigint AS own_number, row_number() OVER (ORDER BY position) AS other_number
                  FROM public.row_entries
                  WHERE batch_id = arrived.batch_id AND position <@ arrived.positions
@@ -197,5 +209,5 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION rows_that_arrived_twice IS
-    'The rows of a delivered file that a delivered file of another delivery has too, with their numbers in both '
-    'files, from 1.';
+    'Returns the rows of a delivered file that are also in a delivered file of another delivery, with their row '
+    'numbers in both files, counted from 1.';

@@ -1,4 +1,6 @@
--- A bundle that is copied to a new installation gets an empty ledger there, and would send every row again.
+-- Guards the first file of a destination. A bundle that is copied to a new installation gets an empty ledger there
+-- (`row_records`), and would send every row again. So if the partner's server has data files that this installation did
+-- not send, jobs wait until a person has confirmed the ledger.
 
 CREATE FUNCTION has_new_ledger(destination uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -6,7 +8,8 @@ BEGIN
     RETURN NOT EXISTS (
         SELECT FROM row_records AS ledger
         WHERE destination_id = destination
-          -- Confirming a ledger sets checked_since.
+          -- `last_answer` shows that a person has answered a question about the ledger, and `checked_since` that one
+          -- has confirmed it.
           AND (last_answer IS NOT NULL OR checked_since > '-infinity' OR EXISTS (
               SELECT FROM row_batches WHERE record_id = ledger.id AND kind = 'skip' AND built_at IS NOT NULL
           ))
@@ -18,14 +21,15 @@ BEGIN
     ) IS NULL;
 END $$;
 COMMENT ON FUNCTION has_new_ledger IS
-    'True if a destination has never sent a file, and nobody has skipped rows for it or vouched for its ledger.';
+    'True if a destination has never sent a file, and nobody has skipped rows for it or confirmed its ledger.';
 GRANT EXECUTE ON FUNCTION has_new_ledger TO waybill_worker;
 
 CREATE FUNCTION note_earlier_files(destination uuid, folder text, folded_names text[]) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
-    -- Other destinations of the bundle may deliver to the same folder.
+    -- Other destinations of the bundle may deliver to the same folder, so a name that any job of this installation has
+    -- used does not count.
     UPDATE row_records
     SET lacks_earlier_files = true
     WHERE destination_id = destination
@@ -38,5 +42,6 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION note_earlier_files IS
-    'Makes the jobs of a new ledger wait for a person, unless this installation has sent all of these files itself.';
+    'Takes the names of data files that were found in a folder on the partner''s server. If the destination''s ledger '
+    'is new and this installation did not send one of those files, makes its jobs wait for a person and returns true.';
 GRANT EXECUTE ON FUNCTION note_earlier_files TO waybill_worker;

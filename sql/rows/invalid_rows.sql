@@ -1,4 +1,8 @@
--- A row that the builder fails on, or passes over, stays owed and visible.
+-- Records the rows that a builder fails on or silently drops, so that people see them. An invalid row stays owed.
+--
+-- `row_records` has the ledgers, and `named` is the id of the build's batch, the rows that it takes from one query.
+-- `row_debts` has the owed rows. There, the reason `'bad'` marks an invalid row, `words` has the values of its key,
+-- `batch_id` is the batch that found it first, and `owed_by` has all batches that owe it.
 
 CREATE FUNCTION note_invalid_rows(named bigint, bad jsonb, leaves_out boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -18,21 +22,22 @@ BEGIN
         UPDATE row_debts SET why = 'bad', words = one.words, cause = one.cause, carried_by = NULL, position = NULL,
                              owed_by = CASE WHEN leaves_out THEN owed_by ELSE owed_by + id_range_of(own) END
         WHERE key = one.key;
-        -- A bad row is the problem of a file, also if a balance has found it first.
+        -- Problems are reported for a delivery, and a balance has none. So if a balance found the invalid row first,
+        -- the row moves to the first later file that owes it.
         WITH moved AS (
-            UPDATE row_debts AS debt
+            UPDATE row_debts AS owed_row
             SET owed_by = owed_by + id_range_of(own),
                 batch_id = (
                     SELECT min(id)
                     FROM row_batches
                     WHERE record_id = own.record_id
-                      AND id > debt.batch_id
+                      AND id > owed_row.batch_id
                       AND kind = 'file'
                       AND (id = named OR owed_by @> id)
                 )
             WHERE key = one.key
               AND batch_id < named
-              AND (SELECT job_id IS NULL FROM row_batches WHERE id = debt.batch_id)
+              AND (SELECT job_id IS NULL FROM row_batches WHERE id = owed_row.batch_id)
             RETURNING batch_id
         )
         UPDATE row_batches
@@ -49,8 +54,9 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION note_invalid_rows IS
-    'Records the rows on which the builder fails. With leaves_out, the batch goes on without them. False if the batch '
-    'takes no more.';
+    'Records the rows on which the builder fails as owed and invalid. `bad` lists the digest (key), key values (words) '
+    'and error (cause) of each. With leaves_out, they are removed from the batch, so that the file can be built '
+    'without them. Returns false if the batch has ended or does not track owed rows.';
 GRANT EXECUTE ON FUNCTION note_invalid_rows TO waybill_worker;
 
 CREATE FUNCTION note_dropped_rows(named bigint, dropped integer) RETURNS void
@@ -60,5 +66,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     WHERE id = named AND counts_debts AND built_at IS NULL
 $$;
 COMMENT ON FUNCTION note_dropped_rows IS
-    'Records that the builder has reported fewer rows than it got. The file is sent, and then needs attention.';
+    'Records how many fewer rows the builder has reported than it received. The file is still sent, and then needs '
+    'attention.';
 GRANT EXECUTE ON FUNCTION note_dropped_rows TO waybill_worker;

@@ -1,4 +1,10 @@
--- The ledger is valid only while its key, source and receiver are unchanged. Otherwise a person must confirm it.
+-- Creates, retires and confirms ledgers. `row_records` has one ledger for each query of a destination and each row key
+-- that the query has had.
+--
+-- A ledger is valid only while its key, source and receiver (the account and folder that get the files) are unchanged.
+-- Otherwise a person must confirm it; see also questions.sql. Jobs wait for that if `lacks_earlier_files` is set, which
+-- means that the ledger may lack rows that were sent, or if `known_system` and `known_timeline` show that the database
+-- was restored.
 
 CREATE FUNCTION sync_ledgers() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -6,18 +12,19 @@ DECLARE
     queries jsonb := coalesce(NEW.rules #> '{rows,queries}', '{}');
     renamed record;
 BEGIN
-    -- If one query with a certain key has gone and one has appeared, it was renamed.
+    -- If exactly one query has disappeared and one with the same row key has appeared, the query was renamed, and keeps
+    -- its ledger.
     FOR renamed IN
-        SELECT min(known.query) AS former, min(rule.key) AS name, known.row_key
-        FROM row_records AS known
-        JOIN jsonb_each(queries) AS rule ON rule.value -> 'row_key' = to_jsonb(known.row_key)
+        SELECT min(ledger.query) AS former, min(rule.key) AS name, ledger.row_key
+        FROM row_records AS ledger
+        JOIN jsonb_each(queries) AS rule ON rule.value -> 'row_key' = to_jsonb(ledger.row_key)
         WHERE destination_id = NEW.id
           AND retired_at IS NULL
-          AND NOT queries ? known.query
+          AND NOT queries ? ledger.query
           AND NOT EXISTS (
-              SELECT FROM row_records WHERE destination_id = NEW.id AND query = rule.key AND row_key = known.row_key
+              SELECT FROM row_records WHERE destination_id = NEW.id AND query = rule.key AND row_key = ledger.row_key
           )
-        GROUP BY known.row_key
+        GROUP BY ledger.row_key
         HAVING count(*) = 1
     LOOP
         UPDATE row_records
@@ -35,7 +42,7 @@ BEGIN
     WHERE destination_id = NEW.id
       AND retired_at IS NULL
       AND queries #> ARRAY[query, 'row_key'] IS DISTINCT FROM to_jsonb(row_key);
-    -- The times of one column say nothing about those of another.
+    -- If `created` names a different column now, the stored creation times cannot be compared with its values.
     UPDATE row_batches
     SET latest_creation = NULL
     WHERE latest_creation IS NOT NULL
@@ -46,9 +53,12 @@ BEGIN
             AND queries #> ARRAY[query, 'created']
                 IS DISTINCT FROM OLD.rules #> ARRAY['rows', 'queries', query, 'created']
       );
-    -- A running job may pass cutoff 2 before this commits.
-    -- The backup may be older than a rule that appears during a hold.
-    INSERT INTO row_records AS known (
+    -- A new ledger needs confirmation if files were sent or rows written off without it. A running job counts too,
+    -- because it may be authorized to send (cutoff 2) before this commits.
+    --
+    -- A row key that appears during recovery mode may have been in use after the backup was made. Its ledger gets
+    -- `known_system` 0, so that it waits like a restored one.
+    INSERT INTO row_records AS ledger (
         destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline
     )
     SELECT NEW.id, rule.key, ARRAY(SELECT jsonb_array_elements_text(rule.value -> 'row_key')), rule.value ->> 'send',
@@ -61,22 +71,22 @@ BEGIN
     FROM jsonb_each(queries) AS rule, database_history()
     ON CONFLICT (destination_id, query, row_key) DO UPDATE
     SET send = excluded.send, retired_at = NULL,
-        lacks_earlier_files = known.lacks_earlier_files
+        lacks_earlier_files = ledger.lacks_earlier_files
             OR (
-                known.retired_at IS NOT NULL
+                ledger.retired_at IS NOT NULL
                 AND EXISTS (
                     SELECT FROM export_jobs
-                    WHERE destination_id = NEW.id AND (status = 'Running' OR delivery_authorized_at > known.retired_at)
+                    WHERE destination_id = NEW.id AND (status = 'Running' OR delivery_authorized_at > ledger.retired_at)
                     UNION ALL
                     SELECT FROM row_records AS other
                     JOIN row_batches ON record_id = other.id
-                    WHERE other.destination_id = NEW.id AND kind = 'skip' AND built_at > known.retired_at
+                    WHERE other.destination_id = NEW.id AND kind = 'skip' AND built_at > ledger.retired_at
                 )
             );
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION sync_ledgers IS
-    'Gives each query with a row_key its record, and retires the records of the others.';
+    'Gives each query of a destination that has a row_key a ledger, and retires the destination''s other ledgers.';
 
 CREATE TRIGGER begin_row_rules AFTER INSERT ON destinations
 FOR EACH ROW WHEN (NEW.rules ? 'rows')
@@ -122,7 +132,9 @@ CREATE FUNCTION former_write_offs(destination uuid) RETURNS bigint LANGUAGE sql 
       AND retired_at IS NOT NULL
       AND coalesce(receiver = receiver_in_force(destination), true)
 $$;
-COMMENT ON FUNCTION former_write_offs IS 'The same for the former ledgers of a destination''s receiver.';
+COMMENT ON FUNCTION former_write_offs IS
+    'How many rows people have skipped or written off in the retired ledgers that a destination had for its present '
+    'receiver.';
 
 CREATE FUNCTION require_ledger_confirmation(of_record integer) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -137,23 +149,24 @@ BEGIN
     IF installation_in_recovery_mode() THEN
         RETURN false;
     END IF;
-    -- A withdrawn row may have come back and been sent in the time that the ledger lacks.
+    -- A withdrawn row may have come back and been sent in the time that is missing from the ledger, so it must not be
+    -- sent without a decision.
     UPDATE withdrawn_rows
     SET needs_decision = true
     WHERE batch_id = ANY (ARRAY(
         SELECT origin.id
-        FROM (SELECT * FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE) AS known
-        JOIN row_batches AS origin ON record_id = known.id AND withdrawn_at IS NOT NULL
+        FROM (SELECT * FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE) AS ledger
+        JOIN row_batches AS origin ON record_id = ledger.id AND withdrawn_at IS NOT NULL
         WHERE why_rows_wait(destination) IN ('restored', 'earlier_files')
     ));
-    UPDATE row_records AS known
+    UPDATE row_records AS ledger
     SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline,
         checked_since = CASE
-            WHEN why_ledger_waits(known) IN ('restored', 'earlier_files') THEN 'infinity'
+            WHEN why_ledger_waits(ledger) IN ('restored', 'earlier_files') THEN 'infinity'
             ELSE checked_since
         END,
         restored_after = CASE
-            WHEN why_ledger_waits(known) = 'restored' THEN (SELECT max(id) FROM row_batches)
+            WHEN why_ledger_waits(ledger) = 'restored' THEN (SELECT max(id) FROM row_batches)
             ELSE restored_after
         END
     FROM database_history() AS here
@@ -168,5 +181,6 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION confirm_ledgers IS
-    'Records a person''s word that the records of a destination lack no row that has left. False during a hold.';
+    'Records a person''s confirmation that a destination''s ledgers have every row that was sent, and wakes its queued '
+    'jobs. In recovery mode, it does nothing and returns false.';
 GRANT EXECUTE ON FUNCTION confirm_ledgers TO waybill_api;

@@ -1,11 +1,16 @@
--- A person sends or writes off the owed rows that no run would take and no delivery answers for.
+-- Lets a person send or write off missed rows, as `waybill partner balance --send` and `--write-off` do. These are owed
+-- rows that no regular run would send, and that no decision about a delivery covers.
+--
+-- `row_records` has the ledgers, and `row_debts` the owed rows. An owed row is `late` if it is older than the lookback,
+-- and `unsure` if it is late and may have been sent. `is_missing` means that the query no longer returns it,
+-- `is_surplus` that its build left it for a later file, and `carried_by` is the batch whose file has it now.
 
 CREATE FUNCTION missed_rows(of_record integer, sends boolean) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
-    SELECT debt.*
-    FROM public.owed_rows_in(of_record) AS debt,
+    SELECT owed_row.*
+    FROM public.owed_rows_in(of_record) AS owed_row,
          LATERAL (
              SELECT (SELECT public.is_retired(destination_id) FROM public.row_records WHERE id = of_record),
-                    (SELECT job_id IS NULL FROM public.row_batches WHERE id = debt.batch_id)
+                    (SELECT job_id IS NULL FROM public.row_batches WHERE id = owed_row.batch_id)
          ) AS facts (has_no_next_file, has_no_job)
     WHERE (needs_person OR (has_no_next_file AND carried_by IS NULL))
       AND (
@@ -15,7 +20,10 @@ CREATE FUNCTION missed_rows(of_record integer, sends boolean) RETURNS SETOF row_
           OR (NOT sends AND has_no_next_file AND is_surplus)
       )
 $$;
-COMMENT ON FUNCTION missed_rows IS 'The rows that a decision after a balance would send, or else write off.';
+COMMENT ON FUNCTION missed_rows IS
+    'Returns the owed rows of a ledger that a decision to send missed rows covers or, if `sends` is false, those that '
+    'a write-off covers. A write-off also covers unsure rows, and rows that wait for the next file of a retired '
+    'destination.';
 
 CREATE FUNCTION count_missed_rows(destination uuid, sends boolean)
 RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
@@ -28,7 +36,9 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     ORDER BY 1, 2, 3
 $$;
 COMMENT ON FUNCTION count_missed_rows IS
-    'Counts and sums those rows for a plan. Absent rows can be sent only if the query returns them again.';
+    'Counts and sums the missed_rows of a destination by query and currency, to show a person what a decision covers. '
+    'The kind is present, or absent for rows that can be sent only if the query returns them again. `digest` is a hash '
+    'of the keys.';
 GRANT EXECUTE ON FUNCTION count_missed_rows TO waybill_api;
 
 CREATE FUNCTION decide_balanced_rows(of_record integer, sends boolean, person text, words_of_person text)
@@ -51,5 +61,7 @@ BEGIN
     END IF;
     RETURN cardinality(keys);
 END $$;
-COMMENT ON FUNCTION decide_balanced_rows IS 'Sends or writes off some of those rows. It is called until it returns 0.';
+COMMENT ON FUNCTION decide_balanced_rows IS
+    'Makes up to 16,384 of the missed_rows of a ledger due or, if `sends` is false, writes them off. Rows to be sent '
+    'that the query no longer returns are withdrawn. Call it until it returns 0.';
 GRANT EXECUTE ON FUNCTION decide_balanced_rows TO waybill_api;

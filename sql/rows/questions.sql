@@ -1,5 +1,12 @@
--- A ledger is valid for one receiver, one source and one spelling of keys.
--- When one of them changes, a person says what that means.
+-- A ledger (`row_records`) is valid for one receiver, one source and one type of key. The receiver is the account and
+-- folder that get the files, and the source is the database that the query reads. The type (`spelling`) matters because
+-- keys are compared as text. When one of them changes, jobs wait until a person answers a question with yes or no.
+-- These answers have nothing to do with the partner's answers.
+--
+-- The questions are other_receiver (is it the same receiver?), other_source (does it have the same rows under the same
+-- keys?), other_key_type (is every key written as before?), takeover (does this destination replace another?) and
+-- purged (does the partner already have the old rows of a new scope?). `question_about` has the new source, the new
+-- type, the other destination or the scope. A parameter named `known` is a ledger.
 
 CREATE FUNCTION has_sent_rows(of_record integer) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -18,14 +25,16 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION has_sent_rows IS
-    'False while a ledger has no row that was sent or is being sent, so that no change can make it wrong.';
+    'True if a ledger has a row that was skipped, was or may have been sent, or is being sent. Until then, no change '
+    'of settings can make the ledger wrong.';
 
 CREATE FUNCTION former_ledger(known row_records, source text) RETURNS integer LANGUAGE sql STABLE
     RETURN (SELECT max(id) FROM row_records
             WHERE destination_id = (known).destination_id AND former_query = (known).query AND row_key = (known).row_key
               AND receiver = receiver_in_force(destination_id) AND (source IS NULL OR source = ANY (sources)));
 COMMENT ON FUNCTION former_ledger IS
-    'The ledger that a query had when it last delivered to the present receiver, from this source if one is named.';
+    'Returns the retired ledger that the query of this ledger had when it last delivered to the present receiver. If '
+    'source is not null, that ledger must also have read from that source.';
 
 CREATE FUNCTION ledger_to_resume(known row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -35,28 +44,30 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION ledger_to_resume IS
-    'The former ledger that continues after either answer, because the change goes back to its receiver or source.';
+    'If the open question is about going back to an earlier receiver or source, returns the ledger that was in use '
+    'then. That ledger is resumed whether the answer is yes or no.';
 
 CREATE FUNCTION sync_receiver(own destination_versions, former destination_versions) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
     earlier uuid;
 BEGIN
-    UPDATE row_records AS known
+    UPDATE row_records AS ledger
     SET receiver = own.receiver
     WHERE destination_id = own.destination_id
       AND retired_at IS NULL
       AND (
           receiver IS NULL
-          OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_ledger(known, NULL) IS NULL)
+          OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_ledger(ledger, NULL) IS NULL)
       );
-    -- A ledger from an earlier release learns its source from the next build, unless the query's address is edited
-    -- before that.
+    -- A ledger from an earlier release has no recorded source, and adopts that of the next build. If the query's
+    -- address is edited before that build, this placeholder makes the build ask whether the source is the same.
     UPDATE row_records SET sources = '{the database at its former address}'
     WHERE destination_id = own.destination_id AND sources = '{}' AND former.digest IS NOT NULL AND EXISTS (
         SELECT FROM unnest('{url,url_file,url_env}'::text[]) AS name, format('queries.%s.%s', query, name) AS key
         WHERE own.description -> key IS DISTINCT FROM former.description -> key);
-    -- A query with a new name and new SQL may return other rows under the same keys. The next build asks.
+    -- A query with both a new name and new SQL may return other rows under the same keys. This placeholder matches no
+    -- source, so the next build asks.
     UPDATE row_records
     SET sources = '{renamed_query}'
     WHERE destination_id = own.destination_id
@@ -67,7 +78,7 @@ BEGIN
           FROM jsonb_each(former.description)
           WHERE key LIKE 'queries.%.sql' AND NOT own.description ? key
       );
-    -- The edit may have undone what a build had noticed. Otherwise the next build asks again.
+    -- The edit may have undone the change that raised the question. If it has not, the next build asks again.
     UPDATE row_records
     SET question = NULL
     WHERE destination_id = own.destination_id AND question <> 'takeover' AND own.digest <> former.digest;
@@ -90,7 +101,8 @@ BEGIN
         WHERE new.id = own.destination_id
           AND new.rules ? 'rows'
           AND (other.name = new.name OR its.receiver = own.receiver)
-          -- Two destinations may well send different rows to one folder.
+          -- Two destinations may send different rows to one folder. So this is a takeover only if the other one is
+          -- disabled, has the same queries, or is not served by any host.
           AND (
               NOT other.enabled
               OR its.query_digest = own.query_digest
@@ -113,8 +125,9 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION sync_receiver IS
-    'Gives new ledgers the receiver in force, withdraws approvals for another one, and notices a destination that '
-    'takes the place of another.';
+    'Updates a destination''s ledgers when the version `own` becomes active in place of `former`. Ledgers that have '
+    'sent nothing adopt the new receiver. If the receiver has changed, it withdraws the approvals of unsent files. If '
+    'the destination seems to replace another one, it raises the question takeover.';
 
 CREATE FUNCTION question_about_source(known row_records, source text, spelling text) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -127,27 +140,28 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION question_about_source IS
-    'What a person must answer before a ledger takes rows from this source, with keys of this spelling.';
+    'Returns the question that a person must answer before a ledger takes rows from this source with this type of key: '
+    'other_source, other_key_type, or null if there is none.';
 GRANT EXECUTE ON FUNCTION question_about_source TO waybill_worker;
 
-CREATE FUNCTION check_source_of_batch(named bigint, source text, spelling text, complete_until timestamptz,
-    is_behind boolean)
-RETURNS text
+CREATE FUNCTION check_source_of_batch(
+    named bigint, source text, spelling text, complete_until timestamptz, is_behind boolean
+) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
-    known row_records;
+    ledger row_records;
     asked text;
 BEGIN
-    SELECT * INTO known FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
-    IF known.key_type IS DISTINCT FROM spelling OR NOT source = ANY (known.sources) THEN
-        asked := question_about_source(known, source, spelling);
+    SELECT * INTO ledger FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+    IF ledger.key_type IS DISTINCT FROM spelling OR NOT source = ANY (ledger.sources) THEN
+        asked := question_about_source(ledger, source, spelling);
         IF asked IS NULL THEN
-            UPDATE row_records SET sources = ARRAY[source], key_type = spelling WHERE id = known.id;
+            UPDATE row_records SET sources = ARRAY[source], key_type = spelling WHERE id = ledger.id;
         ELSE
             UPDATE row_records
             SET question = asked, question_about = CASE WHEN source = ANY (sources) THEN spelling ELSE source END
-            WHERE id = known.id;
+            WHERE id = ledger.id;
             RETURN 'Waits';
         END IF;
     END IF;
@@ -156,7 +170,7 @@ BEGIN
        AND complete_until < (
            SELECT coalesce(source_time, began_at)
            FROM row_batches
-           WHERE record_id = known.id AND rows_taken > 0 AND kind = 'file'
+           WHERE record_id = ledger.id AND rows_taken > 0 AND kind = 'file'
            ORDER BY id DESC LIMIT 1
        )
     THEN
@@ -169,14 +183,17 @@ BEGIN
     RETURN 'Open';
 END $$;
 COMMENT ON FUNCTION check_source_of_batch IS
-    'Checks where the rows of a batch come from, before it is offered any. Behind: the source may have older versions '
-    'than an earlier file.';
+    'Checks the source and key type of the batch `named` before any row is offered to it. The source has all changes '
+    'up to complete_until, and is_behind says that it is a replica that may lag. Returns Open if the batch can go on, '
+    'Waits if a person must answer a question first, or Behind if the source may have older versions of rows than an '
+    'earlier file had.';
 GRANT EXECUTE ON FUNCTION check_source_of_batch TO waybill_worker;
 
 CREATE FUNCTION start_new_ledger(known row_records, why text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     former integer := ledger_to_resume(known);
-    -- The same answer may have been given, and rows sent after it, in the time that a restore has lost.
+    -- In the time that a restore has lost, a person may have given the same answer, and rows may have been sent after
+    -- it. The new ledger would lack those rows, so it needs confirmation.
     may_have_sent boolean := known.restored_after IS NOT NULL
         AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND id > known.restored_after AND is_whole);
 BEGIN
@@ -196,7 +213,9 @@ BEGIN
     WHERE NOT FOUND;
 END $$;
 COMMENT ON FUNCTION start_new_ledger IS
-    'Retires a ledger because it is about another receiver, other rows or other keys. Its rows can still be found.';
+    'Retires a ledger because the receiver, the source or the keys have changed, and replaces it with ledger_to_resume '
+    'or else with an empty one. `why` is the question that was answered. People can still find the rows of the retired '
+    'ledger.';
 
 CREATE FUNCTION take_over_ledger(known row_records) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -211,7 +230,8 @@ DECLARE
 BEGIN
     UPDATE row_records SET question = NULL, lacks_earlier_files = true WHERE id = known.id;
     IF earlier.id IS NOT NULL THEN
-        -- The two change places, so the earlier destination waits for a person if it is ever used again.
+        -- The two destinations swap ledgers. The earlier one gets the empty, unconfirmed ledger, so its jobs wait for a
+        -- person if it is ever used again. The empty query name avoids a unique violation during the swap.
         UPDATE row_records SET query = '' WHERE id = known.id;
         UPDATE row_records
         SET destination_id = known.destination_id, send = known.send, receiver = known.receiver
@@ -223,49 +243,50 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION take_over_ledger IS
-    'Gives a new destination the ledger of the one whose place it takes. If their keys differ, a person must skip the '
-    'rows that were sent.';
+    'Gives a new destination the ledger of the destination that it replaces. If that has no ledger with the same query '
+    'name and row key, jobs wait until a person has skipped the rows that were sent and confirmed the ledger.';
 
 CREATE FUNCTION answer_ledger_question(destination uuid, asked text, is_yes boolean, person text, why text)
 RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    known row_records;
+    ledger row_records;
 BEGIN
     PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     IF installation_in_recovery_mode() OR why_rows_wait(destination) IS DISTINCT FROM asked THEN
         RETURN false;
     END IF;
-    FOR known IN
+    FOR ledger IN
         SELECT *
         FROM row_records AS one
         WHERE destination_id = destination AND retired_at IS NULL AND why_ledger_waits(one) = asked
     LOOP
-        UPDATE row_records SET question = NULL WHERE id = known.id AND question = asked;
+        UPDATE row_records SET question = NULL WHERE id = ledger.id AND question = asked;
         IF asked = 'takeover' THEN
-            PERFORM take_over_ledger(known) WHERE is_yes;
+            PERFORM take_over_ledger(ledger) WHERE is_yes;
         ELSIF asked = 'purged' AND is_yes THEN
+            -- The partner has the old rows. An empty skip moves the watermark of the new scope past the purged ones.
             INSERT INTO row_batches (
                 record_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, covers_until
             )
-            SELECT known.id, 'skip', person, why, known.send, clock_timestamp(), false,
-                   decode(known.question_about, 'hex'),
-                   greatest(max(watermark(known.id, scope_digest)), known.purged_until)
+            SELECT ledger.id, 'skip', person, why, ledger.send, clock_timestamp(), false,
+                   decode(ledger.question_about, 'hex'),
+                   greatest(max(watermark(ledger.id, scope_digest)), ledger.purged_until)
             FROM (
-                SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = known.id AND covers_until IS NOT NULL
+                SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = ledger.id AND covers_until IS NOT NULL
             ) AS earlier;
         ELSIF asked = 'purged' THEN
             UPDATE row_records
             SET scopes_past_purge = scopes_past_purge || decode(question_about, 'hex')
-            WHERE id = known.id;
-        ELSIF is_yes AND ledger_to_resume(known) IS NULL THEN
+            WHERE id = ledger.id;
+        ELSIF is_yes AND ledger_to_resume(ledger) IS NULL THEN
             UPDATE row_records
             SET receiver = receiver_in_force(destination),
                 sources = CASE asked WHEN 'other_source' THEN sources || question_about ELSE sources END,
                 key_type = CASE asked WHEN 'other_key_type' THEN question_about ELSE key_type END
-            WHERE id = known.id;
+            WHERE id = ledger.id;
         ELSE
-            PERFORM start_new_ledger(known, asked);
+            PERFORM start_new_ledger(ledger, asked);
         END IF;
     END LOOP;
     UPDATE row_records SET last_answer = is_yes WHERE destination_id = destination;
@@ -279,8 +300,9 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION answer_ledger_question IS
-    'Records a person''s answer. Yes always means that what was sent before still counts. False if that question is '
-    'not the open one.';
+    'Applies a person''s answer to the question `asked`, and wakes the destination''s queued jobs. Yes always means '
+    'that rows which were sent before still count as sent. Returns false in recovery mode, or if that question is not '
+    'the open one.';
 GRANT EXECUTE ON FUNCTION answer_ledger_question TO waybill_api;
 
 CREATE FUNCTION last_ledger_decision(destination uuid) RETURNS boolean
@@ -290,12 +312,13 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     WHERE destination_id = destination AND retired_at IS NULL AND why_rows_wait(destination) IS NULL
 $$;
 COMMENT ON FUNCTION last_ledger_decision IS
-    'The last answer about a destination''s ledgers. Null while its jobs wait again.';
+    'True if a person answered the last question about a destination''s ledgers with yes, and false if with no. Null '
+    'if there was none, or while its jobs wait again.';
 GRANT EXECUTE ON FUNCTION last_ledger_decision TO waybill_api;
 
 CREATE FUNCTION describe_ledger_question(destination uuid) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT CASE why_ledger_waits(known)
+    SELECT CASE why_ledger_waits(ledger)
         WHEN 'other_receiver' THEN jsonb_build_object('was', receiver, 'now', receiver_in_force(destination))
         WHEN 'other_source' THEN jsonb_build_object('was', sources[cardinality(sources)], 'now', question_about)
         WHEN 'other_key_type' THEN jsonb_build_object('was', key_type, 'now', question_about)
@@ -307,16 +330,19 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                 SELECT jsonb_build_object('other_destination', name) FROM destinations WHERE id::text = question_about
             )
     END || jsonb_build_object(
-        'wait', why_ledger_waits(known), 'query', query, 'was_used_before', ledger_to_resume(known) IS NOT NULL
+        'wait', why_ledger_waits(ledger), 'query', query, 'was_used_before', ledger_to_resume(ledger) IS NOT NULL
     )
-    FROM row_records AS known
-    WHERE destination_id = destination AND retired_at IS NULL AND why_ledger_waits(known) = why_rows_wait(destination)
+    FROM row_records AS ledger
+    WHERE destination_id = destination
+      AND retired_at IS NULL
+      AND why_ledger_waits(ledger) = why_rows_wait(destination)
     LIMIT 1
 $$;
-COMMENT ON FUNCTION describe_ledger_question IS 'The facts behind the open question of a destination.';
+COMMENT ON FUNCTION describe_ledger_question IS
+    'Returns the facts behind the open question about a destination''s ledgers, such as the former and the new '
+    'receiver. Null if there is no question.';
 GRANT EXECUTE ON FUNCTION describe_ledger_question TO waybill_api, waybill_corrector, waybill_reader,
-    waybill_reconciler,
-    waybill_recovery, waybill_worker;
+    waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION ledgers_with_same_question(destination uuid)
 RETURNS TABLE (other uuid, ledger integer, question text, about text)
@@ -328,7 +354,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
       AND its.retired_at IS NULL
       AND its.destination_id <> own.destination_id
       AND own.question = why_rows_wait(own.destination_id)
-      -- One table can keep its keys in a new database while another starts again at 1.
+      -- The answer holds only for the same query and key. In a new database, one table can keep its keys while another
+      -- starts again at 1.
       AND (its.query, its.row_key) = (own.query, own.row_key)
       AND (
           SELECT count(DISTINCT query_digest) = 1 AND count(*) = 2
@@ -361,8 +388,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
       )
 $$;
 COMMENT ON FUNCTION ledgers_with_same_question IS
-    'The ledgers of other destinations that ask this one''s question about the same query and source, or will with '
-    'their next build.';
+    'Returns the ledgers of other destinations that have the same open question as this destination, about the same '
+    'query and source, or that will have it at their next build.';
 GRANT EXECUTE ON FUNCTION ledgers_with_same_question TO waybill_api;
 
 CREATE FUNCTION share_ledger_question(destination uuid, with_other uuid) RETURNS void
@@ -372,5 +399,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     WHERE id = ledger AND destination_id = with_other
 $$;
 COMMENT ON FUNCTION share_ledger_question IS
-    'Lets one of those destinations ask the question now, so that it can be answered.';
+    'Raises a destination''s open question at the destination with_other too, if ledgers_with_same_question lists it. '
+    'A person can then answer it there without waiting for a build.';
 GRANT EXECUTE ON FUNCTION share_ledger_question TO waybill_api;

@@ -1,10 +1,18 @@
--- Counts and sums of what is owed are for everybody who may read. Keys are only for those who may see content.
+-- Read-only reports on owed rows and on the amounts in files. Everybody who may read can see counts and sums. The
+-- values of row keys are only for those who may see content.
+--
+-- `row_records` has the ledgers. A batch is the rows of one query in one build, and a row's position is its index in
+-- the query's result. `row_debts` has the owed rows, with the values of their keys in `words`. Their reason (`why`) is
+-- `due` (goes into the next file), `bad` (invalid), `held` (on hold), `late` (older than the lookback) or `unsure`
+-- (late, and may have been sent). Reports add `missing` (no longer in the query) and `on_its_way` (in a later file).
 
--- A plan that was made while the tables were small would read one of them again for each batch.
+-- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
+-- each batch.
 CREATE FUNCTION owed_rows_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     batches row_batches[] := ARRAY(SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one);
-    -- What an earlier build owes may now wait in this job's own file or set, which is not a later file.
+    -- A row that an earlier build owes may be waiting in this job's own file or set. It must not be reported as being
+    -- in a later file.
     own_batches bigint[] := ARRAY(
         SELECT batch.id
         FROM unnest(batches) AS batch
@@ -24,7 +32,7 @@ BEGIN
         ),
         'has_counted', EXISTS (
             SELECT FROM unnest(batches) AS batch
-            JOIN row_records AS known ON known.id = batch.record_id
+            JOIN row_records AS ledger ON ledger.id = batch.record_id
             WHERE counts_debts AND rows_taken > 0 AND retired_at IS NULL
         ),
         'is_known', (SELECT coalesce(bool_or(built_at IS NOT NULL), false) FROM unnest(batches))
@@ -42,11 +50,11 @@ BEGIN
                         CASE WHEN bool_and(is_carried) THEN 'on_its_way' ELSE 'due' END
                     ) AS why,
                     bool_and(is_surplus) AS is_surplus
-                FROM unnest(batches) AS batch, rows_owed_by(batch) AS debt
+                FROM unnest(batches) AS batch, rows_owed_by(batch) AS owed_row
                 WHERE needs_person
                    OR NOT is_carried
                    OR (
-                       SELECT batch_id = ANY (own_batches) FROM row_entries WHERE key = debt.key AND is_current
+                       SELECT batch_id = ANY (own_batches) FROM row_entries WHERE key = owed_row.key AND is_current
                    ) IS NOT TRUE
                 GROUP BY key
             ) AS owed
@@ -54,7 +62,9 @@ BEGIN
         ) AS counted
     );
 END $$;
-COMMENT ON FUNCTION owed_rows_of IS 'How many rows a job''s delivery owes, by the reason.';
+COMMENT ON FUNCTION owed_rows_of IS
+    'Counts the rows that a job''s delivery owes, by reason, and those that its builder dropped or that were '
+    'withdrawn. OwedByDelivery in host/store/src/rows/of_job.rs describes the fields.';
 
 CREATE FUNCTION amounts_between(batch bigint, first integer, until integer)
 RETURNS TABLE (currency text, decimals integer, rows integer, amount numeric) LANGUAGE sql STABLE AS $$
@@ -72,21 +82,25 @@ RETURNS TABLE (currency text, decimals integer, rows integer, amount numeric) LA
     OFFSET 0
 $$;
 COMMENT ON FUNCTION amounts_between IS
-    'Terms that add up to the amounts at a range of positions: the stored sums of the whole chunks in it, and the '
-    'single amounts before and after them.';
+    'Returns partial sums that add up to the amounts of a batch from the position `first` up to, but excluding, '
+    '`until`. They are the stored sums of the whole chunks of 1,024 rows in that range, and the single amounts before '
+    'and after those.';
 
--- PostgreSQL inlines this into its caller, which must set enable_seqscan to off. Otherwise a plan that was made while
--- the tables were small would read one of them again for each row.
+-- To avoid reading every row, this sums whole ranges of positions under the verdict that applies to rows which no
+-- answer names. It then corrects the sums for each row that an answer does name.
+--
+-- PostgreSQL inlines this function into its caller, which must set enable_seqscan to off. Otherwise a plan that was
+-- cached while the tables were small would scan a whole table for each row.
 CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUAGE sql STABLE AS $$
-    -- The rows of each file in each batch, with the verdict on those that no answer names.
+    -- The range of positions that each file has in each batch. `unnamed` is the verdict on rows that no answer names.
     WITH file AS MATERIALIZED (
-        SELECT batch.id AS batch_id, batch.query, bounds.*, tied.parts, said.*,
+        SELECT batch.id AS batch_id, batch.query, bounds.*, job_parts.parts, said.*,
                answers.pending_rows > 0 AS has_pending_rows,
-               -- Reading all rows in their order is then cheaper than looking up each one that is named.
+               -- If the answers name many rows, reading all rows in order is cheaper than looking up each named one.
                coalesce(said.unnamed IS NULL AND answers.accepted_rows * 4 > answers.total_rows, false) AS names_many
         FROM unnest(senders) AS sender
         LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = sender.id OFFSET 0) AS answers ON true
-        CROSS JOIN LATERAL (SELECT array_agg((part).id) AS parts FROM parts_of_job(sender.id)) AS tied
+        CROSS JOIN LATERAL (SELECT array_agg((part).id) AS parts FROM parts_of_job(sender.id)) AS job_parts
         CROSS JOIN LATERAL (
             SELECT is_clear AND answers.result <> 'refused' AS is_judged_by_row,
                    CASE
@@ -135,10 +149,10 @@ CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUA
             SELECT found.*
             FROM (
                 SELECT DISTINCT row_digest
-                FROM unnest(parts) AS tied (id), LATERAL (
-                    SELECT row_digest FROM answer_rows WHERE part_id = tied.id AND result <> 'accepted'
+                FROM unnest(parts) AS job_parts (id), LATERAL (
+                    SELECT row_digest FROM answer_rows WHERE part_id = job_parts.id AND result <> 'accepted'
                     UNION ALL
-                    SELECT row_digest FROM answer_rows WHERE unnamed IS NULL AND part_id = tied.id
+                    SELECT row_digest FROM answer_rows WHERE unnamed IS NULL AND part_id = job_parts.id
                     OFFSET 0
                 ) AS said
                 WHERE NOT names_many
@@ -160,9 +174,9 @@ CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUA
         WHERE is_judged_by_row
         GROUP BY file.batch_id, file.query, own.position, own.currency, own.amount
     ),
-    -- Several files of a set can have the same row. It counts once, with the worst of their verdicts. So this walks
-    -- through each batch, and counts the files that include each position at which a file begins or ends, or a row is
-    -- named.
+    -- Several files of a set can have the same row, which must count once, with the worst of their verdicts. So this
+    -- sweeps over the positions of each batch. `step` is 1 where a file begins, -1 where it ends, and 0 at a named row,
+    -- and its running sum is the number of files that include the position.
     point AS MATERIALIZED (
         SELECT batch_id, query, position, currency, amount, verdict, step = 0 AS is_named,
                lead(position) OVER (PARTITION BY batch_id, step = 0 ORDER BY position) AS until,
@@ -209,27 +223,28 @@ CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUA
     ) AS total
 $$;
 COMMENT ON FUNCTION sums_of IS
-    'The exact sums of the rows in these jobs'' files, and of those that the partner has accepted and refused, unless '
-    'their answers about a file disagree.';
+    'Returns the exact sums of the amounts in these jobs'' files, by query and currency: sent, accepted and refused. A '
+    'file about which the partner''s answers disagree counts only as sent.';
 
 CREATE FUNCTION owed_at(destination uuid) RETURNS TABLE (query text, batch bigint, why text, words text[], cause text)
 LANGUAGE sql STABLE AS $$
-    SELECT known.query, owed.*
-    FROM public.row_records AS known,
+    SELECT ledger.query, owed.*
+    FROM public.row_records AS ledger,
          LATERAL (
              SELECT batch_id,
                     CASE
                         WHEN carried_by IN (
                             SELECT id
                             FROM public.row_batches AS one
-                            WHERE record_id = known.id AND is_open AND isempty(public.rows_to_owe_again(one))
+                            WHERE record_id = ledger.id AND is_open AND isempty(public.rows_to_owe_again(one))
                         ) THEN 'on_its_way'
                         WHEN is_missing THEN 'missing'
                         ELSE why
                     END,
                     words, CASE why WHEN 'bad' THEN cause END
-             FROM public.owed_rows_in(known.id)
+             FROM public.owed_rows_in(ledger.id)
              UNION ALL
+             -- The rows of files that did not arrive are owed even before the next build adds them to `row_debts`.
              SELECT one.id, 'due', NULL, NULL
              FROM public.row_batches AS one, public.rows_to_owe_again(one) AS positions,
                   LATERAL (
@@ -240,12 +255,14 @@ LANGUAGE sql STABLE AS $$
                         AND position <@ positions
                         AND (SELECT true FROM public.row_debts WHERE key = entry.key) IS NULL
                       OFFSET 0
-                  ) AS returned
-             WHERE record_id = known.id AND (is_open OR held <> applied)
+                  ) AS owed_again
+             WHERE record_id = ledger.id AND (is_open OR held <> applied)
          ) AS owed
     WHERE destination_id = destination AND retired_at IS NULL
 $$;
-COMMENT ON FUNCTION owed_at IS 'The rows that a destination owes, each with the batch that found it.';
+COMMENT ON FUNCTION owed_at IS
+    'Returns the rows that a destination owes, each with the batch that found it. `words` has the values of the key if '
+    'they are stored, and `cause` the builder''s error for an invalid row.';
 
 CREATE FUNCTION list_owed_rows(destination uuid, most integer) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -273,8 +290,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     ) AS listed
 $$;
 COMMENT ON FUNCTION list_owed_rows IS
-    'The first owed rows of a destination, beginning with those that need a person. Rows whose keys are not stored '
-    'are counted by file.';
+    'Lists the owed rows of a destination in up to `most` items, beginning with those that need a person. Rows whose '
+    'keys are not stored are counted by file.';
 GRANT EXECUTE ON FUNCTION list_owed_rows TO waybill_api;
 
 CREATE FUNCTION describe_ledger_of(destination uuid) RETURNS jsonb
@@ -285,12 +302,12 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
             FROM (SELECT why, count(*) FROM owed_at(destination) GROUP BY why) AS counted
         ),
         'delivered_until', (
-            SELECT coalesce(jsonb_object_agg(query, delivered_until(known.id, scope_digest)), '{}')
-            FROM row_records AS known,
+            SELECT coalesce(jsonb_object_agg(query, delivered_until(ledger.id, scope_digest)), '{}')
+            FROM row_records AS ledger,
                  LATERAL (
                      SELECT scope_digest
                      FROM row_batches
-                     WHERE record_id = known.id AND covers_until IS NOT NULL
+                     WHERE record_id = ledger.id AND covers_until IS NOT NULL
                      ORDER BY id DESC LIMIT 1
                  ) AS last
             WHERE destination_id = destination AND retired_at IS NULL
@@ -301,7 +318,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     )
 $$;
 COMMENT ON FUNCTION describe_ledger_of IS
-    'What a destination owes, how far it has delivered, and what its last balance found.';
+    'Returns the number of rows that a destination owes for each reason, the watermark of each query, and the result '
+    'of the last balance.';
 GRANT EXECUTE ON FUNCTION describe_ledger_of TO waybill_api, waybill_reader, waybill_worker;
 
 CREATE FUNCTION look_up_rows(keys uuid[]) RETURNS jsonb
@@ -309,8 +327,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     SELECT jsonb_agg(
         jsonb_build_object(
             'standing', CASE
-                WHEN debt.why = 'unsure' THEN 'in_doubt'
-                WHEN debt.why IS NOT NULL THEN 'owed'
+                WHEN owed_row.why = 'unsure' THEN 'in_doubt'
+                WHEN owed_row.why IS NOT NULL THEN 'owed'
                 ELSE coalesce(standing, 'not_on_record')
             END,
             'job', job,
@@ -320,9 +338,13 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         ORDER BY place
     )
     FROM status_of_rows(keys)
-    LEFT JOIN LATERAL (SELECT why FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1) AS debt ON true
+    LEFT JOIN LATERAL (
+        SELECT why FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1
+    ) AS owed_row ON true
 $$;
-COMMENT ON FUNCTION look_up_rows IS 'The status of each of these rows, in their order.';
+COMMENT ON FUNCTION look_up_rows IS
+    'Returns the status (standing), job and partner''s verdict of each of these rows, in the order of keys. The status '
+    'is not_on_record if a row is neither in the ledger nor owed.';
 GRANT EXECUTE ON FUNCTION look_up_rows TO waybill_api;
 
 CREATE FUNCTION row_findings() RETURNS TABLE (kind text, destination uuid, subject text, why text)
@@ -336,8 +358,8 @@ BEGIN
     )
     SELECT DISTINCT 'rows_to_follow', keyed.id, query, NULL::text
     FROM keyed
-    JOIN row_records AS known ON destination_id = keyed.id AND retired_at IS NULL
-    JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
+    JOIN row_records AS ledger ON destination_id = keyed.id AND retired_at IS NULL
+    JOIN row_batches AS batch ON record_id = ledger.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
     WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1)
     UNION ALL
     SELECT 'deletions_unsent', keyed.id, query, NULL
@@ -359,7 +381,10 @@ BEGIN
     WHERE notes.kind = 'source_in_doubt' AND NOT is_retired(id);
 END $$;
 COMMENT ON FUNCTION row_findings IS
-    'What the doctor says about rows and sources, apart from what needs a person, which is in open_concerns.';
+    'Returns the doctor''s notes about rows and sources. Findings that need a person are in open_concerns instead. The '
+    'kinds are rows_to_follow (owed rows wait for the next file), deletions_unsent (send = "changes" does not report '
+    'deleted rows), no_balance (no daily balance is set), query_unchecked (a query has an error that is not certain) '
+    'and source_in_doubt (a build has left a note about its source).';
 GRANT EXECUTE ON FUNCTION row_findings TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -373,5 +398,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
           AND (SELECT true FROM withdrawn_rows WHERE key = one) IS NULL
     )
 $$;
-COMMENT ON FUNCTION unknown_rows IS 'Those of these rows that are neither in the ledger, nor owed or withdrawn.';
+COMMENT ON FUNCTION unknown_rows IS
+    'Returns those of these keys that have no current entry in a ledger, and are neither owed nor withdrawn.';
 GRANT EXECUTE ON FUNCTION unknown_rows TO waybill_api, waybill_worker;

@@ -1,4 +1,13 @@
--- The rows of a file that never left go into a later file, and those of a file that did leave never do.
+-- Brings the ledger up to date with the outcomes of files. The rows of a file that did not arrive become owed again and
+-- go into a later file. The rows of a file that has arrived, or may have, do not.
+--
+-- A batch (`row_batches`) is the rows of one query in one build, and `held` has the positions of those that have
+-- arrived or still may. review_row_batch recomputes `held` from the jobs. apply_row_batch then updates the single rows
+-- in `row_entries` in short steps, and notes its progress in `applied`.
+--
+-- `row_records` has the ledgers, and `row_debts` the owed rows, which a batch tracks if `counts_debts` is set. An entry
+-- has `released_by` if a person has decided to send its row again. `returned_at` is when rows of a batch last turned
+-- out not to have arrived, and `revived_at` when such rows last turned out to have possibly arrived after all.
 
 CREATE FUNCTION reopen_refusals(batch row_batches) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
@@ -10,7 +19,8 @@ BEGIN
         FROM jobs_with_batch(batch)
         WHERE (SELECT result FROM job_answers WHERE job_id = (job).id) IN ('partly_accepted', 'refused')
     LOOP
-        -- The conflict would wait for whoever changes that problem, and they may be waiting for the record.
+        -- ON CONFLICT alone would wait for a transaction that is changing the open problem. That transaction may be
+        -- waiting for the ledger's lock, which would be a deadlock.
         CONTINUE WHEN EXISTS (
             SELECT FROM problems
             WHERE tenant_id = refused.tenant_id AND delivery_key = owed_key(refused) AND closed_at IS NULL
@@ -23,10 +33,10 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION reopen_refusals IS
-    'Opens the problem of a refusal again, once the newer version that had taken the place of a refused row has not '
-    'arrived.';
+    'Reopens the problems of the files of a batch that the partner has refused wholly or partly. A newer version of a '
+    'refused row closes such a problem, so it must open again if that version does not arrive.';
 
--- No statement here is a join, so no plan can compare every key with every entry.
+-- These statements avoid joins, so that the planner cannot choose to compare every key with every entry.
 CREATE FUNCTION choose_current(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     revived bigint[];
@@ -43,8 +53,9 @@ BEGIN
             SELECT (
                 SELECT ctid
                 FROM row_entries
-                WHERE key = one AND NOT is_current AND batch_id + 0 = (SELECT max(batch_id)
-                FROM active_entries_of_row(one))
+                WHERE key = one
+                  AND NOT is_current
+                  AND batch_id + 0 = (SELECT max(batch_id) FROM active_entries_of_row(one))
             )
             FROM unnest(keys) AS one
         ))
@@ -56,7 +67,8 @@ BEGIN
     PERFORM reopen_refusals(batch) FROM row_batches AS batch WHERE id = ANY (revived);
 END $$;
 COMMENT ON FUNCTION choose_current IS
-    'Makes the latest entry of each row that is neither returned nor released its current one.';
+    'Makes the latest active entry of each of these rows its current one. An entry is active if its row has arrived or '
+    'still may, and no person has marked it to be sent again.';
 
 CREATE FUNCTION apply_row_batch(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -81,8 +93,9 @@ BEGIN
       AND position >> 14 = chunk
       AND position <@ (part - batch.held)
       AND released_by IS NULL;
-    -- Only a file that has passed cutoff 2 can turn out to have arrived.
-    -- The rows of a file that an approver has refused are compared with those of the next one.
+    -- Only a file that has passed cutoff 2, the authorization to send, can later turn out to have arrived, so the
+    -- entries of other files can be deleted. Those of a file that an approver has refused stay, to be compared with the
+    -- rows of the next file. Those of a piece stay too, because its owed rows are looked up through them.
     IF NOT EXISTS (SELECT FROM jobs_with_batch(batch) WHERE (job).delivery_authorized_at IS NOT NULL)
        AND NOT EXISTS (SELECT FROM export_jobs AS job WHERE id = batch.job_id AND is_refused(job))
        AND NOT is_batch_of_piece(batch)
@@ -94,7 +107,8 @@ BEGIN
           AND position >= lower(part)
           AND position < upper(part)
           AND position <@ (part - batch.held);
-        -- This form finds each debt by its index, and inserts none.
+        -- Move the amounts to the owed rows. This is an update written as an upsert, so that each owed row is found
+        -- through the index. It never inserts a row.
         WITH gone AS (
             DELETE FROM row_amounts
             WHERE batch_id = batch.id
@@ -114,32 +128,35 @@ BEGIN
     PERFORM link_owed_rows(batch.record_id, keys);
     UPDATE row_batches SET applied = (applied - part) + (held * part) WHERE id = batch.id;
 END $$;
-COMMENT ON FUNCTION apply_row_batch IS 'Brings is_current in line with held, for at most 16,384 rows of a batch.';
+COMMENT ON FUNCTION apply_row_batch IS
+    'Applies a change of a batch''s held positions to at most 16,384 of its rows. Rows that did not arrive become owed '
+    'again, and the current entry of each row is chosen anew.';
 
 CREATE FUNCTION review_row_batch(named bigint, may_return boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     batch row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
-    now record := status_of_batch(batch);
+    batch_status record := status_of_batch(batch);
     read int4multirange := int4multirange(int4range(0, batch.rows_read));
 BEGIN
     IF NOT may_return THEN
-        now.held := now.held + batch.held;
-        now.is_open := true;
+        batch_status.held := batch_status.held + batch.held;
+        batch_status.is_open := true;
     END IF;
-    IF NOT batch.counts_debts AND batch.rows_taken > 0 AND NOT isempty((batch.held - now.held) * read) THEN
+    -- If the batch does not track owed rows, only an earlier watermark makes the query find its undelivered rows again.
+    IF NOT batch.counts_debts AND batch.rows_taken > 0 AND NOT isempty((batch.held - batch_status.held) * read) THEN
         PERFORM rewind_watermark(batch);
     END IF;
     UPDATE row_batches
-    SET held = now.held, is_open = now.is_open,
-        covers_until = CASE WHEN built_at IS NOT NULL OR now.is_open THEN covers_until END,
-        rows_dropped = CASE WHEN isempty(now.held) THEN 0 ELSE rows_dropped END,
-        returned_at = CASE WHEN held <@ now.held THEN returned_at ELSE clock_timestamp() END,
-        revived_at = CASE WHEN isempty((now.held - held) * read) THEN revived_at ELSE clock_timestamp() END
-    WHERE id = named AND (held, is_open) <> (now.held, now.is_open);
+    SET held = batch_status.held, is_open = batch_status.is_open,
+        covers_until = CASE WHEN built_at IS NOT NULL OR batch_status.is_open THEN covers_until END,
+        rows_dropped = CASE WHEN isempty(batch_status.held) THEN 0 ELSE rows_dropped END,
+        returned_at = CASE WHEN held <@ batch_status.held THEN returned_at ELSE clock_timestamp() END,
+        revived_at = CASE WHEN isempty((batch_status.held - held) * read) THEN revived_at ELSE clock_timestamp() END
+    WHERE id = named AND (held, is_open) <> (batch_status.held, batch_status.is_open);
 END $$;
 COMMENT ON FUNCTION review_row_batch IS
-    'Writes down how a batch stands. Without may_return it keeps its rows, which a replacement can then still send '
-    'from the kept file.';
+    'Stores the status of the batch `named`, as it follows from the state of its jobs. If may_return is false, the '
+    'batch stays open and gives up no rows, so that a replacement can still send them from the kept file.';
 
 CREATE FUNCTION reopen_rows(tenant uuid, destination uuid, of_key text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -151,20 +168,21 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION reopen_rows IS
-    'Reviews the rows of a delivery whose recorded outcome has changed or is disputed. Rows that may have arrived '
-    'count again at once.';
+    'Reviews the batches of a delivery whose recorded outcome was corrected or is disputed. Rows that may have arrived '
+    'count as sent again immediately, without waiting for the next build.';
 
--- A plan that was made while the tables were small would read one of them again for each batch.
+-- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
+-- each batch.
 CREATE FUNCTION update_owed_rows(of_record integer) RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     batch row_batches;
-    paying record;
+    delivered record;
     handled bigint := 0;
     removed bigint;
 BEGIN
     FOR batch IN SELECT * FROM row_batches WHERE record_id = of_record AND held <> applied LOOP
         PERFORM apply_row_batch(batch);
-        -- One step takes many small batches. Each costs about as much as 64 rows.
+        -- One call can handle many small batches. The overhead of each batch is about the cost of 64 rows.
         handled := handled + batch.rows_taken + 64;
         EXIT WHEN handled >= 16384;
     END LOOP;
@@ -173,11 +191,11 @@ BEGIN
     ELSIF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND has_debts) THEN
         RETURN false;
     END IF;
-    FOR paying IN SELECT * FROM batches_delivering_owed_rows(of_record) LOOP
+    FOR delivered IN SELECT * FROM batches_delivering_owed_rows(of_record) LOOP
         DELETE FROM row_debts
-        WHERE ctid = ANY (
-            ARRAY(SELECT ctid FROM row_debts WHERE carried_by = paying.payer AND position <@ paying.arrived LIMIT 65536)
-        );
+        WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM row_debts WHERE carried_by = delivered.payer AND position <@ delivered.arrived LIMIT 65536
+        ));
         GET DIAGNOSTICS removed = ROW_COUNT;
         handled := handled + removed;
         EXIT WHEN handled >= 65536;
@@ -195,5 +213,5 @@ BEGIN
     RETURN false;
 END $$;
 COMMENT ON FUNCTION update_owed_rows IS
-    'Does one short step of turning returned rows into debts, or of removing paid debts. True if the caller must '
-    'repeat the call.';
+    'Does one short step of updating a ledger''s owed rows: it adds rows whose file did not arrive, or removes rows '
+    'that have been delivered. Returns true if the caller must call it again.';

@@ -1,4 +1,8 @@
--- People find a row by its key, or by a column that its query lists under find_by. Only digests of those are stored.
+-- Lets people find a row by its key, or by a column that its query lists under `find_by`. A search term is the digest
+-- of such a column's name and value; the values themselves are not stored.
+--
+-- `row_records` has the ledgers, and `row_debts` the owed rows. A batch is the rows of one query in one build, skip or
+-- balance.
 
 CREATE FUNCTION note_search_terms(of_batch bigint, columns text[], terms uuid[], keys uuid[]) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -11,13 +15,15 @@ BEGIN
         FROM unnest(columns) AS name
     )
     WHERE id = own.record_id AND (searchable_since ?& columns AND searchable_since - columns = '{}') IS NOT TRUE;
-    -- A build and a balance may insert the same terms at once. In the same order, they cannot deadlock.
+    -- A build and a balance may insert the same terms concurrently. Both insert in sorted order, so they cannot
+    -- deadlock.
     INSERT INTO row_search_terms (term, key)
     SELECT * FROM unnest(terms, keys) ORDER BY 1, 2
     ON CONFLICT DO NOTHING;
 END $$;
 COMMENT ON FUNCTION note_search_terms IS
-    'Records the values by which rows can be found, and since when each of these columns is recorded.';
+    'Stores search terms, each with the digest of its row''s key, and records since when each of these find_by columns '
+    'is searchable.';
 GRANT EXECUTE ON FUNCTION note_search_terms TO waybill_api, waybill_worker;
 
 CREATE FUNCTION rows_with_terms(terms uuid[]) RETURNS TABLE (term uuid, key uuid)
@@ -25,7 +31,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     SELECT wanted, found.key
     FROM unnest(terms) AS wanted, LATERAL (SELECT key FROM row_search_terms WHERE term = wanted LIMIT 100) AS found
 $$;
-COMMENT ON FUNCTION rows_with_terms IS 'Up to a hundred rows for each of these search terms.';
+COMMENT ON FUNCTION rows_with_terms IS 'Returns the key digests of up to 100 rows for each of these search terms.';
 GRANT EXECUTE ON FUNCTION rows_with_terms TO waybill_api;
 
 CREATE FUNCTION batches_with_row(digest uuid) RETURNS SETOF row_batches
@@ -42,5 +48,6 @@ BEGIN
         SELECT batch_id FROM withdrawn_rows WHERE key = digest
     ) AS found, LATERAL (SELECT * FROM row_batches WHERE id = found.batch_id OFFSET 0) AS batch;
 END $$;
-COMMENT ON FUNCTION batches_with_row IS 'The batches that have taken a row, or that found it and left it unsent.';
+COMMENT ON FUNCTION batches_with_row IS
+    'Returns the batches that have taken the row with this key digest, or that found it and left it owed or withdrawn.';
 GRANT EXECUTE ON FUNCTION batches_with_row TO waybill_api, waybill_worker;

@@ -1,12 +1,20 @@
--- A row that may have arrived leaves again only after a person has released it.
+-- A row that may have arrived is sent again only after a person decides so. This file records and cancels such
+-- decisions.
+--
+-- The tables and result codes call the decision a release. It is stored as a batch of the kind `'release'`, to which
+-- `row_entries.released_by` points. The entry is then not current, so the next build takes the row.
+--
+-- `row_records` has the ledgers, and `row_debts` the owed rows. A batch's `held` has the positions of its rows that
+-- have arrived or still may.
 
--- A plan that was made while the tables were small would read one of them again for each row.
+-- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
+-- each row.
 CREATE FUNCTION mark_rows_to_send_again(of_record integer, keys uuid[], person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    release bigint;
+    decision_batch bigint;
     holders bigint[];
-    released integer;
+    marked_rows integer;
     places int4multirange[];
 BEGIN
     PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
@@ -15,10 +23,11 @@ BEGIN
     FROM row_records
     WHERE id = of_record
     RETURNING id
-    INTO release;
-    -- A debt whose row has arrived is over. The release begins a new one.
-    DELETE FROM row_debts AS debt USING batches_delivering_owed_rows(of_record)
-    WHERE key = ANY (keys) AND carried_by + 0 = payer AND debt.position <@ arrived;
+    INTO decision_batch;
+    -- A row that has arrived may still be listed as owed from before. Remove that, because the row is owed anew from
+    -- this decision.
+    DELETE FROM row_debts AS owed_row USING batches_delivering_owed_rows(of_record)
+    WHERE key = ANY (keys) AND carried_by + 0 = payer AND owed_row.position <@ arrived;
     DELETE FROM changed_rows WHERE key = ANY (keys);
     PERFORM make_due(keys);
     PERFORM CASE
@@ -27,14 +36,14 @@ BEGIN
     END
     FROM (
         SELECT batch_id, array_agg(key) AS owed, array_agg(digest) AS digests
-        FROM unnest(keys) AS one, LATERAL (SELECT *
-        FROM active_entries_of_row(one) ORDER BY batch_id DESC LIMIT 1) AS holder
+        FROM unnest(keys) AS one,
+             LATERAL (SELECT * FROM active_entries_of_row(one) ORDER BY batch_id DESC LIMIT 1) AS holder
         GROUP BY batch_id
     ) AS latest
     JOIN row_batches AS batch ON batch.id = latest.batch_id;
     WITH freed AS (
         UPDATE row_entries AS entry
-        SET released_by = release, is_current = false
+        SET released_by = decision_batch, is_current = false
         WHERE ctid = ANY (ARRAY(
             SELECT found.ctid
             FROM unnest(keys) AS one,
@@ -54,22 +63,25 @@ BEGIN
         RETURNING key, batch_id, position
     )
     SELECT array_agg(batch_id), array_agg(positions), (SELECT count(DISTINCT key) FROM freed)
-    INTO holders, places, released
+    INTO holders, places, marked_rows
     FROM (
         SELECT batch_id, range_agg(int4range(position, position + 1)) AS positions FROM freed GROUP BY batch_id
     ) AS holder;
-    -- A recovery only repeats what the journals have already.
+    -- The audit entry takes the decision to the journals. In recovery mode, the decision is being restored from a
+    -- journal, which already has it.
     PERFORM note_write_off(holder, positions, person, why, true)
     FROM unnest(holders, places) AS one (holder, positions)
     WHERE NOT installation_in_recovery_mode();
     UPDATE row_batches SET was_passed = true WHERE id = ANY (holders);
-    -- A build that is under way may have withheld these rows already, and must not call them missing.
-    UPDATE row_debts SET seen_by = release, carried_by = NULL, position = NULL WHERE key = ANY (keys);
-    UPDATE row_batches SET rows_taken = released WHERE id = release;
-    RETURN released;
+    -- A running build may already have filtered these rows out as sent. Advancing `seen_by` keeps it from marking them
+    -- as missing from the query when it ends.
+    UPDATE row_debts SET seen_by = decision_batch, carried_by = NULL, position = NULL WHERE key = ANY (keys);
+    UPDATE row_batches SET rows_taken = marked_rows WHERE id = decision_batch;
+    RETURN marked_rows;
 END $$;
 COMMENT ON FUNCTION mark_rows_to_send_again IS
-    'Lets rows be sent again, by a person''s decision, and returns how many counted as already sent.';
+    'Records a person''s decision to send these rows of a ledger again, and returns how many of them had counted as '
+    'already sent. Rows that were late, unsure or on hold become due.';
 GRANT EXECUTE ON FUNCTION mark_rows_to_send_again TO waybill_api;
 
 CREATE FUNCTION send_refused_rows_again(
@@ -79,27 +91,29 @@ CREATE FUNCTION send_refused_rows_again(
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE tenant_id = tenant AND id = of_job);
-    standing job_answers;
+    answer_summary job_answers;
     label_doubt text;
 BEGIN
-    -- No build takes a row, and no answer changes one, between the choice of the rows and their release.
+    -- These locks keep builds from taking a row, and answers from changing its result, between selecting the rows and
+    -- marking them.
     PERFORM FROM row_records WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
     PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
-    SELECT * INTO standing FROM job_answers WHERE job_id = job.id;
+    SELECT * INTO answer_summary FROM job_answers WHERE job_id = job.id;
     SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
            count(*) FILTER (WHERE is_current AND is_disputed), count(*) FILTER (WHERE is_current IS NULL)
-    INTO released, released_before, disputed, not_on_record FROM refused_rows_in_ledger(job.id)
+    INTO released, released_before, disputed, not_on_record
+    FROM refused_rows_in_ledger(job.id)
     WHERE selected IS NULL OR row_digest IN (SELECT unnest(selected));
     label_doubt := doubt_about_labels(job);
     outcome := CASE
         WHEN answer_with_differences(job.id) IS NOT NULL THEN 'ReadDifferently'
-        WHEN standing.result = 'refused' THEN 'WhollyRefused'
-        WHEN standing.is_disputed THEN 'Disputed'
+        WHEN answer_summary.result = 'refused' THEN 'WhollyRefused'
+        WHEN answer_summary.is_disputed THEN 'Disputed'
         WHEN EXISTS (SELECT FROM refused_rows_in_ledger(job.id) WHERE NOT filters_sent_rows(record_id)) THEN 'SendsAll'
         WHEN released = 0 THEN 'NothingToRelease'
         WHEN job.status <> 'Completed' THEN 'NotCompleted'
         WHEN label_doubt IS NOT NULL THEN label_doubt
-        -- The rows may have been released, and have left again, in the lost time.
+        -- In the time that a restore has lost, the rows may already have been marked and sent again.
         WHEN was_lost_since(job.publish_intended_at) THEN 'BeforeLoss'
         ELSE 'Released'
     END;
@@ -116,7 +130,13 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION send_refused_rows_again IS
-    'Marks the refused rows of this job, or the selected ones, for resending. If person is null, it only counts them.';
+    'Marks the rows that the partner has refused in a job''s file, or the selected ones among them, to be sent again. '
+    'If person is null, it only counts them. `released` counts the marked rows, released_before those that were '
+    'already marked or sent again, `disputed` those on which the answers disagree, and not_on_record those that the '
+    'ledger does not have in this file. The outcome is Released, or says why nothing was marked: ReadDifferently (a '
+    'second reading of an answer awaits review), WhollyRefused (the file was refused as a whole), Disputed, SendsAll '
+    '(the query has send = "all"), NothingToRelease, NotCompleted, a code of doubt_about_labels, or BeforeLoss (a '
+    'restore may have lost later deliveries).';
 GRANT EXECUTE ON FUNCTION send_refused_rows_again TO waybill_api;
 
 CREATE FUNCTION cancel_sending_again(job export_jobs, keys uuid[], accepted_times timestamptz[]) RETURNS void
@@ -142,7 +162,9 @@ BEGIN
     WHERE FOUND;
 END $$;
 COMMENT ON FUNCTION cancel_sending_again IS
-    'Takes back the releases of these rows from before each of these times, unless a build has taken the row.';
+    'Cancels the decisions to send these rows of a job''s file again, after it has turned out that the partner '
+    'accepted them or did not refuse them. A decision is canceled only if it was made before the row''s time in '
+    'accepted_times, and no build has taken the row since.';
 
 CREATE FUNCTION send_unconfirmed_rows_again(named uuid, person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -161,5 +183,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION send_unconfirmed_rows_again IS
-    'Marks some unconfirmed rows of a set that was given up for resending. It is called until it returns 0.';
+    'For a set that was given up, marks up to 16,384 rows of its delivered but unconfirmed files to be sent again. '
+    '`named` is a job of the set. Call it until it returns 0.';
 GRANT EXECUTE ON FUNCTION send_unconfirmed_rows_again TO waybill_api;

@@ -1,4 +1,7 @@
--- What people see of single rows: the page of one row, and the table of a file's refused and invalid rows.
+-- The details of single rows, for the page of one row and for the table of a file's refused and invalid rows.
+--
+-- A row is identified by the digest of its key (`wanted`). `row_records` has the ledgers, and `row_debts` the owed
+-- rows. The reason `'bad'` marks an invalid row, and `words` has the values of a row's key.
 
 CREATE FUNCTION row_in_file(
     of_job uuid, wanted uuid, OUT query text, OUT amount text, OUT currency text, OUT is_skipped boolean
@@ -6,12 +9,12 @@ CREATE FUNCTION row_in_file(
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 BEGIN
     SELECT (
-               SELECT known.query
-               FROM row_records AS known
+               SELECT ledger.query
+               FROM row_records AS ledger
                WHERE id = (SELECT record_id FROM row_batches WHERE id = entry.batch_id)
            ),
-           sent.amount, sent.currency, CASE WHEN NOT entry.is_current
-               THEN (delivery_of_sent_row(wanted)).kind = 'skip' END
+           sent.amount, sent.currency,
+           CASE WHEN NOT entry.is_current THEN (delivery_of_sent_row(wanted)).kind = 'skip' END
     INTO query, amount, currency, is_skipped
     FROM (SELECT * FROM entries_of_row(wanted) OFFSET 0) AS entry
     JOIN rows_in_file_of((SELECT job FROM export_jobs AS job WHERE id = of_job)) AS carried
@@ -22,7 +25,8 @@ BEGIN
     LIMIT 1;
 END $$;
 COMMENT ON FUNCTION row_in_file IS
-    'The query of a row, and the amount that it had in a job''s file. All are null if the file did not have the row.';
+    'Returns the query of a row, and the amount and currency that it had in a job''s file. is_skipped is true if a '
+    'person has skipped the row or written it off since. All are null if the file did not have the row.';
 GRANT EXECUTE ON FUNCTION row_in_file TO waybill_api;
 
 CREATE FUNCTION invalid_rows_of(of_job uuid) RETURNS jsonb
@@ -42,10 +46,11 @@ BEGIN
             SELECT DISTINCT one.key, (SELECT query FROM row_records WHERE id = batch.record_id)
             FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, rows_owed_by(batch) AS one
             WHERE one.why = 'bad' AND one.needs_person
-        ) AS owed, LATERAL (SELECT words, cause FROM row_debts WHERE key = owed.key LIMIT 1) AS debt
+        ) AS owed, LATERAL (SELECT words, cause FROM row_debts WHERE key = owed.key LIMIT 1) AS owed_row
     );
 END $$;
-COMMENT ON FUNCTION invalid_rows_of IS 'The rows that a job''s delivery owes because its builder fails on them.';
+COMMENT ON FUNCTION invalid_rows_of IS
+    'Lists the invalid rows that a job''s delivery owes, each with its key and the error that the builder gave for it.';
 GRANT EXECUTE ON FUNCTION invalid_rows_of TO waybill_api;
 
 CREATE FUNCTION describe_row(wanted uuid) RETURNS jsonb
@@ -61,7 +66,8 @@ BEGIN
                 'job', job_id,
                 'found_at', began_at
             )
-            FROM row_debts AS debt, LATERAL (SELECT * FROM row_batches WHERE id = debt.batch_id OFFSET 0) AS origin
+            FROM row_debts AS owed_row,
+                 LATERAL (SELECT * FROM row_batches WHERE id = owed_row.batch_id OFFSET 0) AS origin
             WHERE key = wanted AND carried_by IS NULL
         ),
         'findings', ARRAY(
@@ -85,5 +91,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION describe_row IS
-    'The ledger that knows a row, why the row is owed if it is, and what each answer of the partner says about it.';
+    'Returns the id of the ledger that has a row (as `record`), whether the row is withdrawn, why it is owed if it is, '
+    'and the first 200 findings about it in the partner''s answers.';
 GRANT EXECUTE ON FUNCTION describe_row TO waybill_api;

@@ -1,7 +1,12 @@
--- The rows that a person's decision about a file concerns.
--- host/rules/src/verbs/ makes a plan from their counts and sums.
+-- Finds the rows that a person's decision about a file or ledger would affect, and writes off refused rows.
+-- host/rules/src/verbs/ plans commands such as retry and give up from the counts and sums.
+--
+-- `row_records` has the ledgers, `row_entries` the rows in files, and `row_debts` the owed rows. A batch is the rows of
+-- one query in one build, and its `held` has the positions of those that have arrived or still may. A skip is a batch
+-- without a file, whose rows count as already sent. The reason `'held'` marks an owed row that is on hold.
 
--- A plan that was made while the tables were small would read one of them again for each row.
+-- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
+-- each row.
 CREATE FUNCTION refused_entries(of_job uuid, is_whole boolean) RETURNS SETOF row_entries
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
 SET enable_seqscan = off AS $$
@@ -11,14 +16,15 @@ DECLARE
 BEGIN
     IF NOT is_whole THEN
         RETURN QUERY
-        SELECT entry.* FROM refused_rows_in_ledger(of_job) AS refused,
+        SELECT entry.*
+        FROM refused_rows_in_ledger(of_job) AS refused,
              LATERAL (SELECT * FROM row_entries WHERE key = row_digest AND is_current LIMIT 1) AS entry
         WHERE refused.is_current AND NOT is_disputed AND filters_sent_rows(record_id);
         RETURN;
     END IF;
     FOR carried IN
-        -- A set's summary counts as having all rows that it has read.
-        -- The partner may have accepted those in the files that hold them.
+        -- The summary file of a set counts as having all rows that its builder has read. The partner may have accepted
+        -- those rows in the set's other files, so the positions of accepted files are subtracted.
         SELECT batch.id,
                one.positions - (
                    SELECT coalesce(range_agg(other.positions), '{}')
@@ -39,8 +45,8 @@ BEGIN
                ) AS positions
         FROM rows_in_file_of(own) AS one
         JOIN row_batches AS batch ON batch.id = one.batch_id
-        JOIN row_records AS known ON known.id = record_id
-        WHERE known.retired_at IS NULL AND known.send <> 'all'
+        JOIN row_records AS ledger ON ledger.id = record_id
+        WHERE ledger.retired_at IS NULL AND ledger.send <> 'all'
     LOOP
         RETURN QUERY
         SELECT *
@@ -52,8 +58,8 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION refused_entries IS
-    'The refused rows of one file that still count as sent. is_whole says that the partner has refused the file, and '
-    'not single rows.';
+    'Returns the ledger entries of the rows that the partner has refused in a job''s file, and that still count as '
+    'sent. is_whole says that the partner has refused the whole file, and not single rows.';
 GRANT EXECUTE ON FUNCTION refused_entries TO waybill_api;
 
 CREATE FUNCTION has_decided_rows(of_job uuid) RETURNS boolean
@@ -84,10 +90,12 @@ BEGIN
     GROUP BY batch_id;
 END $$;
 COMMENT ON FUNCTION note_refusals_written_off IS
-    'Lets the write-off of refused rows outlive a restore, which forgets the dismissal of their problem.';
+    'Adds the write-off of a job''s refused rows to the audit, from which hosts copy it to their journals. Otherwise '
+    'it would be recorded only as the dismissal of their problem, which a restore can lose.';
 GRANT EXECUTE ON FUNCTION note_refusals_written_off TO waybill_api;
 
--- Giving up a whole file closes its problem, and so covers all its refusals. Single rows get a skip instead.
+-- Giving up a whole file closes its problem, which writes off all its refused rows. To write off only some of them,
+-- this moves them to a skip instead.
 CREATE FUNCTION write_off_refused_rows(of_job uuid, is_whole boolean, selected uuid[], person text, why text)
 RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -96,7 +104,8 @@ DECLARE
     skip bigint;
     written_off bigint := 0;
 BEGIN
-    -- No person retries a row, and no answer changes one, between the choice of the rows and their write-off.
+    -- These locks keep other people from retrying a row, and answers from changing its result, between selecting the
+    -- rows and writing them off.
     PERFORM FROM row_records
     WHERE destination_id = (SELECT destination_id FROM export_jobs WHERE id = of_job)
     ORDER BY id FOR NO KEY UPDATE;
@@ -170,9 +179,10 @@ BEGIN
              ) AS one
     ),
     found AS (
-        -- Grouping joins the two lists in one pass, whatever the planner knows of their sizes.
-        SELECT joined.kind, record_id, key, coalesce(joined.amount, debt.amount) AS amount,
-               coalesce(joined.currency, debt.currency) AS currency
+        -- This joins the rows with their amounts by grouping a union. That takes one pass, even if the planner
+        -- misjudges the sizes of the two lists.
+        SELECT joined.kind, record_id, key, coalesce(joined.amount, owed_row.amount) AS amount,
+               coalesce(joined.currency, owed_row.currency) AS currency
         FROM (
             SELECT key, max(half.kind) AS kind, max(record_id) AS record_id, max(amount) AS amount,
                    max(half.currency) AS currency
@@ -194,7 +204,7 @@ BEGIN
             FROM row_debts AS one
             WHERE joined.amount IS NULL AND one.key = joined.key
             LIMIT 1
-        ) AS debt ON true
+        ) AS owed_row ON true
         WHERE joined.kind IS NOT NULL
         UNION ALL
         SELECT 'unconfirmed', (SELECT record_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
@@ -233,20 +243,22 @@ BEGIN
     ORDER BY 1, 2, 3;
 END $$;
 COMMENT ON FUNCTION rows_at_stake IS
-    'Counts and sums the rows of a file that are refused and not written off, and those of its delivery that are due, '
-    'held, stuck, carried by a later file, or unconfirmed in an incomplete set. With a selection, it considers only '
-    'those rows, and lists them.';
+    'Counts and sums the rows that a decision about a job''s file affects, by kind, query and currency. The kind '
+    'refused has the refused rows that are not written off. with_unsent adds rows of the job''s delivery: due, held '
+    '(on hold), stuck (need a person for another reason), carried (in a later file) and unconfirmed (in the delivered '
+    'files of an incomplete set). `digest` is a hash of the keys. If `selected` is not null, only those rows count, '
+    'and `ids` lists them.';
 GRANT EXECUTE ON FUNCTION rows_at_stake TO waybill_api, waybill_corrector, waybill_reader;
 
 CREATE FUNCTION rows_in_ledgers(destination uuid)
 RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
-    SELECT one.kind, known.query, currency, sum(count)::bigint, sum(total)::text, 0::bigint
-    FROM row_records AS known,
+    SELECT one.kind, ledger.query, currency, sum(count)::bigint, sum(total)::text, 0::bigint
+    FROM row_records AS ledger,
          LATERAL (
              SELECT 'written_off' AS kind, NULL AS currency,
-                    written_off_rows(known.id) + (SELECT count(*) FROM owed_rows_in(known.id)
-                    WHERE why = 'held') AS count,
+                    written_off_rows(ledger.id)
+                        + (SELECT count(*) FROM owed_rows_in(ledger.id) WHERE why = 'held') AS count,
                     NULL::numeric AS total
              UNION ALL
              SELECT 'sent', counted.*
@@ -270,17 +282,18 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                       ) AS entry
                       GROUP BY currency
                   ) AS counted
-             -- Reading the rows of a large ledger would take too long, so those are only counted.
-             WHERE record_id = known.id
+             -- Reading every row of a large ledger would take too long. The next branch counts those from their
+             -- batches, without amounts.
+             WHERE record_id = ledger.id
                AND batch.kind = 'file'
-               AND (SELECT sum(rows_taken) FROM row_batches WHERE record_id = known.id) <= 2000000
+               AND (SELECT sum(rows_taken) FROM row_batches WHERE record_id = ledger.id) <= 2000000
              UNION ALL
              SELECT 'sent', NULL, sum(rows_taken) FILTER (WHERE kind = 'file'), NULL
              FROM row_batches
-             WHERE record_id = known.id
+             WHERE record_id = ledger.id
              HAVING sum(rows_taken) > 2000000
          ) AS one
-    WHERE known.id IN (
+    WHERE ledger.id IN (
         SELECT CASE
             WHEN question = 'takeover' THEN (
                 SELECT max(id)
@@ -300,5 +313,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     ORDER BY 1, 2, 3
 $$;
 COMMENT ON FUNCTION rows_in_ledgers IS
-    'Counts and sums the rows that a destination would forget if its open question were answered with no.';
+    'Counts and sums the rows that could be sent after all if a person answered no to the open question about a '
+    'destination''s ledgers (see questions.sql). The kind is sent, or written_off, which includes skipped rows and '
+    'rows on hold.';
 GRANT EXECUTE ON FUNCTION rows_in_ledgers TO waybill_api;

@@ -1,6 +1,11 @@
--- The status of single rows, for balances and lookups.
+-- Derives the status of single rows, for balances and lookups. The column `standing` is that status.
+--
+-- A row's current entry in the ledger names its batch, which is the rows of one query in one build or skip. Several
+-- jobs can have a file with that batch's rows, such as the members of a set, replacements and resends. The status
+-- follows from the outcomes of those jobs, and from the partner's answers to them.
 
--- A plan that was made while the tables were small would read one of them again for each row.
+-- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
+-- each row.
 CREATE FUNCTION status_of_rows(keys uuid[])
 RETURNS TABLE (place bigint, standing text, digest bigint, built_at timestamptz, job uuid, created_by text)
 LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' SET enable_seqscan = off AS $$
@@ -16,12 +21,13 @@ BEGIN
             LIMIT 1
         ) AS entry ON true
     ),
+    -- One row for each job whose file has rows of these batches, with the status that applies to the file as a whole.
     file AS (
         SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at,
                creation_limit(batch) AS created_by,
                coalesce(carrier.positions, '{[0,)}') AS positions, answers.refused_rows > 0 AS has_refusals,
                CASE WHEN answers.refused_rows > 0 THEN written_off_parts((carrier.job).id) END AS written_off,
-               -- Any row that the partner has not named may be among those that they lack.
+               -- The partner has refused rows without saying which, so any row that no answer names may be one of them.
                answers.result = 'partly_accepted'
                    AND NOT answers.accepts_the_rest
                    AND (
@@ -33,9 +39,9 @@ BEGIN
                END AS is_given_up,
                CASE
                    WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
-                   WHEN fate = 'pending' THEN 'on_its_way'
-                   WHEN fate = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
-                   WHEN fate IS DISTINCT FROM 'arrived' THEN 'owed'
+                   WHEN rows_outcome = 'pending' THEN 'on_its_way'
+                   WHEN rows_outcome = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
+                   WHEN rows_outcome IS DISTINCT FROM 'arrived' THEN 'owed'
                    WHEN answers.result = 'refused' THEN 'refused'
                    WHEN is_unconfirmed_member(carrier.job) THEN 'in_doubt'
                    WHEN EXISTS (
@@ -49,12 +55,13 @@ BEGIN
                END AS standing
         FROM row_batches AS batch
         LEFT JOIN LATERAL (
-            SELECT one.*, outcome_of_rows(one.job) AS fate FROM jobs_with_batch(batch) AS one OFFSET 0
+            SELECT one.*, outcome_of_rows(one.job) AS rows_outcome FROM jobs_with_batch(batch) AS one OFFSET 0
         ) AS carrier ON true
         LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS answers ON true
         WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM found))
     ),
-    -- Of several files with the same row, the one that got furthest counts.
+    -- If several files have the same row, the one that got furthest decides its status. `own_positions` are the
+    -- positions that a file decides.
     part AS MATERIALIZED (
         SELECT file.*,
                positions - coalesce(
@@ -82,8 +89,8 @@ BEGIN
                    AND has_unnamed_refusals
                    AND NOT EXISTS (
                        SELECT FROM findings_about(found.key) AS said
-                       JOIN answer_parts AS tied ON tied.id = said.part_id
-                       WHERE said.result = 'accepted' AND tied.job_id = part.job
+                       JOIN answer_parts AS answer_part ON answer_part.id = said.part_id
+                       WHERE said.result = 'accepted' AND answer_part.job_id = part.job
                        OFFSET 0
                    ) THEN 'in_doubt'
                WHEN found.batch_id IS NOT NULL THEN coalesce(part.standing, 'owed')
@@ -93,5 +100,7 @@ BEGIN
     LEFT JOIN part ON part.id = found.batch_id AND found.position <@ own_positions;
 END $$;
 COMMENT ON FUNCTION status_of_rows IS
-    'How the latest recorded version of each row stands, and in which job. The standing is null if no file has the '
-    'row.';
+    'Returns the status of the latest recorded version of each row, and the job whose file has it. `place` is the '
+    'index in keys. `standing` is delivered, on_its_way, in_doubt, refused, owed or written_off, or null if the row '
+    'has no current entry. `digest` is that of the recorded values, and created_by is the creation_limit of the row''s '
+    'batch.';

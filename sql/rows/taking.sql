@@ -1,4 +1,15 @@
--- A build takes a row only if no other file holds it. A unique index decides between builds that race.
+-- Reserves rows in the ledger while a file is built, so that no row gets into two files. A build calls begin_rows, then
+-- take_rows for each chunk of the query's result, and then finish_rows. A skip, by which a person marks rows as already
+-- sent without a file, makes the same calls.
+--
+-- `row_records` has one ledger for each query, and `record_id` and `of_record` are ids of ledgers. A batch
+-- (`row_batches`) is the rows of one query in one build or skip. The build offers rows to the batch, as digests of
+-- their keys and values, and the batch takes those that are due by adding them to `row_entries`. Only one entry of a
+-- key can be current. That unique index decides between concurrent builds.
+--
+-- A batch's `held` has the positions of its rows that have arrived or still may, and `is_open` means that its outcome
+-- is not settled. `row_debts` has the owed rows that are not in the file of the build that found them, and
+-- `counts_debts` and `has_debts` say whether a batch tracks and has such rows.
 
 CREATE FUNCTION begin_rows(
     destination uuid, own_rules jsonb, asked jsonb, named uuid, attempt uuid, person text, why text, within interval
@@ -8,7 +19,7 @@ DECLARE
     own export_jobs := (
         SELECT one FROM export_jobs AS one WHERE id = named AND attempt_id = attempt AND status = 'Running'
     );
-    known row_records;
+    ledger row_records;
     batch row_batches;
     earlier row_batches[];
     scope bytea;
@@ -35,85 +46,90 @@ BEGIN
     ) THEN
         RETURN '"Unrepeatable"';
     END IF;
-    FOR known IN
+    FOR ledger IN
         SELECT *
         FROM row_records
         WHERE destination_id = destination AND retired_at IS NULL AND asked ? query
         ORDER BY id
     LOOP
-        PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = known.id AND is_open;
-        IF update_owed_rows(known.id) THEN
+        -- Rows of earlier files that did not arrive become owed again first, so that this build can take them.
+        PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = ledger.id AND is_open;
+        IF update_owed_rows(ledger.id) THEN
             RETURN '"Again"';
         END IF;
-        scope := sha256(known.secret || convert_to(asked #>> ARRAY[known.query, 'scope'], 'UTF8'));
+        scope := sha256(ledger.secret || convert_to(asked #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
         IF named IS NOT NULL
-           AND (asked #> ARRAY[known.query, 'covers'])::boolean
-           AND asked #>> ARRAY[known.query, 'since'] IS NULL
-           AND may_read_purged_rows(known, scope)
+           AND (asked #> ARRAY[ledger.query, 'covers'])::boolean
+           AND asked #>> ARRAY[ledger.query, 'since'] IS NULL
+           AND may_read_purged_rows(ledger, scope)
         THEN
-            UPDATE row_records SET question = 'purged', question_about = encode(scope, 'hex') WHERE id = known.id;
+            UPDATE row_records SET question = 'purged', question_about = encode(scope, 'hex') WHERE id = ledger.id;
             RETURN '"Waits"';
         END IF;
         UPDATE row_batches
         SET rows_seen = 0
-        WHERE record_id = known.id AND is_open AND rows_seen > 0 AND named IS NOT NULL;
+        WHERE record_id = ledger.id AND is_open AND rows_seen > 0 AND named IS NOT NULL;
     END LOOP;
-    FOR known IN
+    FOR ledger IN
         SELECT *
         FROM row_records
         WHERE destination_id = destination AND retired_at IS NULL AND asked ? query
         ORDER BY id
     LOOP
+        -- If an earlier file of the same delivery may have arrived, the new batch must repeat exactly its rows.
         earlier := ARRAY(
             SELECT one
             FROM export_jobs AS job
             JOIN row_batches AS one ON one.job_id = job.id
             WHERE job.tenant_id = own.tenant_id
               AND job.delivery_key = own.delivery_key
-              AND known.send <> 'all'
-              AND one.record_id = known.id
+              AND ledger.send <> 'all'
+              AND one.record_id = ledger.id
               AND NOT isempty(one.held)
         );
-        scope := sha256(known.secret || convert_to(asked #>> ARRAY[known.query, 'scope'], 'UTF8'));
+        scope := sha256(ledger.secret || convert_to(asked #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, decided_by, reason, send, repeats, expires_at, scope_digest, since,
             covers_until, counts_debts, period_end, max_rows, reads_since
         )
-        SELECT known.id, CASE WHEN named IS NULL THEN 'skip' ELSE 'file' END, named, attempt, person, why, known.send,
-               array_agg(one.id), clock_timestamp() + within, scope,
+        SELECT ledger.id, CASE WHEN named IS NULL THEN 'skip' ELSE 'file' END, named, attempt, person, why,
+               ledger.send, array_agg(one.id), clock_timestamp() + within, scope,
                least(
-                   min(one.since), delivered_until(known.id, scope),
-                   (asked #>> ARRAY[known.query, 'since'])::timestamptz
+                   min(one.since), delivered_until(ledger.id, scope),
+                   (asked #>> ARRAY[ledger.query, 'since'])::timestamptz
                ),
                CASE
-                   WHEN count(*) = 0 AND (asked #> ARRAY[known.query, 'covers'])::boolean
-                       THEN least(clock_timestamp(), (asked #>> ARRAY[known.query, 'period_end'])::timestamptz)
+                   WHEN count(*) = 0 AND (asked #> ARRAY[ledger.query, 'covers'])::boolean
+                       THEN least(clock_timestamp(), (asked #>> ARRAY[ledger.query, 'period_end'])::timestamptz)
                END,
-               named IS NOT NULL AND known.send <> 'all', (asked #>> ARRAY[known.query, 'period_end'])::timestamptz,
+               named IS NOT NULL AND ledger.send <> 'all', (asked #>> ARRAY[ledger.query, 'period_end'])::timestamptz,
                CASE
-                   WHEN count(*) = 0 AND named IS NOT NULL THEN (own_rules #>> ARRAY[known.query, 'max_rows'])::integer
+                   WHEN count(*) = 0 AND named IS NOT NULL THEN (own_rules #>> ARRAY[ledger.query, 'max_rows'])::integer
                END,
-               CASE WHEN named IS NOT NULL AND known.send <> 'all' THEN clock_timestamp() - keep_rows(known.id) / 4 END
+               CASE
+                   WHEN named IS NOT NULL AND ledger.send <> 'all' THEN clock_timestamp() - keep_rows(ledger.id) / 4
+               END
         FROM unnest(earlier) AS one
         RETURNING * INTO batch;
         begun := begun || jsonb_build_object(
-            known.query, jsonb_build_object(
-                'record', known.id,
+            ledger.query, jsonb_build_object(
+                'record', ledger.id,
                 'batch', batch.id,
-                'secret', encode(known.secret, 'hex'),
+                'secret', encode(ledger.secret, 'hex'),
                 'delivered_until', batch.since,
                 'watermark', (
-                    SELECT watermark(known.id, scope)
+                    SELECT watermark(ledger.id, scope)
                     WHERE batch.counts_debts
                       AND batch.repeats IS NULL
                       AND (
-                          EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND has_debts)
-                          OR withdrawn_since(known.id, scope) IS NOT NULL
+                          EXISTS (SELECT FROM row_batches WHERE record_id = ledger.id AND has_debts)
+                          OR withdrawn_since(ledger.id, scope) IS NOT NULL
                       )
                 ),
                 'notes_rereads', batch.reads_since IS NOT NULL,
-                'bad_rows', (SELECT count(*) FROM owed_rows_in(known.id) AS debt
-                             WHERE needs_person AND debt.why = 'bad'),
+                'bad_rows', (
+                    SELECT count(*) FROM owed_rows_in(ledger.id) AS owed_row WHERE needs_person AND owed_row.why = 'bad'
+                ),
                 'must_repeat', (SELECT max(rows_taken) FROM unnest(earlier))
             )
         );
@@ -121,8 +137,12 @@ BEGIN
     RETURN jsonb_build_object('Begun', begun);
 END $$;
 COMMENT ON FUNCTION begin_rows IS
-    'Takes back the rows that did not arrive, and begins a batch for each query in asked: for an attempt, or for a '
-    'person''s skip. After Again, the caller repeats the call.';
+    'Makes the rows of files that did not arrive owed again, and begins a batch for each query in `asked`. A build '
+    'passes its job (`named`) and attempt. A skip passes `person`, `why`, and the time `within` which it must finish. '
+    'own_rules are the row rules of the caller''s bundle. The result is Begun, with the batch of each query, or one of '
+    'these codes. Again: call it again. OtherRules: the active version has other row rules. NotOwner: the attempt does '
+    'not own the job. Waits: recovery mode is on, or a ledger needs a person''s decision. Unrepeatable: the job '
+    'replaces a file that may have arrived, and the ledger does not have that file''s rows.';
 GRANT EXECUTE ON FUNCTION begin_rows TO waybill_worker;
 
 CREATE FUNCTION classify_rows(of_record integer, keys uuid[], digests bigint[]) RETURNS text[]
@@ -130,14 +150,15 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 DECLARE
     rule text := (SELECT send FROM public.row_records WHERE id = of_record);
     unsettled jsonb := (
-        SELECT jsonb_object_agg(id, to_jsonb(now))
-        FROM public.row_batches AS batch, public.status_of_batch(batch) AS now
+        SELECT jsonb_object_agg(id, to_jsonb(batch_status))
+        FROM public.row_batches AS batch, public.status_of_batch(batch) AS batch_status
         WHERE record_id = of_record AND batch.is_open
     );
 BEGIN
     RETURN ARRAY(
         SELECT CASE
-            WHEN (SELECT owed_row_is_blocked(debt, one.digest) FROM row_debts AS debt WHERE key = one.key) THEN 'held'
+            WHEN (SELECT owed_row_is_blocked(owed_row, one.digest) FROM row_debts AS owed_row WHERE key = one.key)
+                THEN 'held'
             WHEN latest.batch_id IS NULL THEN 'new'
             WHEN (unsettled #> ARRAY[latest.batch_id::text, 'is_open'])::boolean THEN 'open'
             WHEN rule <> 'once'
@@ -160,7 +181,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION classify_rows IS
-    'How each row stands, without writing: new, changed, sent, held, or open (in a file that is not settled).';
+    'Returns the status of each row in a ledger, without writing: new, changed, sent, held (owed, but blocked until a '
+    'person decides) or open (in a file whose outcome is not settled).';
 GRANT EXECUTE ON FUNCTION classify_rows TO waybill_api, waybill_worker;
 
 CREATE FUNCTION classify_offered_rows(own row_batches, keys uuid[], digests bigint[])
@@ -186,11 +208,13 @@ LANGUAGE sql STABLE AS $$
                )
                AND public.was_returned(one.key, entry.batch_id)
                THEN NULL
-               WHEN (SELECT public.owed_row_is_blocked(debt, one.digest) FROM public.row_debts AS debt
-               WHERE debt.key = one.key)
-                   THEN 'hold'
-               -- A new version leaves only after the older one has arrived, and only from a snapshot that is certainly
-               -- newer.
+               WHEN (
+                   SELECT public.owed_row_is_blocked(owed_row, one.digest)
+                   FROM public.row_debts AS owed_row
+                   WHERE owed_row.key = one.key
+               ) THEN 'hold'
+               -- A new version of a row is sent only after the older one has arrived, and only if it comes from a
+               -- snapshot that is certainly newer. Otherwise the partner could end up with the older values.
                WHEN entry.batch_id IS NULL
                    OR (SELECT NOT is_open AND built_at < own.began_at FROM public.row_batches WHERE id = entry.batch_id)
                THEN 'take'
@@ -205,7 +229,9 @@ LANGUAGE sql STABLE AS $$
     OFFSET 0
 $$;
 COMMENT ON FUNCTION classify_offered_rows IS
-    'Whether a batch may take each row, or must defer or hold it. The verdict is null for a row that is not due.';
+    'Decides what the batch `own` does with each offered row. The verdict is take, defer (a changed row must wait for '
+    'the file with its older version), hold (an owed row is blocked until a person decides), or null if the row is not '
+    'due. `place` counts from 1, and `holder` is the batch that has the row''s current entry.';
 
 CREATE FUNCTION files_within(own row_batches) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -220,7 +246,9 @@ BEGIN
           AND covers_batch(own, other)
     );
 END $$;
-COMMENT ON FUNCTION files_within IS 'The unsettled batches whose rows the query of this one should return too.';
+COMMENT ON FUNCTION files_within IS
+    'Returns the batches of earlier files that are not settled, and whose rows the query of the batch `own` should '
+    'also return.';
 
 CREATE FUNCTION compare_with_earlier_files(own row_batches, keys uuid[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -235,8 +263,8 @@ BEGIN
         ) AS seen
         WHERE id = seen.batch_id AND id = ANY (waiting);
     END IF;
-    -- The first builds after a restore get the rows that may have changed in the lost time.
-    -- Nobody knows which version the partner has.
+    -- The first builds after a restore read the rows that may have changed in the time that was lost. Nobody knows
+    -- which version of them the partner has. Clearing the stored digest makes them count as changed.
     IF restored IS NOT NULL
        AND NOT EXISTS (
            SELECT FROM row_batches
@@ -253,7 +281,9 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION compare_with_earlier_files IS
-    'Counts the rows of waiting files that the source still has, and forgets versions that a restore has put in doubt.';
+    'For each earlier file that is not settled, counts how many of its rows are among the offered keys, and so are '
+    'still in the source. Under send = "changes", it also clears the digests of values that a restore has made '
+    'uncertain.';
 
 CREATE FUNCTION take_rows(named bigint, first integer, keys uuid[], digests bigint[], too_old uuid[] DEFAULT '{}')
 RETURNS integer[]
@@ -266,24 +296,37 @@ DECLARE
     deferred integer := 0;
     taken integer[];
     owed integer[];
-    is_in_debt boolean;
+    has_owed_rows boolean;
     takes_all_new boolean;
 BEGIN
-    -- finish_rows commits durably, and notices if a crash has lost one of these commits.
+    -- This commit need not wait for the disk. finish_rows commits durably, and notices from the number of rows read if
+    -- a crash has lost one of these commits.
     PERFORM set_config('synchronous_commit', 'off', true);
     PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
     SELECT * INTO own FROM row_batches WHERE id = named AND is_open AND built_at IS NULL AND rows_read = first;
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;
-    is_in_debt := EXISTS (SELECT FROM row_batches WHERE record_id = own.record_id AND has_debts);
-    takes_all_new := own.repeats IS NULL AND own.max_rows IS NULL AND too_old = '{}'
-                     AND NOT (is_in_debt AND EXISTS (
-                         SELECT FROM row_batches AS origin WHERE record_id = own.record_id AND has_debts
-                           AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person
-                                                             AND why IN ('held', 'late', 'unsure') LIMIT 1)));
+    has_owed_rows := EXISTS (SELECT FROM row_batches WHERE record_id = own.record_id AND has_debts);
+    -- The two fast paths below take every row that is not in the ledger, so they are valid only if no limit or decision
+    -- could exclude such a row.
+    takes_all_new := own.repeats IS NULL
+        AND own.max_rows IS NULL
+        AND too_old = '{}'
+        AND NOT (has_owed_rows AND EXISTS (
+            SELECT FROM row_batches AS origin
+            WHERE record_id = own.record_id
+              AND has_debts
+              AND (
+                  SELECT true
+                  FROM row_debts
+                  WHERE batch_id = origin.id AND needs_person AND why IN ('held', 'late', 'unsure')
+                  LIMIT 1
+              )
+        ));
     PERFORM compare_with_earlier_files(own, keys) WHERE own.counts_debts AND own.repeats IS NULL;
-    -- Many rows that all seem new are first tried as a whole, which takes a third less time.
+    -- If a sample suggests that all rows of a large chunk are new, try a plain insert first. It takes a third less
+    -- time.
     IF takes_all_new AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
         BEGIN
             INSERT INTO row_entries (key, digest, batch_id, position)
@@ -298,10 +341,13 @@ BEGIN
         WITH entry AS (
             INSERT INTO row_entries (key, digest, batch_id, position)
             SELECT key, digest, named, first + place - 1 FROM rows_to_offer(keys, digests, own.send)
-            ON CONFLICT DO NOTHING RETURNING position)
+            ON CONFLICT DO NOTHING
+            RETURNING position
+        )
         SELECT array_agg(position) INTO taken FROM entry;
     ELSIF taken IS NULL THEN
-        -- Some rows may be taken from the batch that has them. Those entries make room first.
+        -- A row may already have a current entry in another batch, for example with older values. That entry must stop
+        -- being current before the new one is inserted. `was_passed` marks the batches to which this happened.
         SELECT array_agg(place) FILTER (WHERE fits), array_agg(key) FILTER (WHERE fits AND holder IS NOT NULL),
                array_agg(DISTINCT holder) FILTER (WHERE fits AND holder IS NOT NULL),
                count(*) FILTER (WHERE verdict = 'defer'), array_agg(place) FILTER (WHERE NOT fits)
@@ -317,7 +363,7 @@ BEGIN
                        ) AS fits
             FROM classify_offered_rows(own, keys, digests)
             WHERE verdict IS NOT NULL AND (verdict = 'hold' OR key NOT IN (SELECT unnest(too_old)))
-        ) AS judged;
+        ) AS classified;
         PERFORM add_owed_rows(own, array_agg(keys[place]), array_agg(digests[place]), 'due', true)
         FROM unnest(owed) AS place
         HAVING count(*) > 0;
@@ -337,7 +383,7 @@ BEGIN
         INTO taken
         FROM entry;
     END IF;
-    PERFORM mark_owed_rows_seen(own, keys, digests) WHERE is_in_debt;
+    PERFORM mark_owed_rows_seen(own, keys, digests) WHERE has_owed_rows;
     PERFORM end_withdrawals(own.record_id, keys) WHERE own.repeats IS NULL;
     UPDATE row_batches
     SET rows_read = rows_read + cardinality(keys), rows_taken = rows_taken + coalesce(cardinality(taken), 0),
@@ -346,12 +392,14 @@ BEGIN
     RETURN coalesce(taken, '{}');
 END $$;
 COMMENT ON FUNCTION take_rows IS
-    'Offers the next rows of a query to a batch, and returns the positions of those that it has taken. Null if the '
-    'batch takes no more. It leaves out too_old, the result of report_old_rows.';
+    'Offers the next rows of a query to the batch `named`, and returns the positions of those that it takes. `first` '
+    'is the number of rows offered before. The rows in too_old, which is the result of report_old_rows, are left out. '
+    'Returns null if the batch has ended, or has not read exactly `first` rows.';
 GRANT EXECUTE ON FUNCTION take_rows TO waybill_worker;
 
--- A query usually returns old rows in the order in which they left. Reading a batch's entries in that order is several
--- times faster than looking each key up. The fixed plan keeps the comparison a hash table, however many rows there are.
+-- A query usually returns already sent rows in the order in which they were sent. Reading a batch's entries in that
+-- order is several times faster than looking up each key, so this samples the keys to find the chunks of entries that
+-- are worth reading. The generic plan makes PostgreSQL compare with a hash table, however many rows there are.
 CREATE FUNCTION rows_to_offer(keys uuid[], digests bigint[], send text)
 RETURNS TABLE (key uuid, digest bigint, place integer)
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
@@ -377,7 +425,8 @@ BEGIN
        ) IS NOT TRUE;
 END $$;
 COMMENT ON FUNCTION rows_to_offer IS
-    'The offered rows, without many of those that send withholds. It only saves time: take_rows judges the rest.';
+    'Returns the offered rows, without many of those that count as already sent under the rule `send`. This is only an '
+    'optimization: take_rows still checks every row that remains.';
 
 CREATE FUNCTION finish_rows(named bigint, read integer, is_whole boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -394,7 +443,8 @@ BEGIN
     IF own.is_whole THEN
         UPDATE row_batches SET rows_gone = greatest(0, rows_taken - rows_seen) WHERE id = ANY (files_within(own));
         PERFORM withdraw_unseen_rows(own);
-        -- The limit keeps this statement short. The next build marks further rows.
+        -- The batch has read its whole query, so an owed row that it was not offered is missing from the source. The
+        -- limit keeps this statement short, and the next build marks further rows.
         UPDATE row_debts
         SET is_missing = true
         WHERE ctid = ANY (ARRAY(
@@ -418,8 +468,8 @@ BEGIN
     RETURN own.id IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION finish_rows IS
-    'Ends a batch. is_whole says that it was offered every row of its query. False if its rows were taken back, or '
-    'some were lost.';
+    'Ends the batch `named`, which the caller has offered `read` rows. is_whole says that these were all rows of its '
+    'query. Returns false if the batch has given up its rows meanwhile, or a crash has lost some of them.';
 GRANT EXECUTE ON FUNCTION finish_rows TO waybill_worker;
 
 CREATE FUNCTION abandon_skip(named bigint) RETURNS void
