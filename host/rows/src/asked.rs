@@ -1,4 +1,4 @@
-//! What a run of a query can say about `:delivered_until`.
+//! Works out from a query's parameters which watermark (`:delivered_until`) a run uses, and whether it can advance it.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,9 @@ use waybill_rules::schedule::PERIOD;
 use waybill_rules::zone::Zone;
 use waybill_store::rows::AskedQuery;
 
-/// Only the parameters that the query uses count. A job for one country says nothing about the rows of another.
+/// Describes a run of a query with these `parameters` for a job with this `scope`. Each combination of values has its
+/// own watermark, because a job for one country says nothing about the rows of another. Only the parameters that the
+/// query uses count.
 pub(crate) fn asked(parameters: &[String], scope: &Value) -> AskedQuery {
     let [_, end] = PERIOD;
     let uses = |name: &str| parameters.iter().any(|one| one == name);
@@ -32,7 +34,8 @@ pub(crate) fn asked(parameters: &[String], scope: &Value) -> AskedQuery {
     }
 }
 
-/// The watermark as a parameter, if a query with these parameters is going to reach further back.
+/// The usual watermark, formatted as a parameter, if the query is going to read from the earlier time `since` to find
+/// owed rows. The filter uses it to tell which rows are beyond the usual lookback.
 pub(crate) fn passed_watermark(
     parameters: &[String],
     since: OffsetDateTime,

@@ -1,6 +1,8 @@
-//! A balance runs a query twice in one snapshot: as the next job would, and back to a horizon. A row that only the second
-//! run returns, and that no file has, would never leave by itself. If owed or withdrawn rows lie beyond the horizon, a third
-//! run searches for those alone.
+//! A balance compares the ledger (a [`Record`]) with the source, to find rows that were missed.
+//!
+//! It runs the query twice in one snapshot: with the watermark that the next job would get, and with an earlier one,
+//! the horizon. A row that only the second run returns, and that no file has, would never be sent by a regular job. If
+//! owed or withdrawn rows lie beyond the horizon, a third run searches for those alone.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, OnceLock};
@@ -99,7 +101,7 @@ pub struct Balance<'a> {
     pub spool: &'a Spool,
     pub destination: &'a Destination,
     pub record: &'a Record,
-    /// How far it looks back.
+    /// How far back from now the balance checks.
     pub reach: Duration,
 }
 
@@ -239,7 +241,7 @@ impl Balance<'_> {
     }
 }
 
-/// Compares the rows that it is offered with the record, and passes none on.
+/// Compares the rows that it is offered with the ledger, and passes none on.
 struct Counter {
     pool: Pool,
     batch: i64,
@@ -263,7 +265,8 @@ impl Counter {
         };
         let mut chunk = balance::compare(&self.pool, self.batch, self.pass == Pass::Ordinary, &rows).await?;
         self.tallies.lock().await.extend(chunk.tallies);
-        // No build records the terms of rows that were skipped, restored from a journal, or sent before `find_by` was set.
+        // No build records the search terms of rows that were skipped, restored from a journal, or sent before
+        // `find_by` was set, so the balance adds them.
         note_search_terms(&self.pool, self.batch, &self.secret, offer, None).await?;
         if !chunk.reused_places.is_empty() {
             let mut reused = self.reused.lock().await;

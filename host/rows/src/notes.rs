@@ -1,4 +1,4 @@
-//! What a build has noticed about its sources, for the doctor.
+//! Turns what a build has noticed about its sources, such as a lagging replica, into notes for `waybill doctor`.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use waybill_plugin::{RowFilter, SeenSources};
 use waybill_source::Origin;
 use waybill_store::Timestamp;
 
-/// A replica that lags less than this is at its ordinary work.
+/// A replica's lag up to this is normal, and is not reported.
 const ORDINARY_LAG: Duration = Duration::minutes(1);
 /// A longer lag needs a person.
 const LONGEST_LAG: Duration = Duration::hours(1);
 
-/// The sentences for each check of the doctor that has any.
+/// The text of each note, by the name of the doctor's check. Checks with nothing to report are left out.
 pub fn source_notes(seen: &SeenSources, filter: Option<&RowFilter>) -> BTreeMap<&'static str, String> {
     let mut notes = BTreeMap::<_, Vec<_>>::new();
     for (query, origin) in &seen.origins {
@@ -31,7 +31,7 @@ pub fn source_notes(seen: &SeenSources, filter: Option<&RowFilter>) -> BTreeMap<
     notes.into_iter().map(|(check, sentences)| (check, sentences.join(" "))).collect()
 }
 
-/// `None` unless the source is known to lag.
+/// A sentence that describes the source's lag. `None` unless the source is known to lag.
 pub fn lag_in_words(origin: &Origin) -> Option<String> {
     let lag = origin.replayed_until.map(|until| {
         if until == OffsetDateTime::UNIX_EPOCH {

@@ -1,4 +1,4 @@
-//! The rows that a build would take now. A preview asks the record, and writes nothing to it.
+//! Selects the rows that a build would take now, for a preview. It reads the ledger, and writes nothing to it.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -20,13 +20,14 @@ use crate::asked::{asked, passed_watermark};
 #[derive(Default)]
 pub struct PreviewedRows {
     queries: BTreeMap<String, FilteredQuery>,
-    /// The bundle has another `row_key` or `send` than the version in force, so a job may take other rows.
+    /// The bundle has another `row_key` or `send` than the active version, so a job may take other rows.
     pub has_other_rules: bool,
+    /// Why a real job would wait for a person, if it would.
     pub waits: Option<RowsWait>,
 }
 
 impl PreviewedRows {
-    /// Without a database, or without a record in it, no row has left yet.
+    /// Reads the ledger of each query. Without a database, or without a ledger in it, every row counts as unsent.
     pub async fn read(pool: Option<&Pool>, destination: &Destination, scope: &Value) -> Result<Self, StoreError> {
         let (version, mut rows) = (destination.version(), Self::default());
         for (name, parameters) in &version.query_parameters {
@@ -69,6 +70,7 @@ impl PreviewedRows {
     }
 }
 
+/// Lets every row through, for a query that has no ledger or sends all rows.
 struct EveryRow;
 
 impl RowTaker for EveryRow {
@@ -77,6 +79,7 @@ impl RowTaker for EveryRow {
     }
 }
 
+/// Lets through the rows that the ledger with the id `record` considers due.
 struct DueRows {
     pool: Pool,
     record: i32,

@@ -1,4 +1,4 @@
-//! How many rows of a changed query have left before. It asks the record, and writes nothing to it.
+//! Counts how many rows of an edited query were already sent. It reads the ledger, and writes nothing to it.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -15,24 +15,25 @@ use waybill_telemetry::log::error_chain;
 
 use crate::asked::asked;
 
-/// A query, and the record with which its rows are compared.
+/// A query, and the ledger with which its rows are compared.
 #[derive(Clone, Copy)]
 pub struct RepeatSearch<'a> {
     pub destination: &'a Destination,
     pub query: &'a str,
     pub scope: &'a Value,
-    /// The query's name and rule in the version that is in force.
+    /// The query's name and rule in the active version, which identify the ledger.
     pub recorded_as: (&'a str, &'a KeyedQuery),
-    /// The query reads as far back as it would with an empty record.
+    /// The query reads as far back as it would with an empty ledger.
     pub from_the_start: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Repeats {
+    /// How many rows the query has returned.
     pub returned: u64,
     /// Those of the returned rows that are in an earlier file, or were skipped.
     pub recorded: u64,
-    /// Those of the recorded rows whose values differ from the record's.
+    /// Those of the recorded rows whose values differ from the ledger's.
     pub changed: u64,
     /// What the next build would ask about the query's database or key.
     pub question: Option<RowsWait>,

@@ -1,4 +1,5 @@
-//! A person's skip: the rows that a query returns now are recorded as sent, and no file is built.
+//! Carries out `waybill row skip`: marks the rows that a query returns now, or only those whose keys a person has
+//! named, as already sent. No file is built. A [`Record`] is the ledger of one query.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use waybill_telemetry::log::error_chain;
 use crate::asked::asked;
 use crate::taken::{RowsError, open, wait_after};
 
-/// The named keys that the query did not return are recorded in statements of this many.
+/// Named keys that the query did not return are recorded in chunks of this size.
 const CHUNK_KEYS: usize = 8192;
 
 #[derive(Debug, thiserror::Error)]
@@ -65,7 +66,7 @@ pub struct Skip<'a> {
     /// Who decides, and why. A dry run has none, and writes nothing.
     pub decision: Option<(String, String)>,
     pub within: Duration,
-    /// The person states that the unknown keys are right.
+    /// The person confirms that the named keys are right, even if they are unknown or resemble other keys.
     pub anyway: bool,
 }
 
@@ -73,15 +74,15 @@ pub struct Skip<'a> {
 pub struct SkipCounts {
     /// The rows that the query has returned, or the keys that were named.
     pub offered: u32,
-    /// Those that were not on record as sent.
+    /// Those that the ledger did not already have as sent.
     pub recorded: u64,
     /// Those of the recorded rows that are in files that are not settled.
     pub unsettled: u64,
     /// The named keys that the query did not return.
     pub not_returned: u64,
-    /// Those of them that the ledger does not have either.
+    /// The keys that the query did not return, and that the ledger does not have either.
     pub unknown: Vec<Uuid>,
-    /// Those of them that resemble the key of a row which has not been sent.
+    /// The keys that the query did not return, and that resemble the key of an unsent row.
     pub misspelt: Vec<Uuid>,
 }
 
@@ -139,7 +140,7 @@ impl Skip<'_> {
             pool: pool.clone(),
             record: *record,
             batch,
-            judges: batch.is_none() || decisions::has_unsettled_files(pool, *record).await?,
+            reads_status: batch.is_none() || decisions::has_unsettled_files(pool, *record).await?,
             unseen: self.only.clone().map(Mutex::new),
             secret: RowSecret::new(&secret.0),
             spellings: self.only.iter().flat_map(HashMap::values).copied().collect(),
@@ -170,6 +171,7 @@ impl Skip<'_> {
         if !self.anyway && self.only.as_ref().is_some_and(|named| named.len() == unknown.len()) {
             return Err(SkipError::NoMatch);
         }
+        // A misspelt key leaves the intended row unskipped, so jobs must wait until a person has confirmed the ledger.
         if batch.is_some() && !misspelt.is_empty() {
             decisions::doubt(pool, *record).await?;
         }
@@ -193,14 +195,15 @@ struct Recorder {
     pool: Pool,
     record: i32,
     batch: Option<i64>,
-    /// Asking how rows stand takes time, so a skip does it only if some may be in files that are not settled.
-    judges: bool,
+    /// Whether to read the status of each row first. That takes time, so only a dry run does it, or a skip while some
+    /// files are not settled.
+    reads_status: bool,
     /// The named keys that the query has not returned yet.
     unseen: Option<Mutex<NamedKeys>>,
     secret: RowSecret,
     /// The loose spellings of the named keys.
     spellings: HashSet<Uuid>,
-    /// Those of them that also fit a row which is neither named nor sent.
+    /// The loose spellings that also match a row which is neither named nor sent.
     unsent_spellings: Mutex<HashSet<Uuid>>,
     counts: Mutex<SkipCounts>,
 }
@@ -208,10 +211,10 @@ struct Recorder {
 impl Recorder {
     async fn record_named(&self, offer: &RowOffer, unseen: &mut NamedKeys) -> Result<(), RowsError> {
         let (mut named, mut similar) = (Vec::new(), Vec::new());
-        for (row, words) in offer.keys.iter().copied().zip(offer.digests.iter().copied()).zip(offer.words()) {
+        for (row, key_values) in offer.keys.iter().copied().zip(offer.digests.iter().copied()).zip(offer.words()) {
             if unseen.remove(&row.0).is_some() {
                 named.push(row);
-            } else if let Some(loose) = self.spellings.get(&loose_spelling(&self.secret, words)) {
+            } else if let Some(loose) = self.spellings.get(&loose_spelling(&self.secret, key_values)) {
                 similar.push((row, *loose));
             }
         }
@@ -229,11 +232,11 @@ impl Recorder {
     async fn record(&self, keys: &[Uuid], digests: &[i64]) -> Result<(), RowsError> {
         let mut counts = self.counts.lock().await;
         let mut recorded = 0;
-        if self.judges {
-            let standing = decisions::standing(&self.pool, self.record, keys, digests).await?;
-            counts.unsettled += standing.open.unsigned_abs();
-            let changed = if digests.is_empty() { 0 } else { standing.changed };
-            recorded = (standing.new + changed + standing.open).unsigned_abs();
+        if self.reads_status {
+            let status = decisions::standing(&self.pool, self.record, keys, digests).await?;
+            counts.unsettled += status.open.unsigned_abs();
+            let changed = if digests.is_empty() { 0 } else { status.changed };
+            recorded = (status.new + changed + status.open).unsigned_abs();
         }
         if let Some(batch) = self.batch {
             let taken = rows::take(&self.pool, batch, counts.offered, keys, digests, &[]).await?;

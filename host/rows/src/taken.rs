@@ -1,4 +1,7 @@
-//! The batches of one build, from their beginning to the files that carry their rows.
+//! Reserves the rows of one build in the ledger, and records which files contain them.
+//!
+//! Each query with a `row_key` gets a batch in the ledger. As the builder reads the query, a filter offers each chunk
+//! of rows to that batch. The batch takes (reserves) the rows that are due, and the builder sees only those.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, OnceLock};
@@ -64,7 +67,8 @@ pub struct TakenRows {
 }
 
 impl TakenRows {
-    /// Takes back the rows of files that did not arrive, and begins the batches. It must come before the snapshot.
+    /// Makes the rows of files that did not arrive owed again, and begins the batches. Call it before the source's
+    /// snapshot is taken, because the ledger relies on each batch having begun before its snapshot.
     pub async fn begin(
         pool: &Pool,
         destination: &Destination,
@@ -114,12 +118,13 @@ impl TakenRows {
         &self.filter
     }
 
-    /// Why the record has refused the source of a query, if it has.
+    /// Why the ledger has refused the source of a query, if it has.
     pub fn wait(&self) -> Option<RowsError> {
         self.refusal.get().copied().and_then(wait_after)
     }
 
-    /// Ends the batches after the build. Cutoff 2 refuses a file whose batches have not ended.
+    /// Ends the batches after the build. `reported` is the number of rows that the builder says it has written. A file
+    /// whose batches have not ended is refused the authorization to send (cutoff 2).
     pub async fn finish(&self, reported: Option<u64>) -> Result<(), RowsError> {
         // A builder with several queries may count the rows of any one of them.
         let taken = self.batches.iter().map(|(name, begun)| (self.filter.progress(name).taken, begun.batch));
@@ -153,7 +158,7 @@ impl TakenRows {
                 while let Some(report) = labels.next_report().await.map_err(RowsError::LabelsLost)? {
                     let Some((name, begun)) = self.batches.get_key_value(&report.query) else { continue };
                     let query = queries.entry(name).or_insert_with(|| {
-                        // An uploaded file can stand in for the query, and its rows are not on record.
+                        // An uploaded file can replace the query's result, and its rows are not in the ledger.
                         let progress = Some(self.filter.progress(name)).filter(|progress| progress.is_opened)?;
                         Some((RowSecret::new(&begun.secret.0), progress.into_position_finder()))
                     });
@@ -182,7 +187,7 @@ impl TakenRows {
         self.batches.keys().next().map(|name| self.filter.progress(name).divide(sizes)).unwrap_or_default()
     }
 
-    /// Records which rows are in each stored file, so that they go wherever those bytes go.
+    /// Records which rows are in each stored file, so that the ledger knows the rows of every job that sends that file.
     pub async fn note_files(&self, files: &[(Uuid, &OutgoingFile)]) -> Result<(), StoreError> {
         for (name, begun) in &self.batches {
             let progress = self.filter.progress(name);
@@ -196,13 +201,15 @@ impl TakenRows {
     }
 }
 
+/// Checks the source and key type of a batch against its ledger.
 pub(crate) async fn open(pool: &Pool, batch: i64, origin: &Origin, key_type: &str) -> Result<Opening, String> {
     let opened =
         rows::open(pool, batch, &origin.identity, key_type, origin.complete_until(), origin.replayed_until.is_some());
     opened.await.map_err(|error| error_chain(&error))
 }
 
-/// Stores the values of these keys with those of the rows that are owed or refused, so that people can list them.
+/// Stores the key values of those offered rows that are in `keys` and are owed or refused, so that people can list
+/// them. Keys with a NUL are left out, because PostgreSQL cannot store them.
 pub(crate) async fn name_rows(
     pool: &Pool,
     batch: i64,
@@ -235,6 +242,7 @@ pub(crate) async fn note_search_terms(
     rows::search::note_terms(pool, batch, &columns, &terms).await
 }
 
+/// The error with which the caller must stop after this result of [`open`], if any.
 pub(crate) const fn wait_after(opening: Opening) -> Option<RowsError> {
     match opening {
         Opening::Open => None,
@@ -243,6 +251,7 @@ pub(crate) const fn wait_after(opening: Opening) -> Option<RowsError> {
     }
 }
 
+/// The batch of one query, to which the filter offers that query's rows.
 struct StoredBatch {
     pool: Pool,
     id: i64,
@@ -266,7 +275,8 @@ impl StoredBatch {
         Ok(too_old)
     }
 
-    /// Rows beyond the usual lookback do not count, because the query stops reaching back to them once they are purged.
+    /// Records that the query still returns these rows, so that a purge keeps their keys. Rows beyond the usual
+    /// lookback are left out, because the query stops reading that far back once they are purged.
     async fn note_rereads(&self, offer: &RowOffer, taken: &[u32]) -> Result<(), StoreError> {
         if !self.notes_rereads || taken.len() == offer.keys.len() {
             return Ok(());

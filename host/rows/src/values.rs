@@ -1,4 +1,5 @@
-//! The values that single rows have, for people who decide about them. The ledger stores only digests of those.
+//! Reads the values of single rows, to show them to people who decide about the rows. The ledger (a [`Record`]) stores
+//! only digests, so the values come from a kept file's rows or from running the query again.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -1,4 +1,7 @@
-//! The statements of a balance, which compares the record with what the source has now.
+//! The statements of a balance, which compares a ledger with what the source has now to find missed rows.
+//!
+//! A parameter named `record` is the id of a ledger, and `batch` identifies one balance of one query. Its horizon is
+//! the earlier watermark with which it runs the query.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,13 +21,14 @@ use crate::database::timestamp::Timestamp;
 #[derive(Deserialize)]
 pub struct BegunBalance {
     pub batch: i64,
-    /// What the next ordinary run would get.
+    /// The watermark that the next regular run would get.
     pub delivered_until: Timestamp,
     pub horizon: Timestamp,
+    /// The balance cannot check as far back as was asked, because older rows were purged from the ledger.
     pub stops_at_purge: bool,
 }
 
-/// The rows that stand alike and have one currency.
+/// The rows that have the same status and currency.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct RowTally {
     pub standing: RowStanding,
@@ -32,16 +36,16 @@ pub struct RowTally {
     pub rows: u64,
     /// The exact sum, if the query names an amount. A row that is in a file counts with the amount that it has there.
     pub sum: Option<String>,
-    /// Under `send = "once"`: how many have other values than when they left.
+    /// Under `send = "once"`: how many have changed since they were sent.
     pub with_other_values: u64,
 }
 
 #[derive(Deserialize)]
 pub struct BalancedChunk {
     pub tallies: Vec<RowTally>,
-    /// The rows that no file has, counted from 1.
+    /// The places in the chunk, counted from 1, of the rows that no file has and of the refused rows.
     pub found_places: Vec<usize>,
-    /// By their places, the amount and currency with which rows were sent that now have others.
+    /// For each row whose amount or currency has changed, by its place: the amount and currency that were sent.
     pub changed_amounts: BTreeMap<usize, (String, String)>,
     /// The rows that were created after a row with the same key had been sent or skipped.
     pub reused_places: BTreeSet<usize>,
@@ -86,7 +90,8 @@ pub async fn add_up(pool: &Pool, tallies: &[RowTally]) -> Result<Vec<RowTally>, 
     Ok(run!(pool, "add_up_tallies", query.fetch_one)?.0)
 }
 
-/// `None` while the record waits for a person.
+/// Begins a balance that checks back as far as `reach`. Returns `None` in recovery mode, or while the ledger needs a
+/// person's decision.
 pub async fn begin(
     pool: &Pool,
     record: i32,
@@ -103,7 +108,7 @@ pub async fn begin(
     Ok(run!(pool, "begin_balance", query.fetch_one)?.0)
 }
 
-/// The part of a balance that looks beyond its horizon.
+/// The part of a balance that searches beyond its horizon for owed and withdrawn rows.
 pub struct Search {
     pub batch: i64,
     pub back_to: time::OffsetDateTime,
@@ -130,7 +135,8 @@ pub async fn sought(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError>
     run!(pool, "sought_rows", query.fetch_one)
 }
 
-/// `is_ordinary` says that the next run would return these rows.
+/// Compares a chunk of rows with the ledger, and records those that no file has as owed. `is_ordinary` says that the
+/// next regular run would also return these rows.
 pub async fn compare(
     pool: &Pool,
     batch: i64,
@@ -151,7 +157,8 @@ pub async fn compare(
     Ok(run!(pool, "balance_rows", query.fetch_one)?.0)
 }
 
-/// Returns those of these rows that are neither sent nor owed, which a build must not take.
+/// Checks rows that a build has read beyond its usual lookback. Returns the unsent ones that it must not take, and
+/// records them as a balance would.
 pub async fn report_old_rows(pool: &Pool, batch: i64, keys: &[Uuid], digests: &[i64]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::report_old_rows
@@ -163,6 +170,7 @@ pub async fn report_old_rows(pool: &Pool, batch: i64, keys: &[Uuid], digests: &[
     run!(pool, "report_old_rows", query.fetch_one)
 }
 
+/// Stores the key values of owed and refused rows, so that people can list them. `names` has them by key digest.
 pub async fn name_rows(pool: &Pool, batch: i64, names: &BTreeMap<Uuid, Vec<&str>>) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::name_rows
@@ -173,7 +181,7 @@ pub async fn name_rows(pool: &Pool, batch: i64, names: &BTreeMap<Uuid, Vec<&str>
     run!(pool, "name_rows", query.execute).map(drop)
 }
 
-/// Returns how many rows are withdrawn.
+/// Ends a balance that has read all its rows, and returns how many rows are withdrawn.
 pub async fn finish(pool: &Pool, batch: i64) -> Result<u64, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::finish_balance
@@ -194,7 +202,7 @@ pub async fn claim(pool: &Pool, served: &[Uuid], query_digests: &[String]) -> Re
     run!(pool, "claim_balance", query.fetch_one)
 }
 
-/// `figures` is `None` if the balance has failed.
+/// Stores the result of a destination's balance. `figures` is `None` if the balance has failed.
 pub async fn record(
     pool: &Pool,
     destination: Uuid,

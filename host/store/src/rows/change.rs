@@ -1,4 +1,5 @@
-//! What has changed since a ledger was written.
+//! Reads what has changed about a ledger's receiver, source or key, when jobs wait for a person to decide whether the
+//! ledger is still valid.
 
 use serde::Deserialize;
 use sqlx::types::Json;
@@ -9,7 +10,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// The facts behind the open question of a destination.
+/// The facts behind the open question about a destination's ledgers.
 #[derive(Debug, Deserialize)]
 pub struct LedgerChange {
     pub wait: RowsWait,

@@ -1,4 +1,7 @@
-//! What a person decides about a record of rows, and what a dry run reads in advance.
+//! Records a person's decisions about rows and ledgers, and reads what a dry run of such a decision reports.
+//!
+//! A parameter named `record` is the id of a ledger. `keys` are the digests of row keys, and `digests` those of the
+//! rows' values. `by` is the person who decides.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -23,7 +26,7 @@ pub async fn next_start(pool: &Pool, record: i32, scope: &str) -> Result<OffsetD
     run!(pool, "next_start_of_rows", query.fetch_one)
 }
 
-/// True if a file with rows of this record was not settled at the last review.
+/// True if a file with rows of this ledger was not settled when a build or decision last checked.
 pub async fn has_unsettled_files(pool: &Pool, record: i32) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::has_unsettled_row_files
@@ -33,7 +36,7 @@ pub async fn has_unsettled_files(pool: &Pool, record: i32) -> Result<bool, Store
     run!(pool, "has_unsettled_row_files", query.fetch_one)
 }
 
-/// How some rows stand. The others have been sent.
+/// Counts of rows by their status in the ledger. Rows that were already sent are not counted.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Standing {
     pub new: i64,
@@ -68,7 +71,8 @@ pub async fn unsent(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) ->
     run!(pool, "unsent_rows", query.fetch_one)
 }
 
-/// The digests of the rows of a record that are in a job's file, and that were neither returned nor released.
+/// The key digests of a ledger's rows that are in a job's file, without those that are owed again or were marked to be
+/// sent again.
 pub async fn keys_in_file(pool: &Pool, record: i32, job: Uuid) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::row_keys_in_file
@@ -84,7 +88,7 @@ pub async fn keys_in_file(pool: &Pool, record: i32, job: Uuid) -> Result<Vec<Uui
     run!(pool, "row_keys_in_file", query.fetch_all)
 }
 
-/// Lets rows leave again. It can be repeated.
+/// Marks rows to be sent again. It is safe to repeat the call.
 pub async fn release(pool: &Pool, record: i32, keys: &[Uuid], by: &str, reason: &str) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::release_rows
@@ -97,7 +101,8 @@ pub async fn release(pool: &Pool, record: i32, keys: &[Uuid], by: &str, reason: 
     run!(pool, "release_rows", query.execute).map(drop)
 }
 
-/// Records a person's word that the destination's records lack no row that has left. False during a hold.
+/// Records a person's confirmation that the destination's ledgers have every row that was sent. Returns false in
+/// recovery mode.
 pub async fn confirm(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::confirm_rows
@@ -107,7 +112,8 @@ pub async fn confirm(pool: &Pool, destination: Uuid) -> Result<bool, StoreError>
     run!(pool, "confirm_rows", query.fetch_one)
 }
 
-/// False if that question is not the open one.
+/// Applies a person's answer to a question about the destination's ledgers. Returns false in recovery mode, or if that
+/// question is not the open one.
 pub async fn answer(
     pool: &Pool,
     destination: Uuid,
@@ -162,11 +168,12 @@ pub enum RowsDecision {
     /// They go into no file, because the partner has them in another way or does not need them.
     #[serde(alias = "written-off")]
     WrittenOff,
-    /// They stay owed, and each goes into a file only once its values have changed or a person releases it.
+    /// They are put on hold. Each is sent only once its values have changed, or a person decides to send it.
     Held,
 }
 
-/// Says whether the rows of this job's delivery are held when they return.
+/// Sets whether the rows of this job's delivery go on hold if they become owed again. That keeps builds from taking
+/// them between the end of the delivery and a person's decision about them.
 pub async fn hold_rows_of(pool: &Pool, job: Uuid, holds: bool) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::hold_rows_of
@@ -177,7 +184,8 @@ pub async fn hold_rows_of(pool: &Pool, job: Uuid, holds: bool) -> Result<(), Sto
     run!(pool, "hold_rows_of", query.execute).map(drop)
 }
 
-/// Applies a decision to some of the rows that a delivery owes. True if the call must be repeated.
+/// Applies a decision to some of the rows that a delivery owes. With `only_stuck`, it writes off only rows that need a
+/// person. True if the call must be repeated.
 pub async fn decide_rows_of(
     pool: &Pool,
     job: Uuid,
@@ -247,7 +255,7 @@ pub async fn withdraw_missing_rows(pool: &Pool, job: Uuid) -> Result<bool, Store
     run!(pool, "withdraw_missing_rows", query.fetch_one)
 }
 
-/// Marks some unconfirmed rows of a set that was given up for resending. True if the call must be repeated.
+/// For a set that was given up, marks some of its unconfirmed rows to be sent again. True if the call must be repeated.
 pub async fn release_unconfirmed(pool: &Pool, job: Uuid, by: &str, reason: &str) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::send_unconfirmed_rows_again
@@ -278,7 +286,7 @@ pub async fn decide_balanced_rows(
     run!(pool, "decide_balanced_rows", query.fetch_one)
 }
 
-/// Those of these rows that are owed, and that a release would let into the next file.
+/// Those of these rows that are owed, but wait for a person to send them because they are late, unsure or on hold.
 pub async fn withheld_debts(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::withheld_debts
@@ -308,7 +316,8 @@ pub async fn doubt(pool: &Pool, record: i32) -> Result<(), StoreError> {
     run!(pool, "require_ledger_confirmation", query.execute).map(drop)
 }
 
-/// The digests of the rows of a ledger that the partner has refused with this whole file, and has accepted in no other.
+/// The key digests of a ledger's rows in a file that the partner has refused as a whole, without those that the partner
+/// has accepted in another file.
 pub async fn keys_in_refused_file(pool: &Pool, record: i32, job: Uuid) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::keys_in_refused_file
@@ -319,6 +328,7 @@ pub async fn keys_in_refused_file(pool: &Pool, record: i32, job: Uuid) -> Result
     run!(pool, "keys_in_refused_file", query.fetch_all)
 }
 
+/// Adds the write-off of a job's refused rows to the audit, so that it reaches the journals and survives a restore.
 pub async fn note_refusals_written_off(
     pool: &Pool,
     job: Uuid,

@@ -6,7 +6,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// True if the destination has never sent a file, and nobody has skipped rows for it or vouched for its ledger.
+/// True if the destination has never sent a file, and nobody has skipped rows for it or confirmed its ledger.
 pub async fn has_new_ledger(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::has_new_ledger
@@ -16,7 +16,8 @@ pub async fn has_new_ledger(pool: &Pool, destination: Uuid) -> Result<bool, Stor
     run!(pool, "has_new_ledger", query.fetch_one)
 }
 
-/// Returns true if jobs now wait for a person, because this installation has not sent one of these files.
+/// Reports the data files that were found on the partner's server. If the ledger is new and this installation did not
+/// send one of them, jobs wait for a person from now on, and the result is true.
 pub async fn note_earlier_files(
     pool: &Pool,
     destination: Uuid,

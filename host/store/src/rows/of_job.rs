@@ -1,4 +1,4 @@
-//! What the record says about the rows of one job.
+//! What the ledger says about the rows of one job.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +20,7 @@ use crate::piece_content::{MASK, is_amount_masked};
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct RowsOfJob {
+    /// The outcome of the rows in its file.
     pub fate: FateOfRows,
     /// It is empty until the job builds its file. For a file of a set, the counts are those of the whole set.
     pub queries: Vec<RowsOfQuery>,
@@ -35,10 +36,10 @@ pub struct RowsOfJob {
     /// The partner may or may not have processed their rows.
     #[serde(default)]
     pub has_unconfirmed_rows: bool,
-    /// A restore may have forgotten what has become of its rows since.
+    /// A database restore may have lost later events about its rows.
     #[serde(default)]
     pub is_before_loss: bool,
-    /// A purge has made the destination's record forget old rows.
+    /// A purge has removed old rows from the destination's ledger.
     #[serde(default)]
     pub has_purged_rows: bool,
     /// One for each query that names an amount, and each currency.
@@ -49,7 +50,7 @@ pub struct RowsOfJob {
 /// The rows that a delivery has found, and that are neither delivered nor in its own waiting file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct OwedByDelivery {
-    /// How the delivery stands with them.
+    /// The state of the delivery, taking these rows into account.
     pub state: Option<FileState>,
     pub counts: BTreeMap<WhyOwed, u64>,
     /// How many of those were never in its file, because they lay past `max_rows` or were deferred.
@@ -61,7 +62,7 @@ pub struct OwedByDelivery {
     pub withdrawn: u64,
     /// False until one of its builds has read all its rows.
     pub is_known: bool,
-    /// It has taken rows, and the record in use knows which of them are owed.
+    /// It has taken rows, and the active ledger tracks which of them are owed.
     pub has_counted: bool,
 }
 
@@ -73,7 +74,7 @@ pub struct AmountSum {
     pub currency: String,
     /// How many rows have an amount in this currency.
     pub rows: u64,
-    /// The sum of all of them. It is what will be sent, if the file has not left.
+    /// The sum of all of them. If the file has not been sent, it is what will be sent.
     pub sent: String,
     pub accepted: Option<String>,
     pub refused: Option<String>,
@@ -85,16 +86,16 @@ impl AmountSum {
     }
 }
 
-/// What the state of a job means for the rows in its file.
+/// The outcome of the rows in a job's file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FateOfRows {
     Arrived,
     /// They may have arrived, or are in a delivered file of an incomplete set. They go into no other delivery.
     InDoubt,
-    /// They can still leave with this job or its set.
+    /// They can still be sent by this job or its set.
     Pending,
-    /// They did not arrive, and are due again.
+    /// They did not arrive, and are owed again.
     Returned,
 }
 
@@ -105,14 +106,15 @@ pub struct RowsOfQuery {
     pub send: SendRule,
     /// The rows that went into the file.
     pub taken: u64,
-    /// The rows that were left out, because another file has them or a person has skipped them.
+    /// The rows that were left out as already sent, because another file has them or a person has skipped them.
     pub withheld: u64,
     /// The changed rows that had to wait until the file with their older version is settled.
     pub deferred: u64,
-    /// The due rows that stayed owed: those past `max_rows`, and bad or held ones.
+    /// The due rows that stayed owed: those past `max_rows`, invalid ones, and those on hold.
     #[serde(default)]
     pub left_owed: u64,
-    /// False once all rows that it took were released, purged or followed by newer versions, or their record is no longer in use.
+    /// Some of its rows still count as already sent. False once all were marked to be sent again, purged or superseded
+    /// by newer versions, or their ledger is retired.
     #[serde(default)]
     pub withholds_taken: bool,
     /// While the file waits: how many of its rows a later build no longer found at the source.
@@ -122,7 +124,7 @@ pub struct RowsOfQuery {
     pub delivered_until: Option<Timestamp>,
     /// False if the build is under way, or has ended before the last row.
     pub is_complete: bool,
-    /// If the rows were returned: a later delivery that had every row which was due then.
+    /// If the rows did not arrive: a later delivery that had every row which was due then.
     pub followed_by: Option<LaterDelivery>,
 }
 
@@ -152,7 +154,7 @@ pub struct RowNumbers {
     pub other_row: u64,
 }
 
-/// The caller has looked up the job in its tenant.
+/// Describes the rows of a job. The caller must have checked that the job belongs to its tenant.
 pub async fn read(pool: &Pool, job: Uuid) -> Result<RowsOfJob, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::describe_rows_of
@@ -176,6 +178,7 @@ pub(crate) async fn mask_sums(pool: &Pool, job: Uuid, sums: &mut [AmountSum]) ->
     Ok(())
 }
 
+/// True if a build of this job may have left rows owed, or its builder has dropped rows.
 pub async fn has_debts(pool: &Pool, job: Uuid) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::job_has_debts

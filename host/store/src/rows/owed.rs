@@ -1,4 +1,4 @@
-//! Which rows are owed, and why.
+//! Reads which rows are owed and why, the status of single rows, and the summary of a destination's ledgers.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +17,15 @@ use crate::database::timestamp::Timestamp;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum WhyOwed {
-    /// The builder fails on it.
+    /// It is invalid: the builder fails on it.
     Bad,
-    /// A person holds it.
+    /// A person has put it on hold.
     Held,
     /// The query no longer returns it.
     Missing,
-    /// A balance has found it further back than a run looks.
+    /// It is older than the query's lookback, so a regular run does not find it.
     Late,
-    /// It is late, and the record may have forgotten that it has left.
+    /// It is late, and the ledger cannot tell whether it was sent.
     Unsure,
     /// It goes into the next file.
     Due,
@@ -39,25 +39,25 @@ impl WhyOwed {
     }
 }
 
-/// How a row stands.
+/// The status of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RowStanding {
     Delivered,
-    /// It is in a file that has not left yet, or is leaving.
+    /// It is in a file that has not been sent yet, or is being sent.
     OnItsWay,
     /// The outcome of its file is unknown or disputed.
     InDoubt,
-    /// The partner has refused it, and nobody has released it.
+    /// The partner has refused it, and nobody has decided to send it again.
     Refused,
     Owed,
     /// A person has skipped it or written it off.
     WrittenOff,
-    /// No build or balance has found it, it left the query before it was sent, or a purge has forgotten it.
+    /// No build or balance has found it, it left the query before it was sent, or it was purged from the ledger.
     NotOnRecord,
 }
 
-/// What the records of one destination say as a whole.
+/// The summary of a destination's ledgers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RecordSummary {
     /// How many rows are owed, apart from refused ones and those that are still in their first file.
@@ -72,7 +72,7 @@ pub struct RecordSummary {
     pub balanced_at: Option<Timestamp>,
     /// What the last balance found.
     pub balance: Option<String>,
-    /// The same as figures. Empty if that balance failed, or ran before version 0.5.0.
+    /// What the last balance found, as figures. Empty if that balance failed, or ran before version 0.5.0.
     #[serde(default)]
     pub balance_figures: Vec<BalanceFigures>,
 }
@@ -99,15 +99,15 @@ pub struct BalanceShare {
     pub amounts: String,
 }
 
-/// One owed row, or all of one file whose keys are not stored.
+/// One owed row, or all owed rows of one file whose keys are not stored.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct OwedRow {
     pub query: String,
     pub why: WhyOwed,
-    /// The values of its key. They are stored only for a bad row, and for one that a balance has found.
+    /// The values of its key. They are stored only for an invalid row, and for one that a balance has found.
     pub key: Option<Vec<String>>,
     pub rows: u64,
-    /// For a bad row: what the builder says of a file with only this row.
+    /// For an invalid row: the builder's error for a file with only this row.
     pub cause: Option<String>,
     /// The delivery that found it first.
     pub delivery_key: Option<String>,
@@ -123,7 +123,7 @@ pub struct LookedUpRow {
     pub delivery_key: Option<String>,
     /// What the partner has answered about it.
     pub verdict: Option<AnswerResult>,
-    /// An answer with a record that may be about it, such as a possible return, and that waits for a person.
+    /// An answer that waits for a person, and has an entry that may be about this row, such as a possible return.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unmatched_answer: Option<Uuid>,
 }
@@ -149,7 +149,7 @@ pub async fn list(pool: &Pool, destination: Uuid, most: u16) -> Result<Vec<OwedR
     Ok(run!(pool, "list_owed_rows", query.fetch_one)?.0)
 }
 
-/// One answer for each digest, in their order. There must be at least one.
+/// Returns the status of each row, in the order of `keys`, which must not be empty.
 pub async fn look_up(pool: &Pool, keys: &[Uuid]) -> Result<Vec<LookedUpRow>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::look_up_rows
@@ -159,7 +159,7 @@ pub async fn look_up(pool: &Pool, keys: &[Uuid]) -> Result<Vec<LookedUpRow>, Sto
     Ok(run!(pool, "look_up_rows", query.fetch_one)?.0)
 }
 
-/// What the doctor says about rows and sources that needs no person at once.
+/// A note of the doctor about rows or sources that needs no immediate attention.
 pub struct RowNote {
     pub check: String,
     pub destination: Uuid,

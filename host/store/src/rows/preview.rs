@@ -1,4 +1,5 @@
-//! What a build would learn from the record, read without a lock or a write.
+//! Reads what a build would learn from a ledger, without locking or writing. A parameter named `record` is the id of a
+//! ledger.
 
 use sqlx::types::Json;
 use time::OffsetDateTime;
@@ -10,13 +11,14 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
+/// A ledger as the next build would find it.
 pub struct PreviewedRecord {
     pub id: i32,
     pub secret: Json<Sha256>,
     pub delivered_until: OffsetDateTime,
-    /// What that would be without the owed rows.
+    /// What `delivered_until` would be without the owed rows.
     pub watermark: OffsetDateTime,
-    /// The version in force has the same `row_key` and `send`.
+    /// The destination's active version has the same `row_key` and `send`.
     pub is_in_force: bool,
     pub waits: Option<Json<RowsWait>>,
 }
@@ -60,7 +62,7 @@ pub async fn due(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) -> Re
     Ok(run!(pool, "due_rows", query.fetch_one)?.into_iter().map(i32::cast_unsigned).collect())
 }
 
-/// Those of these rows that a build may reach back for.
+/// Those of these rows that a build may take even beyond its usual lookback, because they are owed or withdrawn.
 pub async fn owed(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::due_debts
@@ -70,7 +72,8 @@ pub async fn owed(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     run!(pool, "due_debts", query.fetch_one)
 }
 
-/// Counts these rows, those of them that the record has, and those of the latter whose values have changed.
+/// Returns three counts: all of these rows, those that the ledger has, and those of the latter whose values have
+/// changed.
 pub async fn count_recorded(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) -> Result<[u64; 3], StoreError> {
     let query = sqlx::query!(
         r#"-- store::count_recorded_rows

@@ -1,4 +1,4 @@
-//! A tenant's records of rows, and what they hold about one row.
+//! Reads a tenant's ledgers (the table `row_records`), and the history of single rows in them.
 
 use serde::Deserialize;
 use uuid::Uuid;
@@ -10,7 +10,7 @@ use crate::database::pools::Pool;
 use crate::database::statement::{run, run_by_index};
 use crate::database::timestamp::Timestamp;
 
-/// The record of one query of a destination.
+/// The ledger of one query of a destination.
 #[derive(Clone, Deserialize)]
 pub struct Record {
     pub id: i32,
@@ -18,13 +18,15 @@ pub struct Record {
     pub query: String,
     pub row_key: Vec<String>,
     pub send: SendRule,
-    /// It has the length and the notation of a SHA-256.
+    /// The secret with which the ledger's digests are made. It is no hash, but has the length and notation of a
+    /// SHA-256.
     pub secret: Sha256,
-    /// The version in force lacks this query, or gives it another `row_key`.
+    /// The destination's active version lacks this query, or gives it another `row_key`.
     pub is_retired: bool,
 }
 
-/// Only the logins of the API, of workers and of the corrector can read the records' secrets.
+/// Lists the ledgers of a tenant, or of one of its destinations. Only the database roles of the API, of workers and of
+/// the corrector can call this, because it reads the ledgers' secrets.
 pub async fn of_tenant(pool: &Pool, tenant: Uuid, destination: Option<Uuid>) -> Result<Vec<Record>, StoreError> {
     const ACT: &str = "row_records";
     let query = sqlx::query_scalar!(
@@ -40,7 +42,7 @@ pub async fn of_tenant(pool: &Pool, tenant: Uuid, destination: Option<Uuid>) -> 
     serde_json::from_value(run!(pool, ACT, query.fetch_one)?).map_err(|error| StoreError::unreadable(ACT, error))
 }
 
-/// Why the destination's jobs wait for a person to confirm its records, if they do.
+/// Why the destination's jobs wait for a person to confirm its ledgers, if they do.
 pub async fn wait_of(pool: &Pool, destination: Uuid) -> Result<Option<RowsWait>, StoreError> {
     const ACT: &str = "wait_of_row_records";
     let query = sqlx::query_scalar!(
@@ -51,18 +53,19 @@ pub async fn wait_of(pool: &Pool, destination: Uuid) -> Result<Option<RowsWait>,
     serde_json::from_value(run!(pool, ACT, query.fetch_one)?.into()).map_err(|error| StoreError::unreadable(ACT, error))
 }
 
-/// What a job means for the rows in its file.
+/// The outcome of the rows in a job's file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fate {
     Arrived,
     InDoubt,
-    /// They can still leave with it.
+    /// They can still be sent by this job.
     Pending,
+    /// They did not arrive, and are owed again. This is not a bank's return of a payment.
     Returned,
 }
 
-/// A job whose file has a row.
+/// A job whose file contains a given row.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Carrier {
     pub job: Uuid,
@@ -71,13 +74,13 @@ pub struct Carrier {
     pub fate: Fate,
     pub file: Option<String>,
     pub is_resend: bool,
-    /// It has arrived, but the last file of its set has not, and the partner has not answered it.
+    /// The file has arrived, but the last file of its set has not, and the partner has not answered it.
     pub is_unconfirmed: bool,
-    /// When the file began to leave, or else when the row was put into it.
+    /// When sending began or, if it has not, when the row was put into the file.
     pub at: Timestamp,
 }
 
-/// A person's skip or release.
+/// A person's decision to skip a row or to send it again.
 #[derive(Debug, Clone, Deserialize)]
 pub struct RowDecision {
     pub batch: i64,
@@ -93,12 +96,14 @@ pub struct RowEntry {
     /// The digest of its values.
     pub digest: Option<i64>,
     pub send: SendRule,
+    /// The jobs whose files contain this entry, the oldest first.
     pub carriers: Vec<Carrier>,
     pub skip: Option<RowDecision>,
+    /// The decision to send the row again, if there is one.
     pub release: Option<RowDecision>,
 }
 
-/// The entries of the rows with these digests, the oldest first.
+/// The ledger entries of the rows with these key digests, the oldest first.
 pub async fn entries(pool: &Pool, keys: &[Uuid]) -> Result<Vec<RowEntry>, StoreError> {
     const ACT: &str = "row_entries";
     let query = sqlx::query_scalar!(

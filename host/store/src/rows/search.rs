@@ -1,4 +1,5 @@
-//! Finding rows by other columns than their key, and what is known about a single row besides its entries.
+//! Finds rows by columns other than their key, and reads the details of a single row. A search term is the digest of a
+//! column's name and value, and a field named `record` is the id of a ledger.
 
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
@@ -65,7 +66,7 @@ pub async fn columns(pool: &Pool, records: &[i32]) -> Result<Vec<SearchColumn>, 
     run!(pool, "search_columns", query.fetch_all)
 }
 
-/// What is known about one row, apart from the files that have carried it.
+/// What is known about one row, apart from the files that contained it.
 #[derive(Debug, Deserialize)]
 pub struct RowFacts {
     /// `None` if no ledger knows the row.
@@ -130,7 +131,7 @@ pub struct InvalidRow {
     pub query: String,
     /// The values of its key.
     pub key: Option<Vec<String>>,
-    /// What the builder says of a file with only this row.
+    /// The builder's error for a file with only this row.
     pub cause: Option<String>,
 }
 
@@ -143,7 +144,7 @@ pub async fn invalid_rows(pool: &Pool, job: Uuid) -> Result<Vec<InvalidRow>, Sto
     Ok(run!(pool, "invalid_rows_of", query.fetch_one)?.0)
 }
 
-/// The rows of one ledger among some that were asked for.
+/// Those of the requested rows that belong to one ledger.
 pub struct RowsOfLedger {
     pub record: i32,
     pub keys: Vec<Uuid>,

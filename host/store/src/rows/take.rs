@@ -1,4 +1,8 @@
-//! How a build, or a person's skip, takes rows into a batch.
+//! Reserves rows in the ledger for a build, or for a skip, by which a person marks rows as already sent.
+//!
+//! [`begin`] creates a batch for each query. The caller checks the source with [`open`], offers the query's rows in
+//! chunks to [`take`], which reserves those that are due, and ends the batch with [`finish`]. Rows are passed as
+//! `keys`, the digests of their row keys, and `digests`, the digests of their values.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,14 +19,14 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// Who takes the rows.
+/// Who reserves the rows: an attempt that builds a file, or a person who skips them.
 #[derive(Debug, Clone)]
 pub enum Taker {
     Attempt {
         job: Uuid,
         attempt: Uuid,
     },
-    /// A person records them as sent. The skip is undone unless it is finished within this time.
+    /// A person marks the rows as already sent. The skip is undone unless it finishes within the time `within`.
     Skip {
         by: String,
         reason: String,
@@ -33,9 +37,10 @@ pub enum Taker {
 /// How a query is going to be run.
 #[derive(Debug, Clone, Serialize)]
 pub struct AskedQuery {
-    /// Its parameters apart from the period, in a fixed form.
+    /// The query's parameters apart from the period, in a canonical form. Each scope has its own watermark.
     pub scope: String,
-    /// It returns everything that has become due since `:delivered_until`, up to `period_end` or else up to now.
+    /// The query returns everything that has become due since `:delivered_until`, up to `period_end` or else up to now.
+    /// Only such a run can advance the watermark.
     pub covers: bool,
     #[serde(with = "time::serde::rfc3339::option")]
     pub period_end: Option<OffsetDateTime>,
@@ -54,24 +59,26 @@ pub struct NewBatches<'a> {
     pub taker: &'a Taker,
 }
 
+/// The result of [`begin`].
 #[derive(Deserialize)]
 pub enum Beginning {
     Begun(BTreeMap<String, BegunQuery>),
-    /// Some rows of a file that did not arrive were taken back. The call must be repeated.
+    /// The ledger did one step of updating its owed rows, such as those of a file that did not arrive. Call again.
     Again,
-    /// The version in force has other keys or rules than the caller's bundle.
+    /// The destination's active version has other row keys or rules than the caller's bundle.
     OtherRules,
-    /// The installation is held, or the record waits for a person's confirmation.
+    /// The installation is in recovery mode, or a ledger waits for a person's confirmation.
     Waits,
+    /// The attempt does not own the job any more.
     NotOwner,
-    /// The job replaces a file that may have arrived, and whose rows are not on record.
+    /// The job replaces a file that may have arrived, and the ledger does not have that file's rows.
     Unrepeatable,
 }
 
 #[derive(Clone, Deserialize)]
 pub struct BegunQuery {
     pub batch: i64,
-    /// The record's secret, which has the length and the notation of a SHA-256.
+    /// The ledger's secret, with which digests are made. It is no hash, but has the length and notation of a SHA-256.
     pub secret: Sha256,
     #[serde(with = "time::serde::rfc3339")]
     pub delivered_until: OffsetDateTime,
@@ -80,12 +87,13 @@ pub struct BegunQuery {
     pub watermark: Option<OffsetDateTime>,
     /// For the replacement of a file that may have arrived: how many rows that file has.
     pub must_repeat: Option<u32>,
-    /// How many owed rows an earlier build has failed on.
+    /// How many owed rows an earlier build has found invalid.
     pub bad_rows: u64,
     /// The build must call [`note_rereads`], because a purge relies on that.
     pub notes_rereads: bool,
 }
 
+/// Makes the rows of files that did not arrive owed again, and begins a batch for each query in `new.asked`.
 pub async fn begin(pool: &Pool, new: &NewBatches<'_>) -> Result<Beginning, StoreError> {
     const ACT: &str = "begin_rows";
     let unreadable = |error| StoreError::unreadable(ACT, error);
@@ -108,8 +116,9 @@ pub async fn begin(pool: &Pool, new: &NewBatches<'_>) -> Result<Beginning, Store
     serde_json::from_value(run!(pool, ACT, query.fetch_one)?).map_err(unreadable)
 }
 
-/// Offers rows to a batch, and returns the positions of those that it has taken. `first` is the number of rows that were
-/// offered before, and `too_old` are left out. `None` means that the batch takes no more. It cannot be repeated.
+/// Offers rows to a batch, and returns the positions of those that it has taken. `first` is the number of rows that
+/// were offered before, and the rows in `too_old` are left out. `None` means that the batch accepts no more rows. The
+/// call is not idempotent.
 pub async fn take(
     pool: &Pool,
     batch: i64,
@@ -131,7 +140,8 @@ pub async fn take(
     Ok(taken.map(|positions| positions.into_iter().map(i32::cast_unsigned).collect()))
 }
 
-/// Ends a batch that was offered this many rows. False if it has lost rows, so that its file must not leave.
+/// Ends a batch that was offered this many rows. `is_whole` says that these were all rows of the query. Returns false
+/// if the batch has lost rows, in which case its file must not be sent.
 pub async fn finish(pool: &Pool, batch: i64, offered: u32, is_whole: bool) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::finish_rows
@@ -152,7 +162,7 @@ pub async fn abandon_skip(pool: &Pool, batch: i64) -> Result<(), StoreError> {
     run!(pool, "abandon_skip", query.execute).map(drop)
 }
 
-/// Records which positions of a batch are in a stored file. It can be repeated.
+/// Records which positions of a batch are in a stored file. The call is idempotent.
 pub async fn note_file(pool: &Pool, upload: Uuid, batch: i64, positions: Range<u32>) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::note_row_file
@@ -169,13 +179,14 @@ pub async fn note_file(pool: &Pool, upload: Uuid, batch: i64, positions: Range<u
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub enum Opening {
     Open,
-    /// The source or the key's type has changed, and a person must say what that means.
+    /// The source or the key's type has changed, and a person must decide whether the ledger is still valid.
     Waits,
     /// The source may have older versions of rows than an earlier file.
     Behind,
 }
 
-/// Tells the record where the rows of a batch come from.
+/// Checks the source and key type of a batch against its ledger. The source has all changes up to `complete_until`, and
+/// `is_behind` says that it is a replica that may lag.
 pub async fn open(
     pool: &Pool,
     batch: i64,
@@ -196,7 +207,8 @@ pub async fn open(
     Ok(run!(pool, "check_source_of_batch", query.fetch_one)?.0)
 }
 
-/// False if the batch takes no more.
+/// Records the invalid rows, on which the builder fails. With `are_left_out`, the batch continues without them. Returns
+/// false if the batch accepts no more rows.
 pub async fn note_bad_rows(
     pool: &Pool,
     batch: i64,
@@ -213,6 +225,7 @@ pub async fn note_bad_rows(
     run!(pool, "note_bad_rows", query.fetch_one)
 }
 
+/// Records how many fewer rows the builder has reported than it received.
 pub async fn note_dropped_rows(pool: &Pool, batch: i64, dropped: u32) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::note_dropped_rows
@@ -223,7 +236,7 @@ pub async fn note_dropped_rows(pool: &Pool, batch: i64, dropped: u32) -> Result<
     run!(pool, "note_dropped_rows", query.execute).map(drop)
 }
 
-/// Replaces the notes about a destination's sources. Each is under the name of its check.
+/// Replaces the notes about a destination's sources. The key of each note is the name of the doctor's check.
 pub async fn note_sources(pool: &Pool, destination: Uuid, notes: &BTreeMap<&str, String>) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::note_sources
@@ -234,7 +247,7 @@ pub async fn note_sources(pool: &Pool, destination: Uuid, notes: &BTreeMap<&str,
     run!(pool, "note_sources", query.execute).map(drop)
 }
 
-/// Records amounts of the rows from the position `first` on. A row without one is passed over.
+/// Records the amounts of the rows from the position `first` on. Rows without an amount are ignored.
 pub async fn note_amounts(
     pool: &Pool,
     batch: i64,
