@@ -1,4 +1,9 @@
--- An answer that a person hands in or records counts like any other, and carries that person's name.
+-- Answers that a person adds by hand (`waybill answer add`). The person either uploads a file for a reader to read, or
+-- records a statement of what the partner said. Such an answer counts like a fetched one, and has the person's name in
+-- `added_by`.
+--
+-- An added answer can replace an unreadable one, whose id is then in `stands_for`. The parameter `given` is a partly
+-- filled row of `answers` with the person's input.
 
 CREATE FUNCTION add_answer_file(given answers, OUT outcome text, OUT answer uuid)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -6,25 +11,26 @@ BEGIN
     SELECT * INTO outcome, answer FROM insert_added_answer(given, NULL);
     PERFORM request_answers(tenant_id, destination_id) FROM answers WHERE id = answer;
 END $$;
-COMMENT ON FUNCTION add_answer_file IS 'Adds a file, and has a host read it.';
+COMMENT ON FUNCTION add_answer_file IS
+    'Adds an uploaded answer, and requests that a host read it. For the outcomes, see insert_added_answer.';
 GRANT EXECUTE ON FUNCTION add_answer_file TO waybill_corrector;
 
 CREATE FUNCTION answered_query(of_job uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN (
-        SELECT known.query
+        SELECT ledger.query
         FROM export_jobs AS job
         JOIN destinations ON destinations.id = job.destination_id, rows_in_file_of(job)
         JOIN row_batches AS batch ON batch.id = batch_id
-        JOIN row_records AS known ON known.id = batch.record_id
-        WHERE job.id = of_job AND known.retired_at IS NULL
-        ORDER BY known.query = rules #>> '{answers,query}' DESC, known.id LIMIT 1
+        JOIN row_records AS ledger ON ledger.id = batch.record_id
+        WHERE job.id = of_job AND ledger.retired_at IS NULL
+        ORDER BY ledger.query = rules #>> '{answers,query}' DESC, ledger.id LIMIT 1
     );
 END $$;
 COMMENT ON FUNCTION answered_query IS
-    'The query by whose row_key a person names the rows of a job''s file. Of several, it is the one that the partner '
-    'quotes.';
+    'Returns the query whose row_key a person uses to name the rows of a job''s file. If the file has rows of several '
+    'queries with a ledger, it prefers the one whose keys the partner quotes.';
 GRANT EXECUTE ON FUNCTION answered_query TO waybill_corrector;
 
 CREATE FUNCTION record_answer(
@@ -35,14 +41,14 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job AND destination_id = given.destination_id);
     written_by timestamptz := coalesce((SELECT listed_at FROM answers WHERE id = given.stands_for), clock_timestamp());
-    word text := 'as recorded by ' || given.added_by;
+    recorded_code text := 'as recorded by ' || given.added_by;
     part bigint;
 BEGIN
     IF NOT coalesce(job.delivery_authorized_at < written_by AND may_have_arrived(job), false) THEN
         outcome := 'NotSentBefore';
         RETURN;
     ELSIF refused <> '[]' THEN
-        -- An answer is final, so a mistyped key must not get in.
+        -- An added answer cannot be removed, so reject a mistyped key that is not in the file.
         stranger := (
             SELECT digest
             FROM jsonb_to_recordset(refused) AS named (digest uuid)
@@ -67,13 +73,13 @@ BEGIN
     )
     VALUES (
         answer, 1, 'person', of_job, 'person', given.added_by, given.added_because, said,
-        CASE WHEN said IS NOT NULL THEN word END, CASE WHEN refused = '[]' THEN their_reason END,
+        CASE WHEN said IS NOT NULL THEN recorded_code END, CASE WHEN refused = '[]' THEN their_reason END,
         jsonb_array_length(refused), jsonb_array_length(refused)
     )
     RETURNING id
     INTO part;
     INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
-    SELECT part, row_number() OVER (), false, digest, 'refused', word, words, their_reason
+    SELECT part, row_number() OVER (), false, digest, 'refused', recorded_code, words, their_reason
     FROM jsonb_to_recordset(refused) AS named (digest uuid, words text[]);
     UPDATE answers
     SET read_at = clock_timestamp(), outcome = 'read',
@@ -93,8 +99,10 @@ BEGIN
     PERFORM refresh_answer_status(answer);
 END $$;
 COMMENT ON FUNCTION record_answer IS
-    'Adds a person''s statement of the file''s result and its refused rows, and lets it count. The destination needs '
-    'no reader.';
+    'Records a person''s statement of the partner''s answer to a job, which counts at once and needs no reader. `said` '
+    'is the result for the whole file, if any, and `refused` is a JSON array of the refused rows. The outcome is '
+    'NotSentBefore if the file cannot have reached the partner before the answer, NotInFile if it lacks a refused row '
+    '(`stranger` is that row''s digest), and otherwise that of insert_added_answer.';
 GRANT EXECUTE ON FUNCTION record_answer TO waybill_corrector;
 
 CREATE FUNCTION insert_added_answer(given answers, stated_of text, OUT result text, OUT answer uuid)
@@ -107,7 +115,8 @@ BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended(given.destination_id::text, 101));
     SELECT * INTO original FROM public.answers WHERE id = given.stands_for AND destination_id = given.destination_id;
     given.stands_for := coalesce(original.stands_for, original.id);
-    -- A file's name can quote its delivery, while a statement has its job in its content.
+    -- Look for a duplicate. An uploaded file must also have the same name, because its name may identify the delivery.
+    -- A statement has its job in its content, so the checksum is enough.
     SELECT * INTO added
     FROM public.answers
     WHERE destination_id = given.destination_id
@@ -142,8 +151,8 @@ BEGIN
         FROM public.destinations
         WHERE id = given.destination_id
         RETURNING * INTO added;
-        -- The hosts copy this entry to their journals.
-        -- No host could fetch this answer again after a restore, whatever it says.
+        -- The hosts copy this audit entry to their journals. It is written whatever the answer says, because no host
+        -- could fetch the answer again after a restore.
         INSERT INTO public.audit (tenant_id, actor, action, target, detail)
         VALUES (
             added.tenant_id, added.added_by, 'add_answer', added.id::text,
@@ -153,8 +162,9 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION insert_added_answer IS
-    'Records an answer that a person adds, unless the destination has it already. stated_of is the delivery key of a '
-    'statement.';
+    'Inserts an answer that a person adds. `stated_of` is the delivery key for a statement, and null for an uploaded '
+    'file. The result is Added, AlreadyAdded (the destination has this answer), AlreadyRead (the answer to be replaced '
+    'is readable), or Held (Waybill is in recovery mode).';
 
 CREATE FUNCTION has_unknown_age(answer answers) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -162,11 +172,12 @@ BEGIN
         AND NOT EXISTS (SELECT FROM public.answers WHERE id = answer.stands_for AND added_by IS NULL);
 END $$;
 COMMENT ON FUNCTION has_unknown_age IS
-    'True if no host has seen the answer arrive. It may have lain in a mailbox while later files left.';
+    'True if a person added the answer, and it does not replace one that a host saw arrive. It may have waited in a '
+    'mailbox while later files were sent, so its time does not show which file it is about.';
 
 CREATE FUNCTION dismiss_replaced_answers(added answers) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- A host may be trying to read one of them again.
+    -- The outcome may also be null, because a host may be trying to read one of them again.
     UPDATE public.answers
     SET needs_person = false, dismissed_by = added.added_by, dismissed_at = clock_timestamp(),
         dismissed_because = format('The answer %s replaces it.', added.id)
@@ -176,7 +187,7 @@ BEGIN
       AND added.stands_for IN (id, stands_for);
 END $$;
 COMMENT ON FUNCTION dismiss_replaced_answers IS
-    'Dismisses the unreadable answer that this one stands for, and the copies that did not fix it.';
+    'Dismisses the unreadable answer that `added` replaces, and earlier replacements that could not be read either.';
 
 CREATE FUNCTION replace_unreadable_answer() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -185,7 +196,7 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION replace_unreadable_answer IS
-    'An unreadable answer needs a person until what stands for it has been read.';
+    'Dismisses an unreadable answer once its replacement has been read. Until then, it still needs attention.';
 
 CREATE TRIGGER replace_unreadable_answer AFTER UPDATE OF outcome ON answers FOR EACH ROW
     WHEN (NEW.stands_for IS NOT NULL AND NEW.outcome = 'read') EXECUTE FUNCTION replace_unreadable_answer();
@@ -198,6 +209,7 @@ BEGIN
         FROM parts_of_job(of_job)
     );
 END $$;
-COMMENT ON FUNCTION answers_added_by IS 'The people on whose word some of a job''s answers rest.';
+COMMENT ON FUNCTION answers_added_by IS
+    'Returns the names of the people who added answers to a job by hand, or null if there are none.';
 GRANT EXECUTE ON FUNCTION answers_added_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

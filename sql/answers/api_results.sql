@@ -240,8 +240,7 @@ END $$;
 COMMENT ON FUNCTION reason_of_refused_result IS
     'The partner''s words that add_refused_result has stored. What a reader finds may quote a row, and is left out.';
 GRANT EXECUTE ON FUNCTION reason_of_refused_result TO waybill_api, waybill_corrector, waybill_reader,
-    waybill_reconciler,
-    waybill_recovery, waybill_worker;
+    waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION part_for_own_job(answer answers, word text) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE

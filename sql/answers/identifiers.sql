@@ -1,10 +1,14 @@
--- Before a file leaves, the words by which an answer can quote it are on record.
+-- Indexes the identifiers by which a partner's answer can refer to a job's file: the delivery key, the file name, its
+-- stem (the name without extensions), the serial number, and the builder's reference.
+--
+-- The table `quotes` has one row for each such identifier. The rows are written at cutoff 2 (the authorization to
+-- send), so they exist before the file is sent and before any answer to it can arrive.
 
 CREATE FUNCTION is_answered(destination destinations) RETURNS boolean
 LANGUAGE sql IMMUTABLE
 RETURN (destination).rules ? 'answers'
     OR coalesce(jsonb_typeof((destination).contract -> 'acknowledgment') = 'object', false);
-COMMENT ON FUNCTION is_answered IS 'True if the destination has a reader of answers, or acknowledgments.';
+COMMENT ON FUNCTION is_answered IS 'True if the destination expects answers or acknowledgments from its partner.';
 GRANT EXECUTE ON FUNCTION is_answered TO PUBLIC;
 
 CREATE FUNCTION reference_of(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
@@ -20,8 +24,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION reference_of IS
-    'The word that the builder has reported for a job''s file, such as a message id. A kept file has it before it '
-    'leaves.';
+    'Returns the reference that the builder reported for a job''s file, such as a message id. For a kept file, it is '
+    'known before the file is sent.';
 GRANT EXECUTE ON FUNCTION reference_of TO PUBLIC;
 
 CREATE FUNCTION index_job_identifiers(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -49,6 +53,7 @@ BEGIN
                        (SELECT serial FROM public.kept_files WHERE job_id = job.id),
                        (
                            SELECT serial
+                           -- `turns` has each job's position in the delivery order, and its serial number.
                            FROM public.turns
                            WHERE original_job_id = coalesce(job.member_of, job.replaces_job_id, job.id)
                        )
@@ -62,11 +67,12 @@ BEGIN
                        WHERE destination_id = job.destination_id AND sha256 = job.expected_file_sha256
                    )
                )
-    ) AS word (kind, quote)
+    ) AS candidate (kind, quote)
     WHERE quote <> ''
     ON CONFLICT DO NOTHING;
 END $$;
-COMMENT ON FUNCTION index_job_identifiers IS 'Writes the quotes of a job that has passed cutoff 2.';
+COMMENT ON FUNCTION index_job_identifiers IS
+    'Stores the identifiers of a job that has passed cutoff 2 in `quotes`. It is safe to repeat.';
 
 CREATE FUNCTION serial_was_reused(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -79,7 +85,8 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION serial_was_reused IS
-    'True if a person has given the serial number of this refused file to a later one, which answers then mean.';
+    'True if a person has freed the serial number of this refused file for a later file. An answer that quotes the '
+    'number is then taken to mean the later file.';
 GRANT EXECUTE ON FUNCTION serial_was_reused TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -92,14 +99,17 @@ BEGIN
     WHERE (job).delivery_authorized_at IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION index_earlier_identifiers IS
-    'Writes the quotes of a destination''s latest thousand jobs, whose answers may still come.';
+    'Stores the identifiers of those of a destination''s latest 1,000 jobs that have passed cutoff 2, because answers '
+    'to them may still arrive.';
 
 CREATE FUNCTION index_identifiers_at_cutoff(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM index_job_identifiers(changed) FROM destinations WHERE id = changed.destination_id
-        AND is_answered(destinations);
+    PERFORM index_job_identifiers(changed)
+    FROM destinations
+    WHERE id = changed.destination_id AND is_answered(destinations);
 END $$;
-COMMENT ON FUNCTION index_identifiers_at_cutoff IS 'Writes a job''s quotes at cutoff 2.';
+COMMENT ON FUNCTION index_identifiers_at_cutoff IS
+    'Stores a job''s identifiers at cutoff 2, if its destination expects answers or acknowledgments.';
 
 CREATE FUNCTION index_identifiers_for_new_reader() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -110,7 +120,8 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION index_identifiers_for_new_reader IS
-    'Lets answers name the jobs from before the destination had any.';
+    'When a destination begins to expect answers or acknowledgments, stores the identifiers of its earlier jobs, so '
+    'that answers can be matched to them too.';
 
 CREATE TRIGGER quote_earlier_jobs AFTER UPDATE OF rules, contract ON destinations
 FOR EACH ROW
@@ -135,5 +146,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION delivery_with_identifier IS
-    'The key of a delivery that one of these words names, or that had one of these rows.';
+    'Returns the key of a delivery that has one of the identifiers in `words`, or else of one whose file had a row '
+    'with one of the key digests in `digests`. Null if there is none.';
 GRANT EXECUTE ON FUNCTION delivery_with_identifier TO waybill_worker;

@@ -1,10 +1,15 @@
--- A finding that names a row by its label gets the digest of that row's key, once it is certain which file it is about.
--- A label that the file lacks keeps its own digest, and so counts as a row that the file did not have.
+-- Resolves labels to rows. A label is what a partner quotes instead of a row's key, such as a trace number or a line
+-- number. `row_labels` stores the digest of each label with its file, and with the row's position in a batch (the rows
+-- of one build). The ledger (`row_entries`) has the digest of the row's key at that position.
+--
+-- The same label can mean different rows in different files. So a finding in `answer_rows` keeps the label's digest
+-- until its part (the findings about one delivery) is matched to a job, and then gets the digest of the row's key. If
+-- the file has no such label, the finding keeps the label's digest, and counts as a row that the file did not have.
 
 CREATE FUNCTION places_of_label(wanted uuid) RETURNS SETOF row_labels LANGUAGE sql STABLE AS $$
     SELECT * FROM public.row_labels WHERE label = wanted ORDER BY batch_id + 0 DESC OFFSET 0
 $$;
-COMMENT ON FUNCTION places_of_label IS 'Where a label was given, the latest first.';
+COMMENT ON FUNCTION places_of_label IS 'Returns every use of a label (batch, file and position), latest batch first.';
 
 CREATE FUNCTION jobs_with_labels(digests uuid[]) RETURNS TABLE (digest uuid, jobs uuid[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
@@ -19,7 +24,8 @@ BEGIN
                  ORDER BY batch_id DESC, file DESC LIMIT 1000
              ) AS one
     ),
-    -- Grouping joins the two lists in one pass, whatever the planner knows of their sizes.
+    -- Join the labels to the jobs by batch and file. Grouping does that in one pass, whatever the planner estimates of
+    -- the two lists' sizes.
     sent AS (
         SELECT array_remove(array_agg(wanted), NULL) AS labels, array_remove(array_agg(job), NULL) AS senders
         FROM (
@@ -29,14 +35,15 @@ BEGIN
             SELECT batch.id, labeled_file(one.job), NULL, (one.job).id
             FROM row_batches AS batch, jobs_with_batch(batch) AS one
             WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))
-        ) AS half
+        ) AS combined
         GROUP BY batch_id, file
     )
     SELECT label, array_agg(sender ORDER BY sender)
     FROM sent, unnest(labels) AS label, unnest(senders) AS sender
     GROUP BY label;
 END $$;
-COMMENT ON FUNCTION jobs_with_labels IS 'The jobs whose files had each of these labels.';
+COMMENT ON FUNCTION jobs_with_labels IS
+    'For each label digest, returns the jobs whose files had the label, among its latest 1,000 files.';
 
 CREATE FUNCTION labeled_rows(job export_jobs, part bigint) RETURNS TABLE (digest uuid, keys uuid[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
@@ -44,13 +51,16 @@ DECLARE
     own_file bigint := labeled_file(job);
     batch bigint;
 BEGIN
-    FOR batch IN SELECT carried.batch_id FROM rows_in_file_of(job) AS carried
-                 WHERE (SELECT true FROM row_labels WHERE batch_id = carried.batch_id LIMIT 1) LOOP
+    FOR batch IN
+        SELECT in_file.batch_id
+        FROM rows_in_file_of(job) AS in_file
+        WHERE (SELECT true FROM row_labels WHERE batch_id = in_file.batch_id LIMIT 1)
+    LOOP
         RETURN QUERY
         WITH place AS MATERIALIZED (
             SELECT row_digest, unnest(given.positions) AS position
-            FROM (SELECT DISTINCT row_digest FROM answer_rows WHERE part_id = part) AS said,
-                 -- Only the primary key serves this form, so no plan reads the whole batch for each label.
+            FROM (SELECT DISTINCT row_digest FROM answer_rows WHERE part_id = part) AS reported,
+                 -- With `+ 0`, only the primary key can serve this lookup, so no plan scans the batch for each label.
                  LATERAL (
                      SELECT array_agg(position) AS positions
                      FROM row_labels
@@ -58,6 +68,7 @@ BEGIN
                      HAVING min(member) = max(member)
                  ) AS given
         ),
+        -- Pair each label with the key at its position. The ledger is indexed by chunks of 2^14 positions.
         paired AS (
             SELECT array_remove(array_agg(row_digest), NULL) AS labels, (array_remove(array_agg(key), NULL))[1] AS key
             FROM (
@@ -65,7 +76,7 @@ BEGIN
                 FROM place
                 UNION ALL
                 SELECT position, NULL, key
-                FROM (SELECT DISTINCT position >> 14 AS chunk FROM place) AS near,
+                FROM (SELECT DISTINCT position >> 14 AS chunk FROM place) AS needed,
                      LATERAL (
                          SELECT position, key
                          FROM row_entries
@@ -73,7 +84,7 @@ BEGIN
                          OFFSET 0
                      ) AS entry
                 WHERE position BETWEEN (SELECT min(position) FROM place) AND (SELECT max(position) FROM place)
-            ) AS half
+            ) AS combined
             GROUP BY position
         )
         SELECT label, array_agg(key ORDER BY key)
@@ -83,30 +94,27 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION labeled_rows IS
-    'The rows that each label of a part stands for in a job''s file. A label that two files of an archive have stands '
-    'for none.';
+    'For each label that a part names, returns the key digests of the rows with that label in a job''s file. A label '
+    'that occurs in two files of an archive is ambiguous, and is left out.';
 
 CREATE FUNCTION labels_fit_another_file(job export_jobs, part bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN job.replaces_job_id IS NOT NULL
         AND EXISTS (
-            SELECT
-                FROM (
-                    SELECT one
-                    FROM export_jobs AS one
-                    WHERE tenant_id = job.tenant_id
-                      AND delivery_key = job.delivery_key
-                      AND publish_intended_at IS NOT NULL
-                    OFFSET 0
-                ) AS sent,
-                     labeled_rows(one, part)
+            SELECT FROM (
+                SELECT one
+                FROM export_jobs AS one
+                WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND publish_intended_at IS NOT NULL
+                OFFSET 0
+            ) AS sent,
+                 labeled_rows(one, part)
             GROUP BY digest
             HAVING count(DISTINCT keys) > 1
         );
 END $$;
 COMMENT ON FUNCTION labels_fit_another_file IS
-    'True if a replacement was built anew, and a label of this part stood for other rows in an earlier file that the '
-    'partner may have seen.';
+    'True if the job is a replacement whose file was rebuilt, and a label of this part meant other rows in an earlier '
+    'file of the delivery that the partner may have seen.';
 
 CREATE FUNCTION resolve_labels(part answer_parts) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
@@ -115,37 +123,38 @@ DECLARE
     last_number integer;
 BEGIN
     IF NOT EXISTS (
-        SELECT FROM rows_in_file_of(job) AS carried
-        WHERE (SELECT true FROM row_labels WHERE batch_id = carried.batch_id LIMIT 1)
+        SELECT FROM rows_in_file_of(job) AS in_file
+        WHERE (SELECT true FROM row_labels WHERE batch_id = in_file.batch_id LIMIT 1)
     ) THEN
         RETURN;
     END IF;
-    -- A notice about the whole file has a number too.
+    -- New findings are numbered after the existing ones, including notices about the whole file.
     last_number := greatest(
         (SELECT max(number) FROM answer_rows WHERE part_id = part.id),
         (SELECT max(number) FROM answer_notices WHERE part_id = part.id)
     );
     WITH label AS (
-        SELECT array_agg(said ORDER BY (said).number) FILTER (WHERE keys IS NULL) AS findings, max(keys) AS keys
+        SELECT array_agg(reported ORDER BY (reported).number) FILTER (WHERE keys IS NULL) AS findings, max(keys) AS keys
         FROM (
-            SELECT digest, keys, NULL::answer_rows AS said
+            SELECT digest, keys, NULL::answer_rows AS reported
             FROM labeled_rows(job, part.id)
             UNION ALL
-            SELECT row_digest, NULL, said
-            FROM answer_rows AS said
+            SELECT row_digest, NULL, reported
+            FROM answer_rows AS reported
             WHERE part_id = part.id
-        ) AS half
+        ) AS combined
         GROUP BY digest
         HAVING count(keys) > 0
     ),
-    -- A finding keeps its number for the first of its rows.
-    -- Of several with the same label and result, one is repeated for the others.
+    -- A label can cover several rows. The finding keeps its number for the first row, and is copied under new numbers
+    -- for the others. If several findings have the same label, result and code, only the first is copied.
     finding AS MATERIALIZED (
-        SELECT said.*, key, CASE WHEN place = 1 THEN number ELSE last_number + row_number() OVER () END AS new_number
+        SELECT reported.*, key,
+               CASE WHEN place = 1 THEN number ELSE last_number + row_number() OVER () END AS new_number
         FROM label,
              LATERAL (
                  SELECT *, row_number() OVER (PARTITION BY result, code ORDER BY number) AS nth FROM unnest(findings)
-             ) AS said,
+             ) AS reported,
              unnest(CASE nth WHEN 1 THEN keys ELSE keys[1:1] END) WITH ORDINALITY AS one (key, place)
     ),
     noticed AS (
@@ -158,6 +167,7 @@ BEGIN
         WHERE new_number <> finding.number
     )
     INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason, is_warning, row_key)
+    -- An empty `row_key` marks a refused row whose key text is not known yet. A balance fills it in.
     SELECT part.id, new_number, false, key, result, code, words, reason, is_warning,
            CASE WHEN result = 'refused' THEN '{}'::text[] END
     FROM finding
@@ -169,8 +179,8 @@ BEGIN
     WHERE id = part.id AND FOUND;
 END $$;
 COMMENT ON FUNCTION resolve_labels IS
-    'Turns the findings of a tied part that name labels into findings about the rows with those labels. It can be '
-    'repeated.';
+    'Turns the findings of a matched part that name labels into findings about the rows with those labels. It is safe '
+    'to repeat.';
 
 CREATE FUNCTION rows_with_label(wanted uuid) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -185,5 +195,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
              ) AS entry
     )
 $$;
-COMMENT ON FUNCTION rows_with_label IS 'The latest hundred rows that were given a label.';
+COMMENT ON FUNCTION rows_with_label IS
+    'Returns the key digests of the rows that have a label, among its latest 100 uses.';
 GRANT EXECUTE ON FUNCTION rows_with_label TO waybill_api;

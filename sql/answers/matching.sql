@@ -1,4 +1,11 @@
--- An answer is tied to a job only if it can be about no other. Otherwise it needs a person.
+-- Matches the parts of an answer to jobs, and lets a person match or dismiss what is left.
+--
+-- A part (`answer_parts`) holds the findings of an answer that are about the same delivery. It is matched automatically
+-- only if it can be about no other job. Otherwise its answer needs attention (`answers.needs_person`).
+--
+-- The columns call a match a "tie": `tied_by` says how a part was matched, and `why_untied` why it was not. `quote` is
+-- the identifier by which the partner names the delivery, and the table `quotes` has the identifiers of each job.
+-- `answers.listed_at` is when a host first saw the answer.
 
 CREATE FUNCTION best_matching_jobs(answer answers, jobs uuid[]) RETURNS uuid[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -11,13 +18,16 @@ BEGIN
         ranked AS (
             SELECT id, publish_intended_at,
                    rank() OVER (
+                       -- Each of the three conditions ranks a job lower when it is true.
                        ORDER BY status = 'Failed'
-                           AND EXISTS (
-                               SELECT FROM sent AS later
-                               WHERE later.delivery_key = sent.delivery_key AND later.created_at > sent.created_at
-                           ),
+                                    AND EXISTS (
+                                        SELECT FROM sent AS later
+                                        WHERE later.delivery_key = sent.delivery_key
+                                          AND later.created_at > sent.created_at
+                                    ),
                                 public.serial_was_reused(sent.id),
-                                -- The answer to the last job before the period may only be late.
+                                -- A job from before the period ranks below one within it. The exception is the last job
+                                -- before the period while it is undecided, whose answer may just be late.
                                 publish_intended_at < period_began
                                     AND EXISTS (SELECT FROM sent WHERE publish_intended_at >= period_began)
                                     AND (
@@ -41,8 +51,10 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION best_matching_jobs IS
-    'Those of the jobs that had published before the answer was seen. A replacement goes before its failed original, '
-    'and a job within the period before an older one, unless the latest of those still awaits its answer.';
+    'Returns the best candidates for an answer among `jobs`, at most ten, latest first. Only jobs that passed the '
+    'publish fence before the answer was seen qualify. A replacement is preferred to its failed original. A job within '
+    'the reader''s period is preferred to older ones, except to the latest of those if it still awaits its answer. No '
+    'job is preferred if the answer''s age is unknown.';
 
 CREATE FUNCTION jobs_with_rows(digests uuid[], seen_at timestamptz) RETURNS TABLE (digest uuid, jobs uuid[])
 LANGUAGE plpgsql STABLE AS $$
@@ -51,28 +63,28 @@ BEGIN
     WITH entry AS MATERIALIZED (
         SELECT one.key, one.batch_id, one.position FROM unnest(digests) AS wanted, public.entries_of_row(wanted) AS one
     ),
-    carrier AS MATERIALIZED (
+    candidate AS MATERIALIZED (
         SELECT batch.id AS batch_id, (one.job).id AS job, one.positions
         FROM public.row_batches AS batch, public.jobs_with_batch(batch) AS one
         WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM entry)) AND (one.job).publish_intended_at < seen_at
     ),
-    carried AS (
-        SELECT DISTINCT entry.key, carrier.job,
+    sent AS (
+        SELECT DISTINCT entry.key, candidate.job,
                EXISTS (
-                   SELECT FROM public.findings_about(entry.key) AS said
-                   JOIN public.answer_parts AS part ON part.id = said.part_id
-                   WHERE said.result = 'refused' AND part.job_id = carrier.job
+                   SELECT FROM public.findings_about(entry.key) AS reported
+                   JOIN public.answer_parts AS part ON part.id = reported.part_id
+                   WHERE reported.result = 'refused' AND part.job_id = candidate.job
                ) AS was_refused
         FROM entry
-        JOIN carrier ON carrier.batch_id = entry.batch_id AND entry.position <@ carrier.positions
+        JOIN candidate ON candidate.batch_id = entry.batch_id AND entry.position <@ candidate.positions
     )
     SELECT key, coalesce(array_agg(job ORDER BY job) FILTER (WHERE NOT was_refused), array_agg(job ORDER BY job))
-    FROM carried
+    FROM sent
     GROUP BY key;
 END $$;
 COMMENT ON FUNCTION jobs_with_rows IS
-    'The jobs that had sent each of these rows by this time. Once a row was refused and has left again, only the '
-    'later job counts.';
+    'For each row key digest, returns the jobs that had sent the row before `seen_at`. If a row was refused and then '
+    'sent again, the job in which it was refused is left out.';
 
 CREATE FUNCTION names_only_other_rows(job export_jobs, part bigint, of_query text) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
@@ -103,13 +115,14 @@ DECLARE
           AND outcome = 'read'
           AND id <> answer.id
           AND id IS DISTINCT FROM answer.rereads
-          -- The word may stand in the answer's name.
+          -- Identical content is a copy only if it quotes the same identifier, which may come from the answer's name.
           AND EXISTS (
               SELECT FROM public.answer_parts WHERE answer_id = answers.id AND quote IS NOT DISTINCT FROM part.quote
           )
     );
 BEGIN
-    -- A partner who writes an old answer again has not refused the next job, and has not shown that its file arrived.
+    -- If the partner writes an old answer again, its copy may fit a newer job. That neither refuses the newer job nor
+    -- proves that its file arrived.
     IF (
         part.refusals > 0
         OR public.severity(part.file_result) > public.severity('accepted')
@@ -119,16 +132,17 @@ BEGIN
     AND NOT EXISTS (SELECT FROM public.answer_parts WHERE answer_id = ANY (copies) AND job_id = job.id)
     THEN
         RETURN 'repeated';
+    -- The part was matched only by its rows, and refuses a row that another answer refused for a different job.
     ELSIF part.tied_by = 'rows'
        AND part.refusals > 0
        AND EXISTS (
-           SELECT FROM public.answer_rows AS said
-           WHERE said.part_id = part.id
-             AND said.result <> 'accepted'
-             AND said.result = 'refused'
+           SELECT FROM public.answer_rows AS reported
+           WHERE reported.part_id = part.id
+             AND reported.result <> 'accepted'
+             AND reported.result = 'refused'
              AND (
                  SELECT bool_and(earlier.job_id <> job.id)
-                 FROM public.findings_about(said.row_digest) AS before
+                 FROM public.findings_about(reported.row_digest) AS before
                  JOIN public.answer_parts AS earlier ON earlier.id = before.part_id
                  WHERE before.result = 'refused' AND earlier.answer_id <> answer.id
              )
@@ -137,7 +151,7 @@ BEGIN
         RETURN 'repeated';
     ELSIF (is_shared OR part.tied_by IN ('rows', 'labels')) AND public.was_lost_since(job.publish_intended_at) THEN
         RETURN 'after_loss';
-    -- Nothing comes back from a file that has failed.
+    -- Returns are exempt from the next test, because no payment can be returned from a file that failed.
     ELSIF part.named_rows > 0
        AND part.tied_by <> 'request'
        AND NOT answer.rules ? 'reads_returns'
@@ -145,16 +159,16 @@ BEGIN
     THEN
         RETURN 'fits_several';
     ELSIF part.named_rows > 0 AND part.tied_by NOT IN ('rows', 'labels') AND (is_shared OR part.file_result IS NULL)
-          -- Only a record of rows can show a stranger.
+          -- Only a ledger can show that the file did not have a row.
           AND answer.rules ->> 'query' IS NOT NULL THEN
         RETURN CASE WHEN public.names_only_other_rows(job, part.id, answer.rules ->> 'query') THEN 'other_rows' END;
     END IF;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION doubt_about_match IS
-    'Why a part may not be about the one job that it fits. repeated: the same was said of another job. fits_several: '
-    'its labels also fit the file that this one replaces. after_loss: a forgotten job may fit too. other_rows: the '
-    'file had none of its rows.';
+    'Returns why a part may not be about the one job that it fits, or null if there is no doubt. repeated: the same '
+    'was already said of another job. after_loss: a job that was lost in a restore may fit too. fits_several: its '
+    'labels also fit the file that this one replaces. other_rows: the file had none of its rows.';
 
 CREATE FUNCTION find_or_match_part(answer answers, word text, kinds text[], jobs_with_rows uuid[]) RETURNS bigint
 LANGUAGE plpgsql AS $$
@@ -171,7 +185,7 @@ BEGIN
     ELSIF part IS NOT NULL THEN
         RETURN part;
     END IF;
-    -- A reused name fits every delivery that the destination has ever made.
+    -- Take only the latest 100, because a reused name fits every delivery that the destination has ever made.
     matches := ARRAY(
         SELECT one
         FROM unnest(kinds) AS wanted,
@@ -186,7 +200,7 @@ BEGIN
              ) AS latest
     );
     IF is_by_label THEN
-        -- A label may stand for other rows in each file, so a recent file does not go before an old one.
+        -- A label may mean a different row in each file, so a recent file must not be preferred to an old one.
         answer.rules := answer.rules || '{"period_seconds": 0}';
     END IF;
     fits := public.best_matching_jobs(answer, coalesce(jobs_with_rows, ARRAY(SELECT job_id FROM unnest(matches))));
@@ -209,8 +223,9 @@ BEGIN
     RETURN part;
 END $$;
 COMMENT ON FUNCTION find_or_match_part IS
-    'Finds or creates the part for a quoted word, or for rows that these jobs have carried. It is tied if exactly one '
-    'job fits.';
+    'Returns the id of the part for findings that quote the identifier `word`, or whose rows were in the files of '
+    '`jobs_with_rows`, and creates the part if necessary. `kinds` lists the kinds of identifier that `word` may be. A '
+    'new part is matched if exactly one job fits.';
 
 CREATE FUNCTION part_as_matched(of_answer uuid, label text, jobs uuid[], matched_by text, why_unmatched text)
 RETURNS bigint
@@ -230,7 +245,8 @@ BEGIN
     RETURN part;
 END $$;
 COMMENT ON FUNCTION part_as_matched IS
-    'Finds or creates the part for records that the host has matched itself, or has left to a person.';
+    'Returns the id of the part with the grouping key `label`, and creates it if necessary. This is for findings that '
+    'the caller has already matched to the first of `jobs` (`matched_by`), or has left to a person (`why_unmatched`).';
 
 CREATE FUNCTION resolve_rows(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 BEGIN
@@ -254,10 +270,10 @@ BEGIN
     ));
 END $$;
 COMMENT ON FUNCTION resolve_rows IS
-    'Finds the rows behind the labels of an answer. A warning about a row that the same part refuses then no longer '
-    'accepts it.';
+    'Resolves the labels in an answer''s matched parts to rows. Then, where a part both refuses a row and accepts it '
+    'with a warning, downgrades the warning to received, so that it does not dispute the refusal.';
 
--- A plan that was made while the tables were small would read one of them again for each row.
+-- Sequential scans are off because a plan cached while the tables were small would scan a whole table for each row.
 CREATE FUNCTION refresh_answer_status(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     UPDATE public.answers
@@ -273,7 +289,7 @@ BEGIN
             OR EXISTS (SELECT FROM public.answer_differences WHERE answer_id = of_answer)
         )
     WHERE id = of_answer;
-    -- The hosts copy this entry to their journals, so that no restore loses a refusal in silence.
+    -- The hosts copy this audit entry to their journals, so that a restore cannot lose a refusal unnoticed.
     INSERT INTO public.audit (tenant_id, actor, action, target, detail)
     SELECT tenant_id, session_user, 'refusing_answer', id::text,
            jsonb_build_object(
@@ -297,7 +313,8 @@ BEGIN
     WHERE id = of_answer AND (needs_person OR refused.keys IS NOT NULL);
     PERFORM public.resolve_rows(of_answer);
     PERFORM public.note_returns(answers) FROM public.answers WHERE id = of_answer AND rules ? 'reads_returns';
-    -- No build may take a row while its release is withdrawn. A release takes this lock first, too.
+    -- The new verdict may cancel the decision to send a refused row again, and no build may take the row meanwhile. So
+    -- lock the ledgers (`row_records`). Marking rows to be sent again also takes this lock first.
     PERFORM FROM public.row_records
     WHERE destination_id = (SELECT destination_id FROM public.answers WHERE id = of_answer)
       AND EXISTS (
@@ -315,19 +332,20 @@ BEGIN
     ON CONFLICT (job_id) DO UPDATE SET job_id = excluded.job_id;
 END $$;
 COMMENT ON FUNCTION refresh_answer_status IS
-    'Asks for a new verdict on the jobs that an answer is matched to, and notes whether it needs a person.';
+    'Called after an answer was read or matched. Updates whether it needs attention, resolves its labels, marks its '
+    'returns, and requests a new verdict for each job that it is matched to.';
 
-CREATE FUNCTION match_answer_by_hand(tenant uuid, of_answer uuid, part_number integer, to_job uuid, person text,
-    reason text)
-RETURNS text
+CREATE FUNCTION match_answer_by_hand(
+    tenant uuid, of_answer uuid, part_number integer, to_job uuid, person text, reason text
+) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     answer answers;
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE tenant_id = tenant AND id = to_job);
-    untied bigint[];
+    unmatched bigint[];
 BEGIN
     SELECT * INTO answer FROM answers WHERE tenant_id = tenant AND id = of_answer FOR NO KEY UPDATE;
-    untied := ARRAY(
+    unmatched := ARRAY(
         SELECT id
         FROM answer_parts
         WHERE answer_id = answer.id AND job_id IS NULL AND coalesce(number = part_number, true)
@@ -338,27 +356,30 @@ BEGIN
         RETURN 'NoSuchJob';
     ELSIF answer.outcome IS DISTINCT FROM 'read' THEN
         RETURN 'NotRead';
-    ELSIF cardinality(untied) = 0 THEN
+    ELSIF cardinality(unmatched) = 0 THEN
         RETURN 'NothingToTie';
-    ELSIF cardinality(untied) > 1 THEN
+    ELSIF cardinality(unmatched) > 1 THEN
         RETURN 'SeveralParts';
     ELSIF job.destination_id <> answer.destination_id THEN
         RETURN 'OtherDestination';
     ELSIF NOT coalesce(job.delivery_authorized_at < answer.listed_at AND may_have_arrived(job), false) THEN
         RETURN 'NotSentBefore';
-    ELSIF (SELECT why_untied IN ('unclear', 'skipped', 'mentioned') FROM answer_parts WHERE id = untied[1])
-          OR (answer.rules ? 'reads_returns' AND names_only_other_rows(job, untied[1], answer.rules ->> 'query')) THEN
+    ELSIF (SELECT why_untied IN ('unclear', 'skipped', 'mentioned') FROM answer_parts WHERE id = unmatched[1])
+          OR (answer.rules ? 'reads_returns' AND names_only_other_rows(job, unmatched[1], answer.rules ->> 'query'))
+    THEN
         RETURN 'NotInFile';
     END IF;
     UPDATE answer_parts
     SET job_id = to_job, tied_by = 'person', why_untied = NULL, decided_by = person, decided_because = reason
-    WHERE id = untied[1];
+    WHERE id = unmatched[1];
     PERFORM refresh_answer_status(of_answer);
     RETURN 'Tied';
 END $$;
 COMMENT ON FUNCTION match_answer_by_hand IS
-    'A person ties a part that fits no job, or several. Without a number, it is the only such part of the answer. A '
-    'tie is never undone.';
+    'Records a person''s decision that an unmatched part is about a job, which cannot be undone. If `part_number` is '
+    'null, the answer must have exactly one unmatched part. Returns Tied on success, or else the obstacle. '
+    'NotSentBefore: the job''s file cannot have reached the partner before the answer was seen. NotInFile: the part '
+    'holds unclear, skipped or merely mentioned records, or returns of rows that the file did not have.';
 GRANT EXECUTE ON FUNCTION match_answer_by_hand TO waybill_api;
 
 CREATE FUNCTION dismiss_answer(tenant uuid, of_answer uuid, person text, reason text) RETURNS text
@@ -379,7 +400,9 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION dismiss_answer IS
-    'A person decides that an answer needs nothing more. Its parts that are tied keep counting.';
+    'Records a person''s decision that an answer needs no more attention. Its matched parts still count. Returns '
+    'Dismissed, or else the obstacle. ResultUnknown and RowsUndecided mean that the person must first record the '
+    'result of an API''s import, or of rows that the answer mentions without a result.';
 GRANT EXECUTE ON FUNCTION dismiss_answer TO waybill_api;
 
 CREATE FUNCTION dismiss_earlier_answers(tenant uuid, of_answer uuid, person text, reason text) RETURNS bigint
@@ -404,5 +427,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     FROM dismissed
 $$;
 COMMENT ON FUNCTION dismiss_earlier_answers IS
-    'Dismisses the answers of a destination that were both written and fetched before this one, and counts them.';
+    'Dismisses the answers of the same destination that were both written and fetched before this one, and returns '
+    'their number. It skips those that dismiss_answer would refuse, and dismisses none if that applies to this one.';
 GRANT EXECUTE ON FUNCTION dismiss_earlier_answers TO waybill_api;

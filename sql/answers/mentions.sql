@@ -1,5 +1,12 @@
--- A reader may miss a refusal. So a row that an answer mentions, and that its reader has not reported, is not accepted
--- together with the rows that the answer leaves out.
+-- Protects against a reader that misses a refusal.
+--
+-- Many answers list only the refused rows, and all others are accepted by default. A refusal that the reader overlooks
+-- would then become an acceptance. So the host searches the answer's text for words that the reader has not reported.
+-- If such a word is the key or label of a row, that row is "mentioned": it stays undecided, and the answer needs
+-- attention.
+--
+-- A part (`answer_parts`) holds what an answer says about one delivery, and `answer_rows` has its findings about single
+-- rows. The ledger (`row_entries`) has each row at a position in a batch, which is the rows of one build.
 
 CREATE FUNCTION jobs_accepted_by_default(of_answer uuid) RETURNS uuid[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
@@ -18,7 +25,7 @@ BEGIN
                terms ? 'accepts_by_silence'
                OR coalesce(file_result IN ('accepted', 'partly_accepted'), (terms ->> 'accepts_unnamed_rows')::boolean)
            )
-           -- Nothing is left to a default if the partner names or counts the result of every row.
+           -- No row is accepted by default if the partner names or counts the result of every row.
            AND (
                greatest(sum(named.count), sum(counted_accepted + refusals))
                    >= (SELECT row_count FROM export_jobs WHERE id = job_id)
@@ -26,7 +33,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION jobs_accepted_by_default IS
-    'The jobs of which an answer accepts some rows without naming them, at once or by later silence.';
+    'Returns the jobs for which an answer accepts some rows without naming them, either at once or by later silence.';
 GRANT EXECUTE ON FUNCTION jobs_accepted_by_default TO waybill_worker;
 
 CREATE FUNCTION rows_with_identifiers(answer answers, keys uuid[], labels uuid[])
@@ -53,11 +60,11 @@ BEGIN
                  FROM places_of_label(asked.label)
              ) AS found
     ),
-    carrier AS MATERIALIZED (
-        SELECT carrying.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions,
+    candidate AS MATERIALIZED (
+        SELECT row_batch.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions,
                (one.job).publish_intended_at AS sent_at
-        FROM row_batches AS carrying, jobs_with_batch(carrying) AS one
-        WHERE carrying.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))
+        FROM row_batches AS row_batch, jobs_with_batch(row_batch) AS one
+        WHERE row_batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))
           AND (
               (one.job).id = ANY (defaulted)
               OR (
@@ -68,29 +75,30 @@ BEGIN
           )
     ),
     sent AS MATERIALIZED (
-        SELECT place.number, carrier.id, carrier.sent_at, place.batch_id, place.position, place.key
+        SELECT place.number, candidate.id, candidate.sent_at, place.batch_id, place.position, place.key
         FROM place
-        JOIN carrier
-            ON carrier.batch_id = place.batch_id
-                AND place.position <@ carrier.positions
-                AND coalesce(place.file = carrier.file, true)
+        JOIN candidate
+            ON candidate.batch_id = place.batch_id
+                AND place.position <@ candidate.positions
+                AND coalesce(place.file = candidate.file, true)
     ),
-    -- A label leads only to a position. The ledger is indexed by chunks of positions, so each chunk is read once.
+    -- A label gives only the row's position, so its key must be looked up. The ledger is indexed by chunks of 2^14
+    -- positions. Each chunk that is needed is read once, and the window function copies the key to the label's row.
     keyed AS (
-        SELECT half.number, id, sent_at, batch_id,
+        SELECT combined.number, id, sent_at, batch_id,
                first_value(key) OVER (PARTITION BY batch_id, position ORDER BY key NULLS LAST) AS key
         FROM (
             TABLE sent
             UNION ALL
             SELECT NULL, NULL, NULL, entry.*
-            FROM (SELECT DISTINCT batch_id, position >> 14 AS chunk FROM sent WHERE key IS NULL) AS near,
+            FROM (SELECT DISTINCT batch_id, position >> 14 AS chunk FROM sent WHERE key IS NULL) AS needed,
                  LATERAL (
                      SELECT batch_id, position, key
                      FROM row_entries
-                     WHERE batch_id = near.batch_id AND position >> 14 = chunk
+                     WHERE batch_id = needed.batch_id AND position >> 14 = chunk
                      OFFSET 0
                  ) AS entry
-        ) AS half
+        ) AS combined
     )
     SELECT DISTINCT ON (keyed.number, key) keyed.number, id, batch_id, key
     FROM keyed
@@ -98,23 +106,24 @@ BEGIN
     ORDER BY keyed.number, key, id = ANY (defaulted) DESC, sent_at DESC;
 END $$;
 COMMENT ON FUNCTION rows_with_identifiers IS
-    'For each word, by its place from 1, the rows that have it as their key or label, in the files that an answer '
-    'would accept by default.';
+    'Finds the rows that some words identify, in the files that an answer would accept by default. `keys` and `labels` '
+    'have each word''s digest as a row key and as a label. `number` is the word''s index in those arrays, from 1.';
 
 CREATE FUNCTION rows_with_findings(of_answer uuid, job export_jobs) RETURNS SETOF uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
-    SELECT DISTINCT said.row_digest
+    SELECT DISTINCT reported.row_digest
     FROM answer_parts AS part,
          LATERAL (
              SELECT row_digest FROM answer_rows WHERE part_id = part.id
              UNION ALL
              SELECT unnest(keys) FROM labeled_rows(job, part.id)
-         ) AS said
+         ) AS reported
     WHERE answer_id = of_answer AND job_id = job.id;
 END $$;
 COMMENT ON FUNCTION rows_with_findings IS
-    'The digests that an answer''s findings about a job name, together with the keys of the rows behind its labels.';
+    'Returns the digests of the rows that an answer''s findings name for a job. For a label, it also returns the key '
+    'digests of the rows that have the label.';
 
 CREATE FUNCTION leave_undecided(answer answers, of_job uuid, keys uuid[], quoted text[]) RETURNS bigint
 LANGUAGE plpgsql AS $$
@@ -131,7 +140,8 @@ BEGIN
     IF keys IS NULL THEN
         RETURN 0;
     END IF;
-    -- The part that is matched to the job keeps the rows undecided. The unmatched one makes the answer need a person.
+    -- The rows go into two parts. The part that is matched to the job, if there is one, keeps them undecided. A second,
+    -- unmatched part makes the answer need attention.
     parts := ARRAY(SELECT id FROM answer_parts WHERE answer_id = answer.id AND job_id = of_job ORDER BY number LIMIT 1);
     parts := parts || part_as_matched(answer.id, 'mentioned ' || of_job, ARRAY[of_job], NULL, 'mentioned');
     last_number := greatest(
@@ -146,7 +156,8 @@ BEGIN
     RETURN cardinality(keys);
 END $$;
 COMMENT ON FUNCTION leave_undecided IS
-    'Records that an answer mentions these rows of a job without a result. Returns how many were not decided before.';
+    'Records that an answer mentions rows of a job without a result. `keys` has their digests, and `quoted` the words '
+    'that were found in the text. Skips rows that an earlier answer has decided, and returns the number of the others.';
 
 CREATE FUNCTION note_mentions(
     of_answer uuid, token uuid, words text[], keys uuid[], labels uuid[], are_certain boolean[], searched_bytes bigint,
@@ -166,17 +177,18 @@ BEGIN
         RETURN 0;
     END IF;
     FOR file IN
-        SELECT behind.job, array_agg(DISTINCT batch) AS batches, array_agg(row_digest) AS digests,
+        SELECT identified.job, array_agg(DISTINCT batch) AS batches, array_agg(row_digest) AS digests,
                array_agg(CASE WHEN is_certain THEN word END) AS certain_words
-        FROM rows_with_identifiers(answer, keys, labels) AS behind
-        -- PostgreSQL has no nested loop for a full join, which would read one list again for each item of the other.
+        FROM rows_with_identifiers(answer, keys, labels) AS identified
+        -- A full join cannot be planned as a nested loop, which would scan one list again for each item of the other.
         FULL JOIN unnest(words, are_certain) WITH ORDINALITY AS one (word, is_certain, number) USING (number)
-        GROUP BY behind.job
-        HAVING bool_or(is_certain AND behind.job IS NOT NULL)
-        ORDER BY behind.job
+        GROUP BY identified.job
+        HAVING bool_or(is_certain AND identified.job IS NOT NULL)
+        ORDER BY identified.job
     LOOP
         SELECT * INTO job FROM export_jobs WHERE id = file.job;
-        -- Grouping compares the three lists in one pass, whatever the planner knows of their sizes.
+        -- Compare three lists of rows: those in the text, those with findings, and those in the file. Grouping does
+        -- that in one pass, whatever the planner estimates of their sizes.
         SELECT count(*) AS in_file, count(*) FILTER (WHERE is_mentioned) AS mentioned,
                array_agg(digest) FILTER (WHERE word IS NOT NULL) AS digests,
                array_agg(word) FILTER (WHERE word IS NOT NULL) AS certain_words
@@ -196,8 +208,10 @@ BEGIN
             GROUP BY digest
             HAVING NOT bool_or(list = 'findings')
         ) AS without_finding;
-        -- If the answer has all other rows and the reader has reported no acceptance, it skips those on purpose.
-        -- The search may miss a few keys that the format escapes, and a part of the text gives only an estimate.
+        -- If the text mentions nearly all unreported rows and the reader has reported no acceptance, then the answer
+        -- lists every row, and the reader skips the accepted ones on purpose. The threshold is 98%, because the search
+        -- may miss keys that the format escapes. It is 80% if only part of the text was searched, which gives just an
+        -- estimate.
         CONTINUE WHEN unreported.mentioned::numeric * all_bytes
                 >= CASE WHEN searched_bytes < all_bytes THEN 0.8 ELSE 0.98 END * unreported.in_file * searched_bytes
             AND NOT EXISTS (
@@ -206,7 +220,7 @@ BEGIN
                            SELECT FROM answer_rows
                            WHERE part_id = part.id AND result = 'accepted' AND is_warning IS NOT TRUE
                            LIMIT 1
-                       ) AS said
+                       ) AS acceptance
                 WHERE answer_id = of_answer AND job_id = job.id
             );
         undecided := undecided + leave_undecided(answer, job.id, unreported.digests, unreported.certain_words);
@@ -214,6 +228,8 @@ BEGIN
     RETURN undecided;
 END $$;
 COMMENT ON FUNCTION note_mentions IS
-    'Leaves the rows undecided that some unreported words of an answer name for certain, and counts them. The words '
-    'come from the first searched_bytes of its text.';
+    'Takes the words of an answer that its reader has not reported, leaves the rows that they identify undecided, and '
+    'returns how many those are. `keys` and `labels` have the words'' digests. A word leaves a row undecided only if '
+    '`are_certain` is true for it. The others only help to recognize an answer that lists every row. The words come '
+    'from the first `searched_bytes` of a text of `all_bytes`.';
 GRANT EXECUTE ON FUNCTION note_mentions TO waybill_worker;

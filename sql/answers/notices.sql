@@ -1,4 +1,7 @@
--- A notice changes no result. It makes its answer need a person.
+-- Summaries of notices. A notice is a remark in an answer that refuses nothing, such as a changed account number. It
+-- changes no result, but its answer needs attention (`answers.needs_person`) until a person dismisses it.
+--
+-- Each notice belongs to a part (`answer_parts`), which holds what an answer says about one delivery.
 
 CREATE FUNCTION summarize_notices(of_answer uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -19,7 +22,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION summarize_notices IS
-    'What everybody may know of an answer''s notices. It is null if there are none.';
+    'Summarizes an answer''s notices by their number, codes and deliveries, or returns null if it has none. The text '
+    'has no row keys or reasons, so users who may not see content can read it.';
 
 CREATE FUNCTION notices_about(of_job uuid, OUT total bigint, OUT open_answer uuid)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -34,7 +38,7 @@ BEGIN
     WHERE own.count > 0;
 END $$;
 COMMENT ON FUNCTION notices_about IS
-    'Counts the notices about a job''s file and its rows, and names the first answer with one that nobody has '
-    'dismissed.';
+    'Counts the notices about a job''s file and its rows. `open_answer` is the earliest answer that has such a notice '
+    'and still needs attention.';
 GRANT EXECUTE ON FUNCTION notices_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -1,4 +1,9 @@
--- Each reader of a destination awaits its own answers, within its own period.
+-- The readers of a destination, and the answers that each of them still expects. A destination can have several
+-- readers, such as one for status reports and one for returns. Each expects its own answer to a file, within its own
+-- period.
+--
+-- The readers' settings are in `destinations.rules`: the first under `answers`, and the rest under `answers.others`.
+-- `answer_readers` has what must be remembered about each reader across changes of those settings.
 
 CREATE FUNCTION answer_readers_in(rules jsonb) RETURNS SETOF jsonb LANGUAGE sql IMMUTABLE ROWS 2 BEGIN ATOMIC
     SELECT jsonb_array_elements(
@@ -6,14 +11,15 @@ CREATE FUNCTION answer_readers_in(rules jsonb) RETURNS SETOF jsonb LANGUAGE sql 
     )
     WHERE rules ? 'answers';
 END;
-COMMENT ON FUNCTION answer_readers_in IS 'The rules of each reader in a destination''s rules, in their order.';
+COMMENT ON FUNCTION answer_readers_in IS 'Returns the rules of each reader in a destination''s rules, in order.';
 GRANT EXECUTE ON FUNCTION answer_readers_in TO PUBLIC;
 
 CREATE FUNCTION reader_key(reader jsonb) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN (reader ->> 'reader') || ' ' || (reader ->> 'name') || coalesce(' ' || (reader ->> 'twin'), '');
 COMMENT ON FUNCTION reader_key IS
-    'Tells a destination''s readers apart, whatever their order and their settings. It is null for what a person has '
-    'stated.';
+    'Identifies a reader within its destination by its plugin and its file name pattern, regardless of its order and '
+    'other settings. `twin` distinguishes readers that share both. Null for the rules of an answer that a person has '
+    'recorded.';
 GRANT EXECUTE ON FUNCTION reader_key TO PUBLIC;
 
 CREATE FUNCTION readers_in_force(destination uuid)
@@ -40,8 +46,10 @@ BEGIN
         ON known.destination_id = destination AND known.key = public.reader_key(reader);
 END $$;
 COMMENT ON FUNCTION readers_in_force IS
-    'A destination''s readers, each with its present key first. Of those that expect an answer, the one with the '
-    'longest period must bring a decision, and a receipt is enough for the others.';
+    'Returns the readers of a destination''s active version. `keys` has the reader''s current key, followed by its '
+    'former ones. `every` is its polling interval. `is_silent`: it treats silence as acceptance. `must_decide` is true '
+    'for the one reader whose answer must accept or refuse the file: the one with the longest period, preferring those '
+    'that expect an answer. For the others, "received" is enough.';
 GRANT EXECUTE ON FUNCTION readers_in_force TO PUBLIC;
 
 CREATE FUNCTION sync_readers() RETURNS trigger
@@ -58,7 +66,8 @@ BEGIN
         SELECT one FROM answer_readers_in(NEW.rules) AS one WHERE old_keys <> '{}' AND reader_key(one) <> ALL (old_keys)
         ORDER BY EXISTS (SELECT FROM unnest(gone) AS other WHERE other -> 'reader' = one -> 'reader') DESC
     LOOP
-        -- A reader whose pattern or component is corrected stays the same reader.
+        -- A reader whose pattern or plugin was corrected gets a new key, but is still the same reader. Find its former
+        -- self among the removed ones.
         former := (
             SELECT one
             FROM unnest(gone) AS one
@@ -69,7 +78,7 @@ BEGIN
         );
         gone := array_remove(gone, former);
         has_added := has_added OR former IS NULL;
-        -- Its silence counts anew, because it may have looked at the wrong files.
+        -- `silent_for` is not carried over, because the reader may have been reading the wrong files.
         INSERT INTO answer_readers (destination_id, key, former_keys, added_at)
         SELECT NEW.id, reader_key(arrived), array_remove(reader_key(former) || known.former_keys, NULL),
                CASE WHEN former IS NULL THEN clock_timestamp() ELSE known.added_at END
@@ -81,15 +90,16 @@ BEGIN
     UPDATE answer_folders
     SET overdue_noted_until = NULL
     WHERE destination_id = NEW.id AND overdue_noted_until IS NOT NULL;
-    -- A longer period takes back the silence that has counted too early.
+    -- If a period became longer, silence stops counting for the files whose new period has not ended.
     UPDATE answer_readers
     SET silent_for = silent_for * tstzmultirange(
         tstzrange(NULL, clock_timestamp() - make_interval(secs => (one ->> 'period_seconds')::float8))
     )
     FROM answer_readers_in(NEW.rules) AS one
     WHERE destination_id = NEW.id AND key = reader_key(one);
-    -- Unreadable answers that nobody has dismissed are read again after any change.
-    -- Waybill itself dismisses only halves.
+    -- Give the changed readers the answers that no reader recognized, and give an added reader the unreadable ones that
+    -- a person dismissed. Those that Waybill itself dismissed are only truncated copies. Unreadable answers that nobody
+    -- has dismissed need no reset, because a round reads them again after any change.
     UPDATE answers
     SET read_at = NULL, outcome = NULL, reading = NULL
     WHERE new_keys <> '{}'
@@ -111,7 +121,8 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION sync_readers IS
-    'Notes when a reader was added, and has the kept answers read again after a change.';
+    'Updates `answer_readers` after a change of a destination''s readers, noting when a reader was added, and has the '
+    'stored answers read again.';
 
 CREATE TRIGGER follow_readers AFTER UPDATE OF rules ON destinations FOR EACH ROW
     WHEN (OLD.rules -> 'answers' IS DISTINCT FROM NEW.rules -> 'answers') EXECUTE FUNCTION sync_readers();
@@ -128,9 +139,12 @@ BEGIN
     RETURN QUERY
     SELECT sent.id, sent.at, reader.period, reader.began_at, reader.is_silent, reader.silent_for,
            CASE
-               WHEN said.result = 'refused' OR sent.at < reader.added_at THEN false
-               WHEN reader.is_silent THEN reader.must_decide AND (said.pending_rows > 0) IS TRUE
-               WHEN reader.must_decide AND (said.result <> 'received' AND said.pending_rows = 0) IS NOT TRUE THEN true
+               -- No answer is expected to a refused file, or from a reader that was added after the file was sent.
+               WHEN verdict.result = 'refused' OR sent.at < reader.added_at THEN false
+               WHEN reader.is_silent THEN reader.must_decide AND (verdict.pending_rows > 0) IS TRUE
+               WHEN reader.must_decide AND (verdict.result <> 'received' AND verdict.pending_rows = 0) IS NOT TRUE
+                   THEN true
+               -- With several readers, each needs an answer of its own, unless a person has recorded one.
                ELSE NOT reader.is_alone
                    AND NOT EXISTS (
                        SELECT FROM answer_parts AS part
@@ -156,6 +170,7 @@ BEGIN
         WHERE id = of_job
         UNION ALL
         SELECT job_id, authorized_at
+        -- `quotes` has the identifiers of sent files, with exactly one of the kind 'key' for each.
         FROM quotes
         WHERE of_job IS NULL
           AND destination_id = destination
@@ -163,13 +178,14 @@ BEGIN
           AND authorized_at BETWEEN ends_after - reader.period AND ends_before - reader.period
         OFFSET 0
     ) AS sent (id, at)
-    LEFT JOIN LATERAL (SELECT result, pending_rows FROM job_answers WHERE job_id = sent.id LIMIT 1) AS said ON true
+    LEFT JOIN LATERAL (SELECT result, pending_rows FROM job_answers WHERE job_id = sent.id LIMIT 1) AS verdict ON true
     -- Nothing is awaited for a file whose period had ended before its destination got the reader.
     WHERE sent.at + reader.period > reader.began_at;
 END $$;
 COMMENT ON FUNCTION answer_waits IS
-    'Whether each reader still lacks an answer: to one job, or without that to each file whose period ends between '
-    'these times.';
+    'Returns one row for each reader and sent file, which says whether the reader still lacks its answer to the file. '
+    'It covers the job `of_job`, or, if that is null, each file whose period ends between `ends_after` and '
+    '`ends_before`.';
 GRANT EXECUTE ON FUNCTION answer_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -192,7 +208,8 @@ FROM destinations AS awaiting, LATERAL (
 ) AS overdue
 WHERE rules ? 'answers' AND (SELECT status FROM export_jobs WHERE id = job_id) = 'Completed';
 COMMENT ON VIEW answer_concerns IS
-    'Answers that need a person, folders whose answers cannot be fetched, and for a week the delivered files on which '
-    'the partner has not decided within a reader''s period.';
+    'What needs attention about answers: single answers that need a person, destinations whose answers cannot be '
+    'fetched, and delivered files on which the partner has not decided within a reader''s period. Such an overdue file '
+    'is listed for a week.';
 GRANT SELECT ON answer_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;

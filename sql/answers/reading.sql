@@ -1,4 +1,14 @@
--- One host at a time fetches a partner's answers, and an answer counts only once it has been read to its end.
+-- Fetching a partner's answers, and storing what a reader plugin finds in them.
+--
+-- - A round is one poll of a destination's answer folder or API. One host at a time runs it, under a lease in
+--   `answer_folders`.
+-- - A reading is one pass of a reader over a stored answer. `answers.reading` holds its token, so a host that was
+--   superseded by a later reading can write nothing. An answer counts only once it has been read to its end.
+-- - A finding is one thing that the reader reports, such as "row 7 is refused".
+-- - A part (`answer_parts`) groups the findings that are about the same delivery, and is matched to at most one job.
+--   Its findings about single rows are in `answer_rows`. `tied_by` says how it was matched, and `why_untied` why it was
+--   not.
+-- - `quotes` has the identifiers by which an answer can refer to a job (see identifiers.sql).
 
 CREATE FUNCTION claim_answer_folder(
     served uuid[], digests text[], new_token uuid, lease interval, OUT destination uuid, OUT was_requested boolean
@@ -28,7 +38,7 @@ BEGIN
           tried_at IS NULL
           OR requested_at > tried_at
           OR destinations.updated_at > tried_at
-          -- The reply to a commit is read at once.
+          -- An API's reply to a commit is already stored, and is read without delay.
           OR EXISTS (
               SELECT FROM answers
               WHERE destination_id = own.id
@@ -37,11 +47,13 @@ BEGIN
                 AND about_job IS NOT NULL
                 AND rereads IS NULL
           )
-          -- A round takes a session, so jobs get a turn before it goes on, however short `every_seconds` is.
+          -- The last round left work for later (`due_at`). A round occupies a session on the partner's server, so
+          -- queued jobs get up to 30 seconds to run first, however short `every_seconds` is.
           OR CASE
               WHEN due_at > tried_at AND due_at < clock_timestamp()
                   THEN due_at < clock_timestamp() - interval '30 seconds'
                       OR NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued')
+              -- Otherwise poll at each reader's interval while a recent file may be answered, or else hourly.
               ELSE EXISTS (
                   SELECT FROM readers_in_force(own.id) AS reader
                   WHERE tried_at < clock_timestamp() - reader.every
@@ -51,7 +63,8 @@ BEGIN
                             SELECT FROM quotes
                             WHERE destination_id = own.id
                               AND kind = 'key'
-                              -- Silence needs a listing after the period, which begins only with the publish.
+                              -- Silence counts only after a listing that follows the end of the period. That period
+                              -- begins at the publish, a little after `authorized_at`, hence the margin.
                               AND authorized_at > least(
                                   statement_timestamp() - period,
                                   CASE
@@ -73,8 +86,10 @@ BEGIN
     WHERE destination_id = destination;
 END $$;
 COMMENT ON FUNCTION claim_answer_folder IS
-    'Begins a round at a destination whose rules in force are the caller''s. While no answer is expected, a round is '
-    'due once an hour.';
+    'Claims one destination at which a round is due, and returns it, or null if there is none. `served` lists the '
+    'caller''s destinations, and `digests` the digest of its answer rules for each, which must be that of the active '
+    'version. `was_requested` says that a person asked for the round. While no answer is expected, a round is due once '
+    'an hour.';
 GRANT EXECUTE ON FUNCTION claim_answer_folder TO waybill_worker;
 
 CREATE FUNCTION skip_old_answers(destination uuid, names text[], sizes bigint[], times bigint[])
@@ -105,8 +120,9 @@ BEGIN
         SELECT gen_random_uuid(), tenant_id, id, file.name, file.bytes, file.modified, clock_timestamp(),
                clock_timestamp(), 'other_kind', 'Waybill', 'It was there before our first file.', clock_timestamp()
         FROM destinations, unnest(names, sizes, times) AS file (name, bytes, modified)
-        -- A server's clock may be wrong, and some servers give all files one early date.
-        -- So only a backlog is judged by it.
+        -- If nothing was sent yet, every file is old. Otherwise only modification times can tell, but a server's clock
+        -- may be wrong, and some servers give all files the same early date. So the times are trusted only for a
+        -- backlog of more than 100 files.
         WHERE id = destination
           AND (
               first_job IS NULL
@@ -121,8 +137,9 @@ BEGIN
     RETURN first_job;
 END $$;
 COMMENT ON FUNCTION skip_old_answers IS
-    'At a reader''s first listing, records the files that cannot be about a delivery of ours, so that they are never '
-    'fetched. Returns when the first job that was sent was created.';
+    'At a reader''s first listing, stores the files that predate our first delivery as dismissed answers, so that they '
+    'are never fetched. The arrays describe the listed files. Returns the creation time of the destination''s first '
+    'job that passed cutoff 2.';
 GRANT EXECUTE ON FUNCTION skip_old_answers TO waybill_worker;
 
 CREATE FUNCTION request_answers(tenant uuid, destination uuid) RETURNS boolean
@@ -134,7 +151,8 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION request_answers IS
-    'Makes a round due, in which unreadable answers are read again. False if the destination has no reader.';
+    'Requests a round at a destination. That round also reads unreadable answers again. Returns false if the '
+    'destination has no reader.';
 GRANT EXECUTE ON FUNCTION request_answers TO waybill_api;
 
 CREATE FUNCTION begin_reading(of_answer uuid, token uuid, with_rules jsonb) RETURNS boolean
@@ -155,8 +173,8 @@ BEGIN
     RETURN false;
 END $$;
 COMMENT ON FUNCTION begin_reading IS
-    'Begins to read an answer, and ends any other reading of it. One that has been read to its end is read again only '
-    'through queue_rereading.';
+    'Begins a reading under `token`, and discards any unfinished reading of the answer. Returns false in recovery '
+    'mode, or if the answer was already read successfully. Such an answer is read again only through queue_rereading.';
 GRANT EXECUTE ON FUNCTION begin_reading TO waybill_worker;
 
 CREATE FUNCTION discard_findings(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
@@ -165,7 +183,8 @@ BEGIN
     WHERE part_id = ANY (ARRAY(SELECT id FROM public.answer_parts WHERE answer_id = of_answer));
     DELETE FROM public.answer_parts WHERE answer_id = of_answer;
 END $$;
-COMMENT ON FUNCTION discard_findings IS 'Removes the findings of a reading that did not come to its end.';
+COMMENT ON FUNCTION discard_findings IS
+    'Deletes the parts of an answer and their findings about rows, for a reading that is not going to count.';
 
 CREATE FUNCTION store_findings(of_answer uuid, token uuid, findings finding[]) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -173,37 +192,41 @@ DECLARE
     answer answers;
     kinds text[];
     unquoted uuid[];
-    carried jsonb;
+    jobs_by_row jsonb;
     part_of bigint[] := array_fill(0::bigint, ARRAY[cardinality(findings)], ARRAY[coalesce(findings[1].number, 1)]);
     found_part bigint;
     place integer;
-    named record;
+    grouped record;
 BEGIN
     SELECT * INTO answer FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE;
     IF NOT FOUND THEN
         RETURN false;
     END IF;
+    -- The kinds of identifiers that the reader's rules allow for matching.
     kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by') WHERE answer.about_job IS NULL);
+    -- A finding that names a row but no delivery is matched through the jobs whose files had that row.
     unquoted := ARRAY(
         SELECT digest
         FROM unnest(findings)
         WHERE 'rows' = ANY (kinds) AND quote IS NULL AND subject = 'row' AND fitting_jobs IS NULL
     );
-    SELECT jsonb_object_agg(digest, jobs::text) INTO carried
+    SELECT jsonb_object_agg(digest, jobs::text) INTO jobs_by_row
     FROM (SELECT * FROM jobs_with_rows(unquoted, answer.listed_at) WHERE NOT answer.rules ? 'quotes_labels'
           UNION ALL
           SELECT * FROM jobs_with_labels(unquoted) WHERE answer.rules ? 'quotes_labels') AS found;
-    FOR named IN
+    -- Find or create the part for each group of findings. `label` is set if the host has already matched them, or has
+    -- left them to a person.
+    FOR grouped IN
         SELECT quote, quoted_as,
                CASE
                    WHEN quote IS NULL
                        AND subject = 'row'
                        AND 'rows' = ANY (kinds)
                        AND answer.rules ->> 'query' IS NOT NULL
-                   THEN coalesce(carried ->> digest::text, '{}')
+                   THEN coalesce(jobs_by_row ->> digest::text, '{}')
                END AS jobs,
                fitting_jobs, tied_by, why_untied,
-               -- A person decides on each doubtful return by itself.
+               -- Each doubtful return gets its own part, so that a person can decide on it separately.
                CASE
                    WHEN fitting_jobs = '{}' THEN why_untied
                    ELSE coalesce(tied_by || ' of ' || fitting_jobs[1], why_untied || ' ' || number)
@@ -214,17 +237,20 @@ BEGIN
         ORDER BY min(number)
     LOOP
         found_part := CASE
-            WHEN named.label IS NOT NULL
-                THEN part_as_matched(of_answer, named.label, named.fitting_jobs, named.tied_by, named.why_untied)
+            WHEN grouped.label IS NOT NULL
+                THEN part_as_matched(
+                    of_answer, grouped.label, grouped.fitting_jobs, grouped.tied_by, grouped.why_untied
+                )
             ELSE find_or_match_part(
-                answer, named.quote, CASE WHEN named.quoted_as IS NULL THEN kinds ELSE ARRAY[named.quoted_as] END,
-                named.jobs::uuid[]
+                answer, grouped.quote, CASE WHEN grouped.quoted_as IS NULL THEN kinds ELSE ARRAY[grouped.quoted_as] END,
+                grouped.jobs::uuid[]
             )
         END;
-        FOREACH place IN ARRAY named.numbers LOOP
+        FOREACH place IN ARRAY grouped.numbers LOOP
             part_of[place] := found_part;
         END LOOP;
     END LOOP;
+    -- Store the findings, and add their counts and their worst result for the whole file to each part.
     WITH finding AS MATERIALIZED (SELECT *, part_of[number] AS part_id FROM unnest(findings)),
     added AS (
         INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason, is_warning)
@@ -269,7 +295,8 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION store_findings IS
-    'Sorts findings with consecutive numbers into the parts of an answer. False if another reading has begun.';
+    'Stores a chunk of findings, whose numbers must be consecutive, in the parts of an answer, and matches new parts '
+    'to jobs. Returns false if another reading has begun.';
 GRANT EXECUTE ON FUNCTION store_findings TO waybill_worker;
 
 CREATE FUNCTION end_report(of_answer uuid, token uuid) RETURNS void
@@ -282,8 +309,8 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
       AND grouped_by NOT IN ('ended ' || number, 'unclear')
 $$;
 COMMENT ON FUNCTION end_report IS
-    'Lets the next report of an archive have parts of its own. In one part, counts would add up, and a refusal would '
-    'hide an acceptance.';
+    'Closes the parts of one report (one file in an archive), so that the next report gets its own parts. If two '
+    'reports shared a part, their counts would add up, and a refusal in one would hide an acceptance in the other.';
 GRANT EXECUTE ON FUNCTION end_report TO waybill_worker;
 
 CREATE FUNCTION finish_reading(
@@ -306,6 +333,7 @@ BEGIN
     ELSIF ended_as <> 'read' THEN
         PERFORM discard_findings(of_answer);
     END IF;
+    -- Some doubts about a match show only once all findings are stored. A doubtful part is left to a person.
     WITH doubted AS MATERIALIZED (
         SELECT id, doubt_about_match(answer, part) AS doubt
         FROM answer_parts AS part
@@ -321,7 +349,7 @@ BEGIN
         of_answer := answer.rereads;
         needed_person := NOT replace_reading(answer);
     END IF;
-    -- The reader may have been changed during this reading.
+    -- If the reader was changed during this reading, the answer is read again with the new one.
     PERFORM queue_rereading(of_answer)
     FROM destinations
     WHERE id = answer.destination_id AND rules #>> '{answers,digest}' <> answer.rules ->> 'digest';
@@ -336,7 +364,10 @@ BEGIN
     WHERE id = of_answer AND needs_person AND NOT needed_person;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION finish_reading IS 'Ends a reading, so that its findings count. False if another reading has begun.';
+COMMENT ON FUNCTION finish_reading IS
+    'Ends a reading with the outcome `ended_as`: read, unreadable (`why` gives the reason), or other_kind (the file is '
+    'not an answer). The findings count only if it is read. `digest` is the SHA-256 of the reader. Returns false if '
+    'another reading has begun.';
 GRANT EXECUTE ON FUNCTION finish_reading TO waybill_worker;
 
 CREATE FUNCTION retire_incomplete_answer(incomplete uuid, whole uuid, reason text) RETURNS void
@@ -350,5 +381,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
       AND later.outcome <> 'unreadable'
 $$;
 COMMENT ON FUNCTION retire_incomplete_answer IS
-    'Dismisses an unreadable answer that the caller has found to be the beginning of a later one.';
+    'Dismisses the unreadable answer `incomplete`, which was fetched while the partner was still writing it. The '
+    'caller has checked that its content is a prefix of the answer `whole`.';
 GRANT EXECUTE ON FUNCTION retire_incomplete_answer TO waybill_worker;

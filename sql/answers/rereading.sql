@@ -1,7 +1,16 @@
--- A changed reader reads the kept answers again. The new reading replaces the old one, and a person sees what differs.
+-- Rereading. When a reader or its settings change, the stored answers are read again. The new reading replaces the old
+-- one, and a person reviews what differs (`answer_differences`).
+--
+-- The second reading is collected under a temporary row of `answers`, whose column `rereads` points to the original.
+-- The parameter `second` is that row, so `second.rereads` is the id of the original answer.
+--
+-- A part (`answer_parts`) holds what an answer says about one delivery. `tied_by` says how it was matched to its job,
+-- and `why_untied` why it was not. `answer_rows` has its findings about single rows, and `words` is the partner's
+-- identifier for such a row.
 
 CREATE FUNCTION queue_rereading(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
+    -- The size -2 and the hash of the id give the row a unique key of its own. An answer is thus queued only once.
     INSERT INTO answers (
         id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, sha256, about_job, page_bytes,
         added_by, rereads
@@ -16,7 +25,8 @@ BEGIN
     ON CONFLICT DO NOTHING;
 END $$;
 COMMENT ON FUNCTION queue_rereading IS
-    'Adds the row that holds a second reading of an answer, if a reader has read it and its content is kept.';
+    'Queues a second reading of an answer by adding its temporary row. Does nothing unless a reader has read the '
+    'answer and its content is still kept.';
 
 CREATE FUNCTION discard_rereading(of_answer uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -27,7 +37,8 @@ BEGIN
         DELETE FROM answers WHERE id = of_answer;
     END IF;
 END $$;
-COMMENT ON FUNCTION discard_rereading IS 'Removes the row of a second reading, with the findings that it still has.';
+COMMENT ON FUNCTION discard_rereading IS
+    'Deletes the temporary row of a second reading, and any findings that it still has.';
 GRANT EXECUTE ON FUNCTION discard_rereading TO waybill_worker;
 
 CREATE FUNCTION identifiers_in(of_answer uuid) RETURNS TABLE (part answer_parts, identifier uuid)
@@ -47,13 +58,15 @@ BEGIN
     WHERE answer_id = of_answer AND (why_untied IN ('unclear', 'skipped', 'mentioned')) IS NOT TRUE;
 END $$;
 COMMENT ON FUNCTION identifiers_in IS
-    'Digests by which the parts of two readings can be compared: of the delivery that each quotes, or else of its '
-    'rows.';
+    'Returns digests of what each part of an answer refers to: the delivery that it quotes, or else each of its rows. '
+    'Parts of two readings correspond if they share such a digest.';
 
 CREATE FUNCTION inherit_matches(second answers) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
+    -- The reasons for leaving a part unmatched that depend on what was known at the time of the reading.
     choices CONSTANT text[] := '{fits_several,repeated,after_loss}';
 BEGIN
+    -- A new part can take over the earlier outcome if all its counterparts in the first reading agree on the job.
     WITH shared AS (
         SELECT DISTINCT array_agg((part).id) FILTER (WHERE reading = second.id) AS new_parts,
                array_agg((part).id) FILTER (WHERE reading <> second.id) AS old_parts
@@ -76,6 +89,8 @@ BEGIN
     WHERE part.id = new_part
       AND coalesce(earlier.why_untied = ANY (choices), part.why_untied = ANY (choices), part.quote IS NOT NULL);
 
+    -- Manual matches are stored by identifier, so that they survive a reading that lacks the identifier. A new part
+    -- gets one if all its identifiers were matched to the same job.
     INSERT INTO manual_matches
     SELECT second.rereads, identifier, (array_agg((part).job_id))[1], min((part).decided_by),
            min((part).decided_because)
@@ -98,8 +113,9 @@ BEGIN
     WHERE id = matched;
 END $$;
 COMMENT ON FUNCTION inherit_matches IS
-    'Where both readings name the same thing, a person''s match stands. So does the earlier choice among jobs, which '
-    'depended on what was known then.';
+    'Carries matches over from the first reading to the second, where both refer to the same delivery or rows. This '
+    'preserves a person''s matches, and also the earlier choice among several jobs, which depended on what was known '
+    'then.';
 
 CREATE FUNCTION differences_of(second answers) RETURNS TABLE (job uuid, digest uuid, named_as text[], change jsonb)
 LANGUAGE plpgsql STABLE SET work_mem = '32MB' AS $$
@@ -148,7 +164,7 @@ BEGIN
         FROM part,
              LATERAL (
                  SELECT row_digest, words, row_key, result FROM answer_rows WHERE part_id = part.id OFFSET 0
-             ) AS said
+             ) AS reported
         GROUP BY job_id, row_digest
         HAVING bool_or(result <> 'accepted')
     )
@@ -158,7 +174,9 @@ BEGIN
     ORDER BY job_id, words NULLS FIRST;
 END $$;
 COMMENT ON FUNCTION differences_of IS
-    'Compares a second reading with the first, for each job and for each row that one of them does not accept.';
+    'Compares a second reading with the first. Returns one row for each job whose file has a different result or '
+    'counts, and one for each row whose result differs and that either reading names without accepting it. `digest` '
+    'and `named_as` identify the row, and `change` has the earlier and the later result.';
 
 CREATE FUNCTION record_differences(second answers) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -189,6 +207,7 @@ BEGIN
         CONTINUE WHEN (changed.job).id IS NULL;
         INSERT INTO pending_verdicts VALUES ((changed.job).id) ON CONFLICT DO NOTHING;
         counting_parts := ARRAY(SELECT (part).id FROM parts_of_job((changed.job).id) WHERE answer_id <> second.rereads);
+        -- If the whole file counted as refused, the refusal of any of its rows may have been retracted.
         IF (SELECT result FROM job_answers WHERE job_id = (changed.job).id) = 'refused' THEN
             changed.retracted := ARRAY(
                 SELECT key
@@ -197,6 +216,8 @@ BEGIN
                 WHERE position <@ positions
             );
         END IF;
+        -- Do not send a row again if only the first reading refused it, and no other answer refuses it or the whole
+        -- file.
         PERFORM cancel_sending_again(changed.job, array_agg(key), array_agg(clock_timestamp()))
         FROM unnest(changed.retracted) AS key
         WHERE NOT is_refused_in(counting_parts, key)
@@ -205,14 +226,16 @@ BEGIN
               FROM answer_parts
               WHERE id = ANY (counting_parts)
           ) IS NOT TRUE;
-        -- The next verdict must raise these refusals, even if as many others are gone.
+        -- A verdict raises a problem when the count of refusals grows. Reset the count, so that new refusals are raised
+        -- even if the same number of old ones are gone.
         UPDATE job_answers SET refusals = 0 WHERE job_id = (changed.job).id AND changed.has_new_refusals;
     END LOOP;
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION record_differences IS
-    'Stores the differences of a second reading, and takes back the releases of rows that it no longer refuses. True '
-    'if there are any.';
+    'Stores the differences between a second reading and the first, and requests new verdicts for the affected jobs. '
+    'Rows that were marked to be sent again, but are not refused in the second reading, lose that mark. Returns true '
+    'if there are differences.';
 
 CREATE FUNCTION replace_parts(second answers) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -220,18 +243,19 @@ DECLARE
     written_off bigint[];
     last_number integer;
 BEGIN
-    -- A write-off covers the parts from before it.
-    -- Their refusals stay, so that no later reading makes those rows due again.
+    -- A write-off covers the refusals that existed when it was made. Those refusals are kept in parts of their own, so
+    -- that no later reading makes the rows due again.
     written_off := ARRAY(
         SELECT id
         FROM answer_parts
         WHERE id = ANY (old_parts)
           AND refusals > 0
-          AND coalesce(refused_at, (SELECT read_at FROM answers
-          WHERE id = answer_id)) <= refusals_written_off_at(job_id)
+          AND coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id))
+              <= refusals_written_off_at(job_id)
     );
-    -- Refusals that are only read again raise no problem. They keep their time, so that a write-off still covers them.
-    -- record_differences has reset the count of each job that has a new refusal.
+    -- Refusals that the second reading merely repeats raise no new problem. They keep their original time, so that a
+    -- write-off still covers them. Jobs with a new refusal are excluded, because record_differences has reset their
+    -- count.
     UPDATE answer_parts AS part
     SET refused_at = (
         SELECT max(coalesce(earlier.refused_at, (SELECT read_at FROM answers WHERE id = second.rereads)))
@@ -244,7 +268,8 @@ BEGIN
     WHERE part.answer_id = second.id
       AND part.refusals > 0
       AND (SELECT known.refusals FROM job_answers AS known WHERE known.job_id = part.job_id) > 0;
-    UPDATE answer_rows AS said SET row_key = (SELECT max(row_key) FROM findings_about(said.row_digest))
+    -- Keep the row keys that were already found for refused labels.
+    UPDATE answer_rows AS reported SET row_key = (SELECT max(row_key) FROM findings_about(reported.row_digest))
     WHERE part_id = ANY (ARRAY(SELECT id FROM answer_parts WHERE answer_id = second.id)) AND row_key = '{}';
     DELETE FROM answer_notices WHERE part_id = ANY (old_parts);
     DELETE FROM answer_rows
@@ -263,9 +288,10 @@ BEGIN
         text_upload_id = second.text_upload_id
     WHERE id = second.rereads;
 END $$;
-COMMENT ON FUNCTION replace_parts IS 'Gives an answer the parts of its second reading.';
+COMMENT ON FUNCTION replace_parts IS
+    'Replaces the parts of an answer with those of its second reading, but keeps the refusals that were written off.';
 
--- A plan that was made while the tables were small would read one of them again for each row.
+-- Sequential scans are off because a plan cached while the tables were small would scan a whole table for each row.
 CREATE FUNCTION replace_reading(second answers) RETURNS boolean
 LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 DECLARE
@@ -273,6 +299,7 @@ DECLARE
     differs boolean := false;
 BEGIN
     SELECT * INTO first FROM answers WHERE id = second.rereads FOR NO KEY UPDATE;
+    -- Lock the destination's ledgers (`row_records`), so that no build takes a row while its result changes.
     PERFORM FROM row_records WHERE destination_id = first.destination_id ORDER BY id FOR NO KEY UPDATE;
     IF NOT EXISTS (SELECT FROM uploads WHERE id = first.upload_id AND removed_at IS NULL)
        OR (
@@ -283,15 +310,16 @@ BEGIN
                WHERE answer_id = first.id
                  AND job.row_count > 0
                  AND NOT EXISTS (
-                     SELECT FROM rows_in_file_of(job) AS carried
+                     SELECT FROM rows_in_file_of(job) AS in_file
                      JOIN row_batches AS batch ON batch.id = batch_id
-                     JOIN row_records AS known ON known.id = record_id
+                     JOIN row_records AS ledger ON ledger.id = record_id
                      WHERE retired_at IS NULL AND EXISTS (SELECT FROM row_entries WHERE batch_id = batch.id OFFSET 0)
                  )
            )
        )
     THEN
-        -- The ledger no longer has the rows that the first reading has matched, so that one stands.
+        -- Keep the first reading: the answer's content is gone, or the ledger has lost the rows that it was matched
+        -- with.
         NULL;
     ELSIF second.outcome = 'read' THEN
         PERFORM resolve_rows(second.id), inherit_matches(second), resolve_rows(second.id);
@@ -313,5 +341,6 @@ BEGIN
     RETURN differs;
 END $$;
 COMMENT ON FUNCTION replace_reading IS
-    'Ends a second reading. If the reader has failed, the first one keeps counting. True if a person has new '
-    'differences to see.';
+    'Ends a second reading, which normally replaces the first. If the changed reader could not read the answer, the '
+    'first reading still counts, and the failure is stored as a difference. Returns true if there are new differences '
+    'for a person to review.';

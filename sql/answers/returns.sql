@@ -1,4 +1,8 @@
--- A return is a refusal that a reader with `returns = true` has found. It is matched to a payment that has arrived.
+-- Returned payments. A bank can return a payment weeks after it accepted the file. A return is stored as a refusal that
+-- was found by a reader with `returns = true`, and is matched to a payment that has arrived.
+--
+-- The ledger (`row_records`, `row_entries`) has each row at a position in a batch, which is the rows of one build. A
+-- part (`answer_parts`) holds what an answer says about one delivery, and `quotes` has the identifiers of each file.
 
 CREATE FUNCTION payments_named(of_answer uuid, digests uuid[], keys uuid[], quoted text[]) RETURNS TABLE (
     number bigint, job uuid, is_exact boolean, is_quoted boolean, was_refused boolean, amount text, currency text
@@ -23,28 +27,28 @@ BEGIN
                  FROM entries_of_row(asked.key) AS one
              ) AS found
     ),
-    carrier AS MATERIALIZED (
+    candidate AS MATERIALIZED (
         SELECT batch.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions
         FROM row_batches AS batch, jobs_with_batch(batch) AS one
         WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place)) AND (one.job).publish_intended_at < seen_at
     )
-    SELECT place.number - 1, carrier.id, place.is_exact,
-           bool_or(EXISTS (SELECT FROM quotes WHERE job_id = carrier.id AND quote = place.quote OFFSET 0)),
+    SELECT place.number - 1, candidate.id, place.is_exact,
+           bool_or(EXISTS (SELECT FROM quotes WHERE job_id = candidate.id AND quote = place.quote OFFSET 0)),
            bool_or(
                EXISTS (
-                   SELECT FROM findings_about(place.key) AS said,
-                          LATERAL (SELECT * FROM answer_parts WHERE id = said.part_id OFFSET 0) AS part
-                   WHERE said.result = 'refused'
-                     AND part.job_id = carrier.id
+                   SELECT FROM findings_about(place.key) AS reported,
+                          LATERAL (SELECT * FROM answer_parts WHERE id = reported.part_id OFFSET 0) AS part
+                   WHERE reported.result = 'refused'
+                     AND part.job_id = candidate.id
                      AND (SELECT listed_at FROM answers WHERE id = part.answer_id) < seen_at
                )
            ),
            sum(sent.amount)::text, nullif(min(sent.currency), '')
     FROM place
-    JOIN carrier
-        ON carrier.batch_id = place.batch_id
-            AND place.position <@ carrier.positions
-            AND coalesce(place.file = carrier.file, true)
+    JOIN candidate
+        ON candidate.batch_id = place.batch_id
+            AND place.position <@ candidate.positions
+            AND coalesce(place.file = candidate.file, true)
     LEFT JOIN LATERAL (
         SELECT * FROM row_amounts WHERE batch_id = place.batch_id AND position = place.position LIMIT 1
     ) AS sent ON true
@@ -52,7 +56,11 @@ BEGIN
     ORDER BY 1, 2 DESC;
 END $$;
 COMMENT ON FUNCTION payments_named IS
-    'For each record of an answer, what was sent before it under its digest or its key. Rows of one file that share a '
+    'For each record of an answer, returns the payments with its identifiers that were sent before the answer was '
+    'seen. The arrays have one element for each record: the digest of the key or label that names its row, the digest '
+    'of a row key that it gives beside a label, and the file identifier that it quotes. `number` is the record''s '
+    'index, from 0. `is_exact`: the payment was found by `digests`, not by `keys`. `is_quoted`: the record also names '
+    'the payment''s file. `was_refused`: an earlier answer has refused or returned it. Rows of one file that share a '
     'label are one payment.';
 GRANT EXECUTE ON FUNCTION payments_named TO waybill_worker;
 
@@ -72,5 +80,5 @@ BEGIN
       ));
 END $$;
 COMMENT ON FUNCTION note_returns IS
-    'Marks the parts of an answer that return rows, and the batches of those, so that builds look for returns only '
-    'there.';
+    'Marks the matched parts of an answer that refuse rows as returns. Also sets `has_returns` on the batches of their '
+    'files, so that builds need to search only those batches for returned rows.';

@@ -1,5 +1,9 @@
--- Silence counts only where a refusal would have been seen.
--- It is no answer, so it proves no arrival and blocks no refusal.
+-- Acceptance by silence. Some partners write an answer only when something is wrong, so rows that they have not refused
+-- within the agreed period count as accepted.
+--
+-- Silence counts only if Waybill would have seen a refusal. `answer_readers.silent_for` holds the ranges of sending
+-- times for which that is established. Silence is not an answer: it does not prove that a file arrived, and a later
+-- refusal still counts. A round is one poll of a destination for answers.
 
 CREATE FUNCTION note_silence(destination uuid, round uuid, digest text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -7,14 +11,16 @@ DECLARE
     round_began timestamptz := (
         SELECT tried_at FROM answer_folders WHERE destination_id = destination AND token = round
     );
-    -- A refusal of an earlier file may have been lost, and be gone from the partner's folder.
+    -- Silence does not count for files sent before the last restore or failover that lost data. Their refusal may have
+    -- been lost with it, and may be gone from the partner's folder.
     last_loss timestamptz := (
         SELECT max(recorded_at)
         FROM accepted_losses
         WHERE job_id IS NULL AND was_lost_since(recorded_at - interval '1 microsecond')
     );
 BEGIN
-    -- A longer period that commits meanwhile could not take back what this round adds.
+    -- Block changes of the rules. If a longer period committed meanwhile, sync_readers could not take back the range
+    -- that this round adds.
     PERFORM FROM destinations WHERE id = destination FOR SHARE;
     INSERT INTO answer_readers AS known (destination_id, key, silent_for)
     SELECT destination, keys[1], tstzmultirange(tstzrange(since, round_began - period))
@@ -36,19 +42,21 @@ BEGIN
     SET silent_for = known.silent_for + excluded.silent_for;
 END $$;
 COMMENT ON FUNCTION note_silence IS
-    'After a round that has fetched everything, lets silence count for the periods that had ended when it began, '
-    'unless an answer is unread, unreadable or untied.';
+    'Called after a round that has fetched every answer. Lets silence count for the files whose period had ended when '
+    'the round began, unless an answer is unread, unreadable or unmatched. `round` is the round''s token, and `digest` '
+    'identifies the answer rules that it used.';
 GRANT EXECUTE ON FUNCTION note_silence TO waybill_worker;
 
 CREATE FUNCTION silence_about(of_job uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
-    left_at timestamptz := greatest(job.delivery_authorized_at, job.publish_intended_at);
+    file_sent_at timestamptz := greatest(job.delivery_authorized_at, job.publish_intended_at);
     waits record;
 BEGIN
-    SELECT left_at + max(period) FILTER (WHERE is_silent) AS until,
-           bool_and(left_at <@ silent_for) FILTER (WHERE is_silent) AS counts, bool_or(lacks_answer) AS lacks_answer
+    SELECT file_sent_at + max(period) FILTER (WHERE is_silent) AS until,
+           bool_and(file_sent_at <@ silent_for) FILTER (WHERE is_silent) AS counts,
+           bool_or(lacks_answer) AS lacks_answer
     INTO waits
     FROM answer_waits(job.destination_id, of_job);
     IF waits.until IS NULL
@@ -77,11 +85,13 @@ BEGIN
         RETURN NULL;
     END IF;
     RETURN jsonb_build_object('until', waits.until, 'state', CASE
-        WHEN waits.counts THEN 'accepted' WHEN was_lost_since(left_at) THEN 'lost'
+        WHEN waits.counts THEN 'accepted' WHEN was_lost_since(file_sent_at) THEN 'lost'
         WHEN waits.until > statement_timestamp() THEN 'open' ELSE 'unconfirmed' END);
 END $$;
 COMMENT ON FUNCTION silence_about IS
-    'How silence stands for the rows of a delivered file that no answer names. It is null unless it is agreed, and '
-    'while anything else leaves those rows in doubt.';
+    'Returns the status of acceptance by silence for the rows of a delivered file that no answer names: the end of the '
+    'period (`until`), and a `state`. That is accepted, open (the period has not ended), unconfirmed (it has ended, '
+    'but note_silence has not covered it yet), or lost (a restore or failover may have lost a refusal). Null if '
+    'silence is not agreed, or if anything else leaves those rows in doubt.';
 GRANT EXECUTE ON FUNCTION silence_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

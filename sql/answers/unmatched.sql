@@ -1,4 +1,9 @@
--- What waits for a person's match counts for no job, but shows on every job and row that it may be about.
+-- Reports on what answers say that could not be matched to a job or a row.
+--
+-- A part (`answer_parts`) holds the findings of an answer about one delivery. An unmatched part counts for no job until
+-- a person matches it, but it is shown on every job and row that it may be about. `fitting_jobs` lists those jobs, and
+-- `why_untied` says why it is unmatched. The reason 'mentioned' marks rows that the answer's text contains although the
+-- reader reported nothing about them (see mentions.sql).
 
 CREATE FUNCTION count_undecided_mentions(mentions answer_parts) RETURNS bigint
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
@@ -17,14 +22,14 @@ BEGIN
         FROM answer_rows AS mention
         WHERE part_id = mentions.id
           AND NOT EXISTS (
-              SELECT FROM findings_about(mention.row_digest) AS said
-              WHERE said.result <> 'received' AND said.part_id = ANY (parts)
+              SELECT FROM findings_about(mention.row_digest) AS reported
+              WHERE reported.result <> 'received' AND reported.part_id = ANY (parts)
               OFFSET 0
           )
     );
 END $$;
 COMMENT ON FUNCTION count_undecided_mentions IS
-    'Of the rows that an answer mentions without a result, those that no other answer and no person has decided.';
+    'Counts the rows in a part of mentions that neither another answer nor a person has decided.';
 
 CREATE FUNCTION has_undecided_mentions(of_answer uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -34,7 +39,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION has_undecided_mentions IS
-    'True if dismissing an answer would hide a row that the partner may have refused.';
+    'True if an answer mentions a row that is still undecided. Dismissing the answer would then hide a row that the '
+    'partner may have refused.';
 
 CREATE FUNCTION unmatched_parts(of_job uuid)
 RETURNS TABLE (part answer_parts, answer_name text, listed_at timestamptz, lists_returns boolean)
@@ -62,7 +68,7 @@ BEGIN
       AND answer.outcome = 'read';
 END $$;
 COMMENT ON FUNCTION unmatched_parts IS
-    'The parts that fit a job but are matched to none, in answers that nobody has dismissed.';
+    'Returns the unmatched parts that may be about a job, from answers that nobody has dismissed.';
 GRANT EXECUTE ON FUNCTION unmatched_parts TO waybill_api;
 
 CREATE FUNCTION count_unmatched(
@@ -77,7 +83,9 @@ BEGIN
     FROM unmatched_parts(of_job);
 END $$;
 COMMENT ON FUNCTION count_unmatched IS
-    'Counts the unmatched parts that fit a job, for the database roles that may not read the parts themselves.';
+    'Counts the unmatched parts that may be about a job, for the database roles that may not read the parts '
+    'themselves. Also counts the possible returns among them and their undecided mentions, and names the answer to '
+    'review first.';
 GRANT EXECUTE ON FUNCTION count_unmatched TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -88,15 +96,15 @@ DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
     RETURN QUERY
-    SELECT said.key, fitting.listed_at,
+    SELECT reported.key, fitting.listed_at,
            jsonb_build_object(
                'answer', (fitting.part).answer_id,
                'answer_name', fitting.answer_name,
                'seen_at', fitting.listed_at,
-               'is_possible_return', fitting.lists_returns AND said.result = 'refused',
-               'code', said.code,
-               'quoted', said.words,
-               'reason', said.reason
+               'is_possible_return', fitting.lists_returns AND reported.result = 'refused',
+               'code', reported.code,
+               'quoted', reported.words,
+               'reason', reported.reason
            )
     FROM unmatched_parts(of_job) AS fitting,
          LATERAL (
@@ -108,11 +116,11 @@ BEGIN
              SELECT NULL, (fitting.part).file_result, (fitting.part).file_code,
                     array_remove(ARRAY[(fitting.part).quote], NULL), (fitting.part).file_reason
              WHERE (fitting.part).file_result = 'refused'
-         ) AS said;
+         ) AS reported;
 END $$;
 COMMENT ON FUNCTION unmatched_records IS
-    'What the unmatched parts that fit a job do not accept, by the digest of each row''s key. A refusal of the whole '
-    'file has no digest.';
+    'Returns the findings, other than acceptances, of the unmatched parts that may be about a job, each with the '
+    'digest of its row''s key. A refusal of the whole file has no digest.';
 GRANT EXECUTE ON FUNCTION unmatched_records TO waybill_api;
 
 CREATE FUNCTION unknown_refused_rows(of_job uuid) RETURNS SETOF uuid
@@ -123,8 +131,8 @@ BEGIN
     END IF;
     -- Only a ledger can show that the file did not have a row.
     IF EXISTS (
-        SELECT FROM export_jobs AS job, rows_in_file_of(job) AS carried
-        WHERE job.id = of_job AND (SELECT true FROM row_entries WHERE batch_id = carried.batch_id LIMIT 1)
+        SELECT FROM export_jobs AS job, rows_in_file_of(job) AS in_file
+        WHERE job.id = of_job AND (SELECT true FROM row_entries WHERE batch_id = in_file.batch_id LIMIT 1)
     ) THEN
         RETURN QUERY SELECT row_digest FROM refused_rows_in_ledger(of_job) WHERE record_id IS NULL;
     END IF;

@@ -1,4 +1,12 @@
--- The host judges the answers to a file from these facts, and a partly accepted file is never replaced.
+-- Verdicts. A job's verdict (`job_answers`) is the combined result of all answers to its file.
+--
+-- A change to the answers adds the job to `pending_verdicts`. In the same transaction, the host reads
+-- facts_for_verdicts, decides in Rust (host/rules/src/answers/verdict/), and calls record_verdict. This file also has
+-- the guard that keeps a partly accepted file from being replaced.
+--
+-- A part (`answer_parts`) holds what one answer says about one delivery. `answer_rows` has its findings about single
+-- rows, or about groups of rows that the partner names only together. A mention is a row that the answer's text
+-- contains although the reader reported nothing about it (see mentions.sql). `row_records` lists the ledgers.
 
 CREATE FUNCTION tally_named_rows(job export_jobs, parts bigint[], of_query text)
 RETURNS TABLE (kind text, first_refusal bigint, last_acceptance bigint, last_receipt bigint, count bigint)
@@ -8,9 +16,9 @@ DECLARE
         SELECT batch.id
         FROM public.rows_in_file_of(job)
         JOIN public.row_batches AS batch ON batch.id = batch_id
-        JOIN public.row_records AS known ON known.id = batch.record_id
-        WHERE known.query = of_query
-          AND known.retired_at IS NULL
+        JOIN public.row_records AS ledger ON ledger.id = batch.record_id
+        WHERE ledger.query = of_query
+          AND ledger.retired_at IS NULL
           AND EXISTS (SELECT FROM public.row_entries WHERE batch_id = batch.id)
     );
     ignores_mentions boolean := public.was_accepted_by_hand(job.id);
@@ -28,7 +36,7 @@ BEGIN
             max(place) FILTER (WHERE result = 'accepted') AS accepted,
             max(place) FILTER (WHERE result = 'received') AS received
         FROM (
-            -- A mention counts as the latest word on its row, so that no later acceptance of the file passes over it.
+            -- A mention is placed in the last part, so that no later acceptance of the whole file decides its row.
             SELECT row_digest, is_group, result,
                    CASE WHEN is_mention THEN cardinality(parts) ELSE part.place END - 1 AS place
             FROM unnest(parts) WITH ORDINALITY AS part (id, place),
@@ -37,9 +45,10 @@ BEGIN
                      FROM public.answer_rows
                      WHERE part_id = part.id
                      OFFSET 0
-                 ) AS said
+                 ) AS reported
             WHERE NOT (is_mention AND ignores_mentions)
             UNION ALL
+            -- The rows of the file itself. A null place marks a digest as one that the file had.
             SELECT entry.key, NULL, NULL, NULL
             FROM public.rows_in_file_of(job) AS one
             JOIN public.row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
@@ -51,10 +60,13 @@ BEGIN
     GROUP BY 1, 2, 3, 4;
 END $$;
 COMMENT ON FUNCTION tally_named_rows IS
-    'Counts the rows and groups that these parts name, by the positions of the parts that refuse, accept and receive '
-    'them. Only a ledger can show that the job''s file did not have a row.';
+    'Counts the rows and groups that `parts` name. They are grouped by kind, and by the index in `parts` (from 0) of '
+    'the first part that refuses them, the last that accepts them, and the last that reports them as received. The '
+    'kind is group, row, or unknown_row for a row that the job''s file did not have, which only the ledger of '
+    '`of_query` can show.';
 
--- A plan that was made while the tables were small would read all findings again for each refused row.
+-- Sequential scans are off because a plan cached while the tables were small would scan all findings for each refused
+-- row.
 CREATE FUNCTION count_refused_rows(
     of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint, OUT has_doubtful_labels boolean,
     OUT written_off bigint
@@ -74,14 +86,17 @@ BEGIN
         FROM row_verdicts(of_job)
         WHERE result = 'refused' AND NOT is_group
     )
-    -- A row that the partner accepts after its skip is disputed too, because it may have been settled another way.
+    -- A row that the partner accepts after it was written off (a batch of the kind 'skip') is disputed too, because it
+    -- may have been settled another way in the meantime.
     SELECT waiting, retried,
            one.contradicted + CASE WHEN refused.contradicted = 0 THEN 0 ELSE (
-               SELECT count(*) FROM row_verdicts(of_job) WHERE is_disputed
-                   AND (delivery_of_sent_row(row_digest)).kind = 'skip'
+               SELECT count(*)
+               FROM row_verdicts(of_job)
+               WHERE is_disputed AND (delivery_of_sent_row(row_digest)).kind = 'skip'
            ) END,
            refused.total - one.total
-    INTO releasable, released, disputed, written_off FROM undecided_or_retried AS one, refused;
+    INTO releasable, released, disputed, written_off
+    FROM undecided_or_retried AS one, refused;
     IF releasable > 0 AND refusals_are_written_off(of_job) THEN
         written_off := written_off + releasable;
     END IF;
@@ -89,7 +104,10 @@ BEGIN
         AND (SELECT doubt_about_labels(job) FROM export_jobs AS job WHERE id = of_job) IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION count_refused_rows IS
-    'How the refused rows of a job stand, for the logins that may not read the rows themselves.';
+    'Counts a job''s refused rows by status, for the database roles that may not read the rows themselves. '
+    '`releasable`: the row still counts as sent, and is not disputed. `released`: it was marked to be sent again, or '
+    'was sent again. `disputed`: the partner has also accepted it. `written_off`: a person has written it off. '
+    '`has_doubtful_labels`: see doubt_about_labels.';
 GRANT EXECUTE ON FUNCTION count_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -103,7 +121,7 @@ COMMENT ON FUNCTION is_numbered_differently IS
 GRANT EXECUTE ON FUNCTION is_numbered_differently TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
--- A plan that was made while the tables were small would read one of them again for each row.
+-- Sequential scans are off because a plan cached while the tables were small would scan a whole table for each row.
 CREATE FUNCTION facts_for_verdicts() RETURNS TABLE (job uuid, earlier jsonb, facts jsonb)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$
@@ -123,7 +141,7 @@ BEGIN
                    coalesce(accepts_unnamed_rows, false) AS accepts_unnamed_rows, rules ->> 'query' AS query,
                    rules ? 'reads_returns' AS lists_returns, named.*,
                    EXISTS (
-                       SELECT FROM answer_parts WHERE answer_id = tied.answer_id AND grouped_by = 'unclear'
+                       SELECT FROM answer_parts WHERE answer_id = matched.answer_id AND grouped_by = 'unclear'
                    ) AS is_incomplete,
                    jsonb_build_object(
                        'total', (part).counted_rows,
@@ -131,13 +149,13 @@ BEGIN
                        'pending', (part).counted_pending,
                        'refused', (part).counted_refused
                    ) AS counts
-            FROM parts_of_job(job) AS tied,
-                 LATERAL (SELECT rules FROM answers WHERE id = tied.answer_id OFFSET 0) AS answer,
+            FROM parts_of_job(job) AS matched,
+                 LATERAL (SELECT rules FROM answers WHERE id = matched.answer_id OFFSET 0) AS answer,
                  LATERAL (
                      SELECT
                          count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND NOT is_group) AS refused_rows,
                          count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND is_group) AS refused_groups,
-                         -- The partner has not called a row pending that the host has only found in its text.
+                         -- A mention is stored as 'received', but the partner has not reported it as pending.
                          count(*) FILTER (WHERE result = 'received' AND code <> 'mentioned without a result') > 0
                              AS names_pending
                      FROM answer_rows
@@ -160,7 +178,8 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION facts_for_verdicts IS
-    'What the answers say of each job that awaits a verdict. Its locks keep that true until the transaction ends.';
+    'For each job in `pending_verdicts`, returns its current verdict (`earlier`) and what its answers say (`facts`). '
+    'It locks the jobs'' verdicts, so that the facts stay valid until the transaction ends.';
 GRANT EXECUTE ON FUNCTION facts_for_verdicts TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE FUNCTION record_verdict(of_job uuid, verdict jsonb, change text) RETURNS void
@@ -168,73 +187,90 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
     earlier job_answers := (SELECT one FROM job_answers AS one WHERE job_id = of_job);
-    now job_answers := jsonb_populate_record(earlier, verdict);
+    updated job_answers := jsonb_populate_record(earlier, verdict);
 BEGIN
     DELETE FROM pending_verdicts WHERE job_id = of_job;
     IF NOT FOUND OR (change = 'none' AND EXISTS (SELECT FROM parts_of_job(of_job))) THEN
         RETURN;
-    ELSIF now.disputed_rows > earlier.disputed_rows THEN
-        -- A person who releases a row after its acceptance knows of it.
-        PERFORM cancel_sending_again(job, array_agg(row_digest), array_agg((
-                    SELECT max((SELECT read_at FROM answers WHERE id = part.answer_id))
-                    FROM findings_about(one.row_digest) AS said JOIN answer_parts AS part ON part.id = said.part_id
-                    WHERE said.result = 'accepted' AND part.job_id = of_job)))
-        FROM row_verdicts(of_job) AS one WHERE is_disputed;
+    ELSIF updated.disputed_rows > earlier.disputed_rows THEN
+        -- The partner has accepted rows that it had refused, so they must not be sent again. Only decisions from before
+        -- the acceptance are canceled, because a person who decided later knew of it.
+        PERFORM cancel_sending_again(
+            job, array_agg(row_digest),
+            array_agg((
+                SELECT max((SELECT read_at FROM answers WHERE id = part.answer_id))
+                FROM findings_about(one.row_digest) AS reported
+                JOIN answer_parts AS part ON part.id = reported.part_id
+                WHERE reported.result = 'accepted' AND part.job_id = of_job
+            ))
+        )
+        FROM row_verdicts(of_job) AS one
+        WHERE is_disputed;
     END IF;
     DELETE FROM job_answers WHERE job_id = of_job;
-    SELECT of_job, job.row_count, answer_id, listed_at INTO now.job_id, now.total_rows, now.answer_id, now.answered_at
+    SELECT of_job, job.row_count, answer_id, listed_at
+    INTO updated.job_id, updated.total_rows, updated.answer_id, updated.answered_at
     FROM parts_of_job(of_job) ORDER BY listed_at DESC LIMIT 1;
     -- A second reading may have taken away the job's only answer.
     IF NOT FOUND THEN
         RETURN;
     END IF;
-    now.raised_at := CASE change WHEN 'raised' THEN clock_timestamp() ELSE earlier.raised_at END;
-    now.needs_look := earlier.result IS DISTINCT FROM now.result OR earlier.needs_look;
-    INSERT INTO job_answers SELECT (now).*;
-    IF change = 'raised' AND now.result = 'partly_accepted' THEN
-        -- Without its state, an open problem is announced again.
+    updated.raised_at := CASE change WHEN 'raised' THEN clock_timestamp() ELSE earlier.raised_at END;
+    updated.needs_look := earlier.result IS DISTINCT FROM updated.result OR earlier.needs_look;
+    INSERT INTO job_answers SELECT (updated).*;
+    IF change = 'raised' AND updated.result = 'partly_accepted' THEN
+        -- Clearing the state of a problem that is already open makes it be announced again.
         INSERT INTO problems (tenant_id, destination_id, delivery_key)
         VALUES (job.tenant_id, job.destination_id, owed_key(job))
         ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
         SET raised_at = excluded.raised_at, state = NULL, is_about_rows = false;
     END IF;
-    -- Otherwise only a host that fetches answers does this, and a person can record one where there is no reader.
+    -- Normally a host that fetches answers requests the checks. A person can record an answer for a destination without
+    -- a reader, so it is done here for such answers.
     PERFORM request_checks_after_answer() WHERE answers_added_by(of_job) IS NOT NULL;
-    -- For other jobs a look does this, but a purged job has none.
+    -- A contradiction is normally announced by the check of the partner's server, but a purged job gets no checks.
     IF job.purged_at IS NOT NULL
-       AND earlier.result IS DISTINCT FROM now.result
-       AND (job.status = 'Completed') = (now.result = 'refused')
+       AND earlier.result IS DISTINCT FROM updated.result
+       AND (job.status = 'Completed') = (updated.result = 'refused')
     THEN
-        PERFORM announce_contradiction(job.id, CASE now.result
+        PERFORM announce_contradiction(job.id, CASE updated.result
             WHEN 'refused' THEN 'The partner refused a delivery that is recorded as Completed.'
-            ELSE 'The partner has answered a delivery that is recorded as Failed.' END, now.result = 'refused');
+            ELSE 'The partner has answered a delivery that is recorded as Failed.' END, updated.result = 'refused');
     END IF;
     PERFORM announce(
         'job.answered', job.tenant_id, job.destination_id, job.id,
         jsonb_build_object(
             'delivery_key', job.delivery_key,
-            'answer', now.answer_id,
-            'result', now.result,
+            'answer', updated.answer_id,
+            'result', updated.result,
             'rows', job.row_count,
-            'accepted_rows', now.accepted_rows,
-            'refused_rows', now.refused_rows,
+            'accepted_rows', updated.accepted_rows,
+            'refused_rows', updated.refused_rows,
             'summary', CASE
-                WHEN now.result = 'partly_accepted' OR now.accepted_rows > 0
-                    THEN to_char(now.accepted_rows, 'FM999,999,999,999') || ' of '
+                WHEN updated.result = 'partly_accepted' OR updated.accepted_rows > 0
+                    THEN to_char(updated.accepted_rows, 'FM999,999,999,999') || ' of '
                         || to_char(job.row_count, 'FM999,999,999,999') || ' accepted'
             END
         )
     );
 END $$;
-COMMENT ON FUNCTION record_verdict IS 'Stores and announces the host''s verdict, but only for a job that awaits one.';
+COMMENT ON FUNCTION record_verdict IS
+    'Stores the host''s verdict on a job, and announces it. Does nothing unless the job is in `pending_verdicts`. '
+    '`change` compares the verdict with the earlier one: none, updated, or raised (the result changed, or more is '
+    'refused or disputed).';
 GRANT EXECUTE ON FUNCTION record_verdict TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE FUNCTION request_checks_after_answer() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     WITH ended AS (
-        SELECT job.id, job.attempt_id, job.purged_at FROM job_answers JOIN export_jobs AS job ON job.id = job_id
-        WHERE needs_look AND job.status <> 'Delivering' LIMIT 1000 FOR UPDATE OF job_answers SKIP LOCKED),
+        SELECT job.id, job.attempt_id, job.purged_at
+        FROM job_answers
+        JOIN export_jobs AS job ON job.id = job_id
+        WHERE needs_look AND job.status <> 'Delivering'
+        LIMIT 1000
+        FOR UPDATE OF job_answers SKIP LOCKED
+    ),
     requested AS (
         INSERT INTO looks AS look (job_id, attempt_id, purpose, next_at, until)
         SELECT id, attempt_id, 'acknowledgment', clock_timestamp(), clock_timestamp() FROM ended WHERE purged_at IS NULL
@@ -242,14 +278,17 @@ BEGIN
         SET purpose = CASE WHEN look.ended_at IS NULL THEN look.purpose ELSE excluded.purpose END,
             until = CASE WHEN look.ended_at IS NULL THEN look.until ELSE excluded.until END,
             next_at = least(look.next_at, excluded.next_at), ended_at = NULL
-        -- A look that is under way may have read the standing before it changed.
+        -- A check in progress may have read the verdict before it changed. Such a job keeps `needs_look`, and a later
+        -- call requests its check.
         WHERE look.token IS NULL OR look.expires_at < clock_timestamp()
-        RETURNING job_id)
+        RETURNING job_id
+    )
     UPDATE job_answers SET needs_look = false
     WHERE job_id IN (SELECT job_id FROM requested UNION ALL SELECT id FROM ended WHERE purged_at IS NOT NULL);
 END $$;
 COMMENT ON FUNCTION request_checks_after_answer IS
-    'Makes a look due for each job whose result has changed, so that the reconciler weighs it.';
+    'Schedules a check of the partner''s server (a row of `looks`) for each job whose result has changed '
+    '(`job_answers.needs_look`). In that check, the reconciler weighs the new result as evidence.';
 GRANT EXECUTE ON FUNCTION request_checks_after_answer TO waybill_worker;
 
 CREATE FUNCTION is_partly_accepted(changed export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
@@ -265,8 +304,9 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION is_partly_accepted IS
-    'True if the partner would get its accepted rows again by a replacement, its publish fence, or the outcome '
-    'Failed, which returns all rows.';
+    'True if the partner has partly accepted a file of this delivery, so that the job''s change must be skipped. The '
+    'callers ask before creating a replacement, before its publish fence, and before correcting a job to Failed, which '
+    'makes all its rows owed again. Each of those would send the accepted rows a second time.';
 
 CREATE FUNCTION guard_partly_accepted() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -276,7 +316,7 @@ BEGIN
     END IF;
     RETURN NEW;
 END $$;
-COMMENT ON FUNCTION guard_partly_accepted IS 'Skips the replacement of a partly accepted file.';
+COMMENT ON FUNCTION guard_partly_accepted IS 'Skips the insertion of a job that would replace a partly accepted file.';
 
 CREATE TRIGGER guard_partly_accepted_insert BEFORE INSERT ON export_jobs FOR EACH ROW
     WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION guard_partly_accepted();

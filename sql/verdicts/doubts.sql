@@ -1,4 +1,8 @@
 -- Reasons to doubt how an answer was read.
+--
+-- When a reader changes, stored answers are read again, and `answer_differences` lists what the second reading
+-- understood differently. And when a partner names rows by labels, such as line numbers, the labels in `row_labels` may
+-- point to the wrong rows.
 
 CREATE FUNCTION answer_with_differences(of_job uuid) RETURNS uuid
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -11,7 +15,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION answer_with_differences IS
-    'An answer to this job that a changed reader has read differently, and that nobody has dismissed since.';
+    'Returns an answer to this job that a changed reader has read differently, and that nobody has dismissed since.';
 GRANT EXECUTE ON FUNCTION answer_with_differences TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -23,8 +27,8 @@ BEGIN
                        WHERE job.id = of_job AND jsonb_typeof(contract -> 'acknowledgment') = 'object');
 END $$;
 COMMENT ON FUNCTION was_read_differently IS
-    'True if the answers in a job''s history may be from a reading that was replaced. Where the contract has '
-    'acknowledgments, they may be those instead.';
+    'True if the answers in a job''s history may come from a reading that has been replaced. Always false if the '
+    'contract has acknowledgments, because those entries of the history may then be acknowledgments instead.';
 GRANT EXECUTE ON FUNCTION was_read_differently TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -35,42 +39,47 @@ BEGIN
        AND NOT EXISTS (SELECT FROM job_answers WHERE job_id = of_job AND (result = 'refused' OR is_disputed));
 END $$;
 COMMENT ON FUNCTION was_misread IS
-    'True if this detail of a job.contradicted event is about a refusal that a second reading has taken back.';
+    'True if a job.contradicted event, whose detail is `contradiction`, is about a refusal that a second reading has '
+    'taken back.';
 GRANT EXECUTE ON FUNCTION was_misread TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE FUNCTION labeled_file(job export_jobs) RETURNS bigint LANGUAGE sql IMMUTABLE
     RETURN ('x' || encode(substr((job).expected_file_sha256, 1, 8), 'hex'))::bit(64)::bigint;
-COMMENT ON FUNCTION labeled_file IS 'How row_labels names the file of a job that has passed cutoff 2.';
+COMMENT ON FUNCTION labeled_file IS
+    'Returns the value of `row_labels.file` for a job that has passed cutoff 2: the first eight bytes of its file''s '
+    'SHA-256.';
 
 CREATE FUNCTION has_unlabeled_rows(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     own_file bigint := labeled_file(job);
 BEGIN
+    -- `row_batches.held` has the positions of the batch's rows that have arrived or still may.
     RETURN EXISTS (
-        SELECT FROM rows_in_file_of(job) AS carried,
-               LATERAL (SELECT carried.positions * held FROM row_batches WHERE id = carried.batch_id) AS sent (places),
+        SELECT FROM rows_in_file_of(job) AS in_file,
+               LATERAL (SELECT in_file.positions * held FROM row_batches WHERE id = in_file.batch_id) AS sent (places),
                LATERAL (
                    SELECT count(DISTINCT position)
                    FROM row_labels
-                   WHERE batch_id = carried.batch_id AND file = own_file AND position <@ sent.places
+                   WHERE batch_id = in_file.batch_id AND file = own_file AND position <@ sent.places
                ) AS labeled
         WHERE labeled.count > 0
           AND labeled.count < (
-              SELECT count(*) FROM row_entries WHERE batch_id = carried.batch_id AND position <@ sent.places
+              SELECT count(*) FROM row_entries WHERE batch_id = in_file.batch_id AND position <@ sent.places
           )
     );
 END $$;
 COMMENT ON FUNCTION has_unlabeled_rows IS
-    'True if some rows of a query have labels in a job''s file, and others have none. The builder may then have given '
-    'the labels of those to other rows.';
+    'True if a job''s file has labels for some rows of a query, but not for all. The builder may then have attached '
+    'the missing labels to the wrong rows.';
 
 CREATE FUNCTION doubt_about_labels(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
     built timestamptz := (SELECT min((SELECT began_at FROM row_batches WHERE id = batch_id)) FROM rows_in_file_of(job));
     numbering record;
 BEGIN
+    -- `row_key` is set only for a refused row that the partner named by a label.
     IF NOT EXISTS (
         SELECT FROM answer_parts AS part
         JOIN answer_rows ON part_id = part.id
@@ -86,10 +95,11 @@ BEGIN
     WHERE destination_id = job.destination_id;
     RETURN CASE
         WHEN numbering.of_file <> numbering.in_force THEN 'NumberedDifferently'
-        -- With row_numbers, the numbers end on purpose at a value that has several lines.
+        -- Missing labels are normal with `row_numbers`, where the numbering deliberately stops at a multiline value.
         WHEN numbering.of_file IS NULL AND has_unlabeled_rows(job) THEN 'PartlyLabeled'
     END;
 END $$;
 COMMENT ON FUNCTION doubt_about_labels IS
-    'Why the labels by which the partner has refused rows of a job may point to other rows. NumberedDifferently: the '
-    'setting row_numbers was changed after the file was built. PartlyLabeled: see has_unlabeled_rows.';
+    'Returns why the labels by which the partner refused rows of a job may point to the wrong rows, or null if there '
+    'is no doubt. NumberedDifferently: the setting row_numbers was changed after the file was built. PartlyLabeled: '
+    'see has_unlabeled_rows.';

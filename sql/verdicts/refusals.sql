@@ -1,24 +1,36 @@
--- Which rows the partner has refused or returned, and which of those still need a decision.
+-- Which rows the partner has refused or returned, and which of those still need a person's decision. A person either
+-- has a refused row sent again, or writes it off.
+--
+-- - A part (`answer_parts`) holds what one answer says about one delivery. `returned_at` is set if its refusals are
+--   payments that a bank returned. `job_answers` has the combined verdict of all answers to a job.
+-- - The ledger has an entry (`row_entries`) for each row of a batch, which is the rows of one build. `is_current` marks
+--   the entry by which the row counts as sent. `released_by` is set once a person has decided to send the row again.
+--   `record_id` identifies the ledger.
+-- - A person writes off all open refusals of a delivery by dismissing its problem (`problems`). Writing off a single
+--   row instead gives it an entry in a batch of the kind 'skip'.
+--
+-- Several functions turn sequential scans off, because a plan cached while the tables were small would scan a whole
+-- table for each row.
 
 CREATE FUNCTION parts_with_returns(job uuid) RETURNS SETOF bigint LANGUAGE sql STABLE AS $$
     SELECT id FROM public.answer_parts WHERE job_id = job AND returned_at IS NOT NULL
 $$;
-COMMENT ON FUNCTION parts_with_returns IS 'The parts of answers that return rows of a job.';
+COMMENT ON FUNCTION parts_with_returns IS 'Returns the ids of the parts that report returned payments of a job.';
 
 CREATE FUNCTION was_returned(digest uuid, batch bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
-        SELECT FROM findings_about(digest) AS said,
+        SELECT FROM findings_about(digest) AS reported,
                LATERAL (
-                   SELECT job_id FROM answer_parts WHERE id = said.part_id AND returned_at IS NOT NULL LIMIT 1
+                   SELECT job_id FROM answer_parts WHERE id = reported.part_id AND returned_at IS NOT NULL LIMIT 1
                ) AS part,
                rows_in_file_of((SELECT job FROM export_jobs AS job WHERE id = part.job_id))
-        WHERE said.result = 'refused' AND batch_id = batch
+        WHERE reported.result = 'refused' AND batch_id = batch
     );
 END $$;
 COMMENT ON FUNCTION was_returned IS
-    'True if the partner has returned a row as it left with this batch. A change of its values does not make such a '
-    'row due.';
+    'True if the bank has returned a row that was sent with this batch. Such a row does not become due again when its '
+    'values change.';
 
 CREATE FUNCTION refusals_written_off_at(of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -32,11 +44,13 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION refusals_written_off_at IS
-    'A person has written off the rows of a job that were refused by this time.';
+    'Returns the time up to which a person has written off a job''s refused rows, or null if there was no such '
+    'write-off.';
 
--- The files of a set share one problem. Its dismissal decides only about the refusals that it listed at that time, and
--- a refused file is not listed until it is recorded as delivered. Otherwise rows that no plan has named would show as
--- written off, and someone could pay them by hand before a retry sends them too.
+-- The files of a set share one problem. Dismissing it writes off only the refusals that it listed at that time, and a
+-- wholly refused file is not listed until it is recorded as delivered. Without these conditions, rows that the person
+-- was never shown would appear as written off. Someone could then pay them by hand, and a retry would send them as
+-- well.
 CREATE FUNCTION refusals_are_written_off(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
@@ -66,24 +80,24 @@ GRANT EXECUTE ON FUNCTION refusals_are_written_off TO waybill_api;
 
 CREATE FUNCTION written_off_parts(of_job uuid) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    given_up timestamptz := refusals_written_off_at(of_job);
+    written_off_until timestamptz := refusals_written_off_at(of_job);
 BEGIN
     RETURN (
         SELECT array_agg(id) FILTER (
-            WHERE coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id)) <= given_up
+            WHERE coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id)) <= written_off_until
         )
         FROM answer_parts
-        WHERE given_up IS NOT NULL AND job_id = of_job AND refusals > 0
-        HAVING bool_or(returned_at IS NOT NULL OR refused_at > given_up OR grouped_by LIKE 'written off %')
+        WHERE written_off_until IS NOT NULL AND job_id = of_job AND refusals > 0
+        HAVING bool_or(returned_at IS NOT NULL OR refused_at > written_off_until OR grouped_by LIKE 'written off %')
             OR EXISTS (SELECT FROM job_answers WHERE job_id = of_job AND result = 'refused')
             OR latest_contradiction(of_job) IS NOT NULL
     );
 END $$;
 COMMENT ON FUNCTION written_off_parts IS
-    'The parts whose refusals a person has given up, if the job has a return, a later refusal or a second reading. A '
-    'decision about that is not about these.';
+    'Returns the parts of a job whose refusals a person has written off, so that a later decision leaves those rows '
+    'alone. Null unless there may be something else to decide: a return, a later refusal, a second reading, a refusal '
+    'of the whole file, or a contradiction.';
 
--- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION is_refused_in(parts bigint[], digest uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE STRICT SET enable_seqscan = off AS $$
 BEGIN
@@ -91,7 +105,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION is_refused_in IS 'True if one of these parts refuses a row.';
 
--- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION has_undecided_returns(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 BEGIN
@@ -99,26 +112,25 @@ BEGIN
         SELECT FROM parts_with_returns(job.id) AS part,
                LATERAL (
                    SELECT row_digest FROM answer_rows WHERE part_id = part AND result = 'refused' OFFSET 0
-               ) AS said,
-               LATERAL (SELECT * FROM entries_of_row(said.row_digest) OFFSET 0) AS entry
+               ) AS reported,
+               LATERAL (SELECT * FROM entries_of_row(reported.row_digest) OFFSET 0) AS entry
         WHERE entry.released_by IS NULL
           AND entry.batch_id = ANY (ARRAY(SELECT batch_id FROM rows_in_file_of(job)))
           AND (entry.is_current OR (delivery_of_sent_row(entry.key)).kind IS DISTINCT FROM 'skip')
-          AND is_refused_in((SELECT written_off_parts(job.id)), said.row_digest) IS NOT TRUE
+          AND is_refused_in((SELECT written_off_parts(job.id)), reported.row_digest) IS NOT TRUE
     );
 END $$;
 COMMENT ON FUNCTION has_undecided_returns IS
-    'True if no person has released or written off a returned row, even if a newer version of it had left before the '
-    'return came.';
+    'True if a job has a returned row that no person has marked to be sent again or written off. The row needs that '
+    'decision even if a newer version of it was sent before the return arrived.';
 
--- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION refused_rows_in_ledger(of_job uuid)
 RETURNS TABLE (row_digest uuid, record_id integer, is_disputed boolean, is_current boolean)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
     RETURN QUERY
-    WITH carried AS MATERIALIZED (
+    WITH in_file AS MATERIALIZED (
         SELECT batch.id, batch.record_id, one.positions,
                ARRAY(
                    SELECT (other.job).id
@@ -129,7 +141,8 @@ BEGIN
         WHERE job.id = of_job AND batch.id = one.batch_id
     )
     SELECT verdict.row_digest, entry.record_id,
-           -- A partner may refuse the rows of a resend just because they have accepted them before.
+           -- A row is also disputed if the partner accepted it in another file with the same rows. A partner may refuse
+           -- the rows of a resend only because it already has them.
            verdict.is_disputed
                OR EXISTS (
                    SELECT FROM unnest(entry.others) AS other
@@ -138,40 +151,42 @@ BEGIN
            entry.is_current
     FROM row_verdicts(of_job) AS verdict
     LEFT JOIN LATERAL (
-        SELECT carried.record_id, carried.others, one.is_current, one.released_by
+        SELECT in_file.record_id, in_file.others, one.is_current, one.released_by
         FROM entries_of_row(verdict.row_digest) AS one
-        JOIN carried ON carried.id = one.batch_id AND one.position <@ carried.positions
+        JOIN in_file ON in_file.id = one.batch_id AND one.position <@ in_file.positions
         LIMIT 1
     ) AS entry ON true
     WHERE verdict.result = 'refused'
       AND NOT verdict.is_group
       AND CASE
           WHEN entry.is_current IS FALSE
-              THEN entry.released_by IS NOT NULL OR (delivery_of_sent_row(verdict.row_digest)).kind IS DISTINCT
-              FROM 'skip'
+              THEN entry.released_by IS NOT NULL
+                  OR (delivery_of_sent_row(verdict.row_digest)).kind IS DISTINCT FROM 'skip'
           ELSE is_refused_in((SELECT written_off_parts(of_job)), verdict.row_digest) IS NOT TRUE
       END;
 END $$;
 COMMENT ON FUNCTION refused_rows_in_ledger IS
-    'The refused rows of a job, without returns that are written off. A row has no record if the job''s file has no '
-    'such key, and is not current once it was released or has left again.';
+    'Returns the refused rows of a job with their status in the ledger. It leaves out rows that were written off '
+    'singly or in written_off_parts. `record_id` is null if the job''s file had no such key. `is_current` is false '
+    'once the row was marked to be sent again, or was sent again.';
 GRANT EXECUTE ON FUNCTION refused_rows_in_ledger TO waybill_api;
 
 CREATE FUNCTION has_open_refusals(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN EXISTS (
-        SELECT FROM job_answers AS standing
-        JOIN export_jobs AS job ON job.id = standing.job_id
-        WHERE standing.job_id = of_job
-          AND standing.result = 'partly_accepted'
-          AND NOT refusals_are_written_off(standing.job_id)
+        SELECT FROM job_answers AS verdict
+        JOIN export_jobs AS job ON job.id = verdict.job_id
+        WHERE verdict.job_id = of_job
+          AND verdict.result = 'partly_accepted'
+          AND NOT refusals_are_written_off(verdict.job_id)
           AND (
-              standing.is_disputed
-              OR standing.disputed_rows > 0
-              -- Any row may be among those that the partner has not named.
+              verdict.is_disputed
+              OR verdict.disputed_rows > 0
+              -- If the partner has refused rows without naming them, any row may be meant. The refusal then stays open
+              -- while any row of the file still counts as sent.
               OR (
-                  (standing.refused_groups > 0 OR standing.refused_rows = 0 OR standing.counts_disagree)
+                  (verdict.refused_groups > 0 OR verdict.refused_rows = 0 OR verdict.counts_disagree)
                   AND (
                       SELECT bool_or(is_current OR NOT filters_sent_rows(batch.record_id))
                       FROM rows_in_file_of(job) AS one
@@ -185,8 +200,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION has_open_refusals IS
-    'True of a partly accepted job until a person has dismissed the problem, or nothing is disputed and each refused '
-    'row was released or has left again.';
+    'True if a partly accepted job still needs a decision. That ends when a person dismisses its problem, or when '
+    'nothing is disputed and each refused row was marked to be sent again or was sent again.';
 GRANT EXECUTE ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -196,7 +211,10 @@ DECLARE
         SELECT max(recorded_at) FROM events WHERE job_id = of_job AND type = 'job.contradicted'
     );
 BEGIN
-    -- An entry that is neither current nor released has a newer version, which has taken over.
+    -- No row may still count as sent by this file, unless it is written off. If a person marked rows to be sent again,
+    -- that must have happened after the last contradiction, in a batch that tracks owed rows (`counts_debts`). An entry
+    -- that is neither current nor marked is superseded by a newer version of its row. `was_passed` says that a later
+    -- batch has taken or marked one of the batch's rows.
     RETURN (
         SELECT coalesce(
             NOT bool_or(is_current AND is_refused_in((SELECT written_off_parts(of_job)), entry.key) IS NOT TRUE)
@@ -209,13 +227,13 @@ BEGIN
                 ),
             false
         )
-        FROM export_jobs AS job, rows_in_file_of(job) AS carried, row_batches AS batch,
+        FROM export_jobs AS job, rows_in_file_of(job) AS in_file, row_batches AS batch,
              LATERAL (
-                 SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ carried.positions OFFSET 0
+                 SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ in_file.positions OFFSET 0
              ) AS entry
         WHERE job.id = of_job
           AND job.status = 'Completed'
-          AND batch.id = carried.batch_id
+          AND batch.id = in_file.batch_id
           AND batch.send <> 'all'
           AND EXISTS (
               SELECT FROM rows_in_file_of(job) AS own
@@ -225,5 +243,5 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION is_wholly_sent_again IS
-    'True if a person has released all rows of a delivered file since the partner last spoke against it, or if '
-    'the partner has refused it and each row has a newer version.';
+    'True if a person has marked all rows of a delivered file to be sent again since the partner last contradicted the '
+    'delivery, or if the partner has refused the file and each of its rows has a newer version.';
