@@ -1,6 +1,7 @@
-//! Asks an API for the results that are due, and stores each whole one as an answer about its job.
+//! Requests the results of delivered jobs from an API, and stores each complete result as an answer about its job.
 //!
-//! A round in which none is due sends no request. A result that cannot be had becomes an answer that needs a person.
+//! A route is a request, named in the manifest, that gives a result. If no result is due, a round (one poll of the
+//! destination) sends no request. A result that cannot be obtained becomes an unreadable answer, which needs attention.
 
 use std::time::Duration;
 
@@ -23,10 +24,10 @@ pub(crate) async fn fetch_due(visit: &Visit<'_>, terms: &ApiTerms, sessions: &Se
     if visit.round.was_requested {
         api_results::await_unread(visit.pool, visit.round).await?;
     }
-    let mut held = None;
-    let fetched = fetch_all(visit, terms, sessions, &mut held).await;
-    if let Some(held) = held {
-        held.release(visit, sessions).await;
+    let mut opened = None;
+    let fetched = fetch_all(visit, terms, sessions, &mut opened).await;
+    if let Some(opened) = opened {
+        opened.release(visit, sessions).await;
     }
     fetched
 }
@@ -35,12 +36,13 @@ async fn fetch_all(
     visit: &Visit<'_>,
     terms: &ApiTerms,
     sessions: &SessionCache,
-    held: &mut Option<RoundSession>,
+    opened: &mut Option<RoundSession>,
 ) -> Result<(), RoundError> {
     let (readers, began, mut result) = (visit.readers(), Instant::now(), Ok(()));
     let pause = Duration::from_secs(readers.iter().map(|one| one.rules.every_seconds).min().unwrap_or_default());
     while let Some(awaited) = api_results::next_awaited(visit.pool, visit.round, &terms.results, pause).await? {
         for route in &awaited.routes {
+            // The reply to a commit cannot be requested again.
             if route == COMMIT {
                 let why = format!(
                     "the reply to the commit was lost, truncated or longer than 8 MiB, and may have refused rows; \
@@ -49,11 +51,11 @@ async fn fetch_all(
                 api_results::add_missing(visit.pool, awaited.job, route, &why).await?;
                 continue;
             }
-            let open = match held.take() {
+            let open = match opened.take() {
                 Some(open) => open,
                 None => RoundSession::open(visit, sessions).await?,
             };
-            let session = &held.insert(open).session;
+            let session = &opened.insert(open).session;
             let reader = readers.iter().find(|one| one.rules.name.folder() == route).unwrap_or(visit);
             let fetched = fetch_one(reader, terms, session, &awaited, route).await;
             result = result.and(fetched);
@@ -109,7 +111,7 @@ async fn download(
     awaited: &AwaitedResult,
     route: &str,
 ) -> Result<Result<(SpoolFile, Vec<i64>), NoResult>, RoundError> {
-    // At another server, the same id stands for another import.
+    // // At another server, the same id would refer to a different import.
     if let Some(server) = awaited.server.as_ref().filter(|server| !visit.served.destination.sees(server)) {
         return Ok(Err(NoResult::Unusable(format!(
             "the file was sent to {server}, but the destination's address has changed since"

@@ -1,4 +1,5 @@
-//! Why a round could not fetch or read everything. The next round tries again.
+//! The errors that keep a round (one poll of a destination) from fetching or reading every answer. The next round tries
+//! again.
 
 use waybill_remote::{ConnectError, RemoteError};
 use waybill_spool::SpoolError;

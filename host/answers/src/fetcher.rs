@@ -1,4 +1,4 @@
-//! The duty that makes the rounds that are due.
+//! The background task that polls destinations for answers. One poll of one destination is called a round.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -23,10 +23,10 @@ use crate::{api_results, folder, reading};
 const AT_ONCE: usize = 4;
 /// After a host has died in a round, its destination waits this long for another host.
 const LEASE: Duration = Duration::from_secs(30);
-/// How often further rounds are looked for while some are under way.
+/// How often to check for further due rounds while some are running.
 const POLL_DURING_ROUNDS: Duration = Duration::from_secs(1);
 
-/// Runs beside a worker, under its login and with its sessions.
+/// Fetches and reads answers. It runs beside a worker, and shares the worker's database role and sessions.
 pub struct AnswerFetcher {
     pub pool: Pool,
     pub registry: Registry,
@@ -34,12 +34,12 @@ pub struct AnswerFetcher {
     pub spool: Spool,
     pub uploads: Uploads,
     pub memories: FolderMemories,
-    /// Ends the rounds that are under way. What they have not finished is done again.
+    /// Stops the running rounds. A later round repeats what they have not finished.
     pub stop: CancellationToken,
 }
 
 impl AnswerFetcher {
-    /// Makes rounds until none is due and none is under way.
+    /// Runs rounds until none is due and none is running.
     pub fn run_once(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async {
             let mut under_way = FuturesUnordered::new();
@@ -81,7 +81,8 @@ impl AnswerFetcher {
         fetching::finish(&self.pool, round, problem.as_deref()).await
     }
 
-    /// Returns why the round could not do everything, if it could not.
+    /// Fetches the destination's new answers and reads them. Returns the error, if something could not be fetched or
+    /// read.
     async fn visit(&self, round: Round) -> Option<String> {
         let served = self.registry.find(round.destination)?;
         let Self { pool, spool, uploads, .. } = self;
@@ -94,7 +95,7 @@ impl AnswerFetcher {
         };
         let last_download = memory.last_download.take();
         self.memories.put_back(round.destination, memory);
-        // What was stored before a failure is read all the same.
+        // // Even if fetching failed, read what it stored before the failure.
         let read = reading::read_stored(&visit, last_download.as_ref()).await;
         match (fetched, read) {
             (Err(error), _) | (_, Err(error)) => Some(error.to_string()),

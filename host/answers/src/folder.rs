@@ -1,4 +1,4 @@
-//! Lists a destination's folders of answers, and stores each file that is new.
+//! The first step of a round (one poll of a destination): lists the partner's answer folders, and stores each new file.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -20,24 +20,26 @@ use crate::visit::Visit;
 
 /// The most answers that one listing takes.
 const MOST_LISTED: usize = 100_000;
-/// A new file is fetched only if it stays unchanged for this long, because the partner may still be writing it.
-/// A round waits no longer than this, also where the bundle asks for a longer time.
+/// By default, a new file is fetched only after it has been unchanged for this long, because the partner may still be
+/// writing it. A round never sleeps longer than this. If the bundle asks for a longer time, a later round fetches the
+/// file.
 const UNCHANGED_FOR: Duration = Duration::from_secs(1);
 
-/// Returns true if every answer that the partner had at the start of the round is stored now.
+/// Fetches and stores the new files. Returns true if every answer that the partner had at the start of the round is
+/// stored.
 pub(crate) async fn fetch_new(
     visit: &Visit<'_>,
     sessions: &SessionCache,
     memory: &mut FolderMemory,
 ) -> Result<bool, RoundError> {
-    let held = RoundSession::open(visit, sessions).await?;
-    let fetched = fetch_over(visit, &held.session, memory).await;
-    held.release(visit, sessions).await;
+    let opened = RoundSession::open(visit, sessions).await?;
+    let fetched = fetch_over(visit, &opened.session, memory).await;
+    opened.release(visit, sessions).await;
     fetched
 }
 
-/// Lists the files of all readers, by their times and then in the order of the readers. One folder that cannot be listed
-/// does not hide the others, so its error comes with their files.
+/// Lists the files of all readers except those in `old`, ordered by modification time and then by reader. A folder that
+/// cannot be listed must not hide the others, so its error is returned together with their files.
 async fn list(
     visit: &Visit<'_>,
     session: &Session,
@@ -80,7 +82,7 @@ fn unchanged_for(visit: &Visit<'_>, file: &Entry) -> Duration {
 async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMemory) -> Result<bool, RoundError> {
     let old = memory.old_names(visit.round.was_requested);
     let (files, mut result) = list(visit, session, &old).await?;
-    // A file that the listing has left out may have been written anew.
+    // // A file that the listing skips as old may have been rewritten, so only a full listing proves that we have all.
     let mut has_all = old.is_empty();
     drop(old);
     let new = fetching::note_listing(visit.pool, visit.round, &visit.rules.digest, &files).await?;
@@ -90,7 +92,7 @@ async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMem
         memory.note_old(&files);
     }
     let (began, mut has_fetched) = (Instant::now(), false);
-    // The answers of one listing follow each other in the order of the partner's own times.
+    // // `order` gives each answer its own time, so that they keep the order of the partner's modification times.
     for (file, order) in new_files.into_iter().zip(0..) {
         let wait = unchanged_for(visit, file).saturating_sub(memory.unchanged_since(file).elapsed());
         if wait > UNCHANGED_FOR || (has_fetched && began.elapsed() > LONGEST_ROUND) {
@@ -114,7 +116,7 @@ async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMem
                 memory.last_download = Some((content.upload, fetched));
                 Some(content)
             }
-            // One file that we may not read does not hide the others.
+            // // One file that cannot be downloaded must not block the others.
             Err(error @ RoundError::Download { .. }) if session.is_usable() => {
                 result = result.and(Err(error));
                 continue;
@@ -134,7 +136,7 @@ async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMem
 enum Download {
     Whole(SpoolFile),
     TooLarge,
-    /// It is no longer as it was listed, so a later round fetches it.
+    /// The file has changed or vanished since it was listed. A later round fetches it if it still exists.
     Changing,
 }
 
@@ -144,7 +146,7 @@ async fn download(visit: &Visit<'_>, session: &Session, file: &Entry) -> Result<
     let before = session.stat(&file.name).await.map_err(failed)?;
     match &before {
         Found::Absent => return Ok(Download::Changing),
-        // The listing shows a link, and this shows the file behind it.
+        // // If the kinds differ, the listing showed a link and `stat` shows its target, so they cannot be compared.
         Found::Present(found) if found.kind == file.kind && !is_as_listed(found) => return Ok(Download::Changing),
         Found::Present(_) | Found::NotVisible { .. } | Found::Unknown { .. } => {}
     }
@@ -157,7 +159,8 @@ async fn download(visit: &Visit<'_>, session: &Session, file: &Entry) -> Result<
     let (sent, written) = tokio::join!(sending, write_blocks(visit, most_bytes, arriving));
     let Some(draft) = written? else { return Ok(Download::TooLarge) };
     sent.map_err(failed)?;
-    // Some servers remove a file once it has been read. Then this copy is the only one, whatever the server says next.
+    // // Discard the copy only if the file is still there and has changed. Some servers remove a file once it has been
+    // read, and then this copy is the only one.
     if matches!(session.stat(&file.name).await, Ok(after @ Found::Present(_)) if after != before) {
         return Ok(Download::Changing);
     }

@@ -1,9 +1,9 @@
 //! Fetches the partner's answers, parses them with the bundle's reader, and records the results.
 //!
-//! Each poll of a destination has two steps. `folder` stores each new file as it was fetched, and changes nothing on
-//! the partner's server. `reading` then parses the stored copy, so an answer survives a crash even if it can be
-//! downloaded only once. For an API, `api_results` replaces `folder`. `recorder` stores the results, which the database
-//! matches to jobs.
+//! Each poll of a destination is called a round, and has two steps. `folder` stores each new file as it was fetched,
+//! and changes nothing on the partner's server. `reading` then parses the stored copy, so an answer survives a crash
+//! even if it can be downloaded only once. For an API, `api_results` replaces `folder`. `recorder` stores the results,
+//! which the database matches to jobs.
 
 mod api_results;
 mod error;

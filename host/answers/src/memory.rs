@@ -1,4 +1,4 @@
-//! What a host remembers of a folder of answers between its rounds. Forgetting it costs only time.
+//! What a host caches about an answer folder between its rounds (polls). Losing this cache costs only time.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,8 +9,10 @@ use uuid::Uuid;
 use waybill_rules::job::facts::Entry;
 use waybill_spool::SpoolFile;
 
-/// Where each file costs requests of its own, every round looks for changes of only so many of the latest answers.
+/// On some servers, a listing needs extra requests for each file. A round then checks only this many of the latest
+/// fetched answers for changes.
 const WATCHED_FILES: usize = 10;
+/// How often all files are checked on such a server.
 const ALL_FILES_EVERY: Duration = Duration::from_hours(1);
 
 /// The memory of each destination's folder.
@@ -29,16 +31,18 @@ impl FolderMemories {
 
 #[derive(Default)]
 pub(crate) struct FolderMemory {
-    /// The files that are not fetched yet, and since when each has been as it is.
+    /// The files that are not fetched yet, each with the time since which it has been unchanged.
     new_files: HashMap<String, (Entry, Instant)>,
     old_names: Arc<HashSet<String>>,
     all_listed_at: Option<Instant>,
-    /// The answer that this round has stored last, by the id of its upload. Its reader then needs no copy from the database.
+    /// The answer that this round stored last, with the id of its upload. The reader can use it without loading the
+    /// stored copy.
     pub last_download: Option<(Uuid, SpoolFile)>,
 }
 
 impl FolderMemory {
-    /// The names that the next listing can leave out.
+    /// Returns the names that the next listing can skip. There are none if a person requested the round, or if a full
+    /// listing is due.
     pub fn old_names(&mut self, was_requested: bool) -> Arc<HashSet<String>> {
         if was_requested || self.all_listed_at.is_none_or(|at| at.elapsed() > ALL_FILES_EVERY) {
             (self.old_names, self.all_listed_at) = (Arc::default(), Some(Instant::now()));
@@ -46,7 +50,8 @@ impl FolderMemory {
         Arc::clone(&self.old_names)
     }
 
-    /// Notes the old answers of a listing that is ordered by time, after its new files were noted.
+    /// Marks the fetched answers of a listing as old, except for the latest few. `files` must be ordered by time, and
+    /// `note_new` must be called first.
     pub fn note_old(&mut self, files: &[Entry]) {
         let old = files.iter().rev().filter(|file| !self.new_files.contains_key(&file.name)).skip(WATCHED_FILES);
         Arc::make_mut(&mut self.old_names).extend(old.map(|file| file.name.clone()));

@@ -1,4 +1,5 @@
-//! Searches an answer for rows about which its reader has reported nothing, so that a missed refusal is not taken for an acceptance.
+//! Searches an answer's text for rows about which its reader has reported nothing. If the answer accepts every row that
+//! it does not name, a refusal that the reader missed would otherwise count as an acceptance.
 
 use waybill_plugin::AnswerError;
 use waybill_rules::answers::Finding;
@@ -14,16 +15,17 @@ use crate::visit::Visit;
 
 const BLOCK_BYTES: usize = 128 << 10;
 
-/// What a reader has read.
+/// The content that a reader has read, and that is to be searched.
 pub(crate) struct ReadText<'a> {
     pub fetched: SpoolFile,
-    /// The positions of the archive's reports that are no answers.
+    /// The indexes of the reports in an archive that are not answers.
     pub other_kinds: &'a [usize],
-    /// The text that the reader has made of a binary format.
+    /// The text into which the reader has converted a binary format.
     pub converted: Option<SpoolFile>,
 }
 
-/// Leaves the mentioned rows undecided. Returns a finding to record if there may be more of them than the search has reached.
+/// Marks the rows that the text mentions without a result as undecided. If there are some, and the text was too long to
+/// search completely, it returns a finding that says so, for the caller to store.
 pub(crate) async fn note_unreported(
     visit: &Visit<'_>,
     reading: Reading,
@@ -95,7 +97,8 @@ impl Scan {
     }
 }
 
-/// The reader has opened the pages of an API's result one by one. If each is compressed, they may not open as one file.
+/// Returns `None` for content that cannot be opened, which is then not searched. That can happen with an API's result:
+/// the reader opens its pages one by one, but compressed pages may not open as a single file.
 fn if_readable<T>(opened: Result<T, AnswerError>) -> Result<Option<T>, RoundError> {
     match opened {
         Ok(content) => Ok(Some(content)),

@@ -1,4 +1,5 @@
-//! Searches a file that the reader takes for no answer, because one that quotes a delivery of ours may refuse or return it.
+//! Searches a file that the reader does not regard as an answer for our identifiers. If such a file mentions one of our
+//! deliveries or rows, it may be a refusal or a return in an unsupported format, so it needs attention.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +14,11 @@ use crate::error::RoundError;
 use crate::visit::Visit;
 
 const BLOCK_BYTES: usize = 128 << 10;
-/// What stands between the values of XML, X12, EDIFACT, JSON and tables.
+/// The characters that separate values in XML, X12, EDIFACT, JSON and tables.
 const SEPARATORS: &str = "<>*~|,;:+'\"";
 
-/// Says why the file needs a person, if it does. With `only`, just those reports of an archive are searched.
+/// Returns why the file needs attention, if it does. With `only`, just the reports of an archive with those indexes are
+/// searched.
 pub(crate) async fn why_it_matters(
     visit: &Visit<'_>,
     fetched: SpoolFile,
@@ -37,7 +39,8 @@ pub(crate) async fn why_it_matters(
     Ok(None)
 }
 
-/// Searches one report, or the text that a reader has made of the file.
+/// Searches one report, or the text into which a reader has converted the file, and returns why it needs attention.
+/// `is_among_answers` means that other reports of the same archive are answers.
 pub(crate) async fn search(
     visit: &Visit<'_>,
     name: Option<String>,
@@ -69,7 +72,8 @@ pub(crate) async fn search(
 
 fn words_in(text: &str) -> Vec<String> {
     let between = |marks: &'static str| text.split(move |one: char| one.is_control() || marks.contains(one));
-    // A key may have a separator of another format in it, so each format's own values are tried too.
+    // // A key may contain a character that is a separator only in another format. So the text is also split by each
+    // format's own separators.
     let values = [SEPARATORS, "<>", "\"", "'", "*~", ",", ";", "|"].into_iter().flat_map(between);
     let words = values.flat_map(|value| value.split([' ', '/']).chain([value.trim()]));
     words.filter(|word| is_distinctive(word)).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()

@@ -1,4 +1,4 @@
-//! Has the reader read an API's result page by page, as one answer.
+//! Passes an API's result to the reader page by page, and combines the findings into one answer.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::visit::Visit;
 
 const BLOCK_BYTES: usize = 1 << 20;
 
-/// A file from a folder has no pages, and is read as it is.
+/// Runs the reader on each page of an answer. A file from a folder has no pages, and is read whole.
 pub(crate) async fn read(
     visit: &Visit<'_>,
     answer: &UnreadAnswer,
@@ -55,7 +55,8 @@ pub(crate) async fn read(
     }
 }
 
-/// The counts of a whole import stand on each of its pages, and must not be added up.
+/// Forwards the findings of one page. An API may repeat the counts of the whole import on every page, so counts that
+/// equal those of the first page are dropped. They would otherwise be added up.
 async fn pass_on(
     mut from: mpsc::Receiver<Vec<Finding>>,
     to: &Sender<Vec<Finding>>,
@@ -74,6 +75,7 @@ async fn pass_on(
     }
 }
 
+/// Copies a range of bytes into a file of its own.
 async fn cut(visit: &Visit<'_>, file: &SpoolFile, start: u64, end: u64) -> Result<SpoolFile, SpoolError> {
     let mut draft = visit.spool.create(u64::MAX)?;
     for offset in (start..end).step_by(BLOCK_BYTES) {

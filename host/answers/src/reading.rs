@@ -1,4 +1,5 @@
-//! Has the readers try each stored answer in turn, and records the findings while they do.
+//! The second step of a round (one poll of a destination): runs the reader plugins on each stored answer, and stores
+//! their findings while they read. A finding is one thing that a reader reports, such as "row 7 is refused".
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,13 +25,17 @@ use crate::round_session::LONGEST_ROUND;
 use crate::visit::Visit;
 use crate::{other_kinds, pages};
 
-/// Reads all answers that wait. One that fails for a reason of the host's does not keep the others waiting.
-pub(crate) async fn read_stored(visit: &Visit<'_>, at_hand: Option<&(Uuid, SpoolFile)>) -> Result<(), RoundError> {
+/// Reads all unread answers. If the host fails on one, the others are still read, and the first error is returned.
+/// `last_download` is an upload that is still in the spool, and so need not be loaded again.
+pub(crate) async fn read_stored(
+    visit: &Visit<'_>,
+    last_download: Option<&(Uuid, SpoolFile)>,
+) -> Result<(), RoundError> {
     verdicts::judge_pending(visit.pool).await?;
     let (mut result, began) = (Ok(()), Instant::now());
     for answer in reading::unread(visit.pool, visit.round, &visit.rules.digest).await? {
         if !answer.is_rereading {
-            result = result.and(read_one(visit, &answer, at_hand).await);
+            result = result.and(read_one(visit, &answer, last_download).await);
         } else if began.elapsed() < LONGEST_ROUND {
             result = result.and(read_again(visit, &answer).await);
         } else {
@@ -41,7 +46,8 @@ pub(crate) async fn read_stored(visit: &Visit<'_>, at_hand: Option<&(Uuid, Spool
     result
 }
 
-/// An answer that can no longer be opened, as after a change of keys, says nothing about the reader. Its first reading stands.
+/// Reads a stored answer again after its reader was changed. If the answer cannot be opened any more, for example after
+/// a change of keys, that is not the reader's failure, and the first reading remains valid.
 async fn read_again(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<(), RoundError> {
     if let Some(upload) = &answer.content {
         match content_of(visit, upload, None).await {
@@ -73,7 +79,7 @@ async fn can_open(visit: &Visit<'_>, answer: &UnreadAnswer, file: &SpoolFile) ->
 async fn read_one(
     visit: &Visit<'_>,
     answer: &UnreadAnswer,
-    at_hand: Option<&(Uuid, SpoolFile)>,
+    last_download: Option<&(Uuid, SpoolFile)>,
 ) -> Result<(), RoundError> {
     let readers = visit.readers_of(&answer.name);
     let visit = readers.first().unwrap_or(visit);
@@ -87,7 +93,7 @@ async fn read_one(
                 visit.most_bytes(&answer.name) >> 20
             ),
         },
-        Some(upload) => match content_of(visit, upload, at_hand).await {
+        Some(upload) => match content_of(visit, upload, last_download).await {
             Ok(file) => match try_readers(&readers, &mut reading, answer, content.insert(file)).await? {
                 Some(end) => end,
                 None => return Ok(()),
@@ -99,7 +105,7 @@ async fn read_one(
         },
     };
     if reading::finish(visit.pool, reading, &end).await? {
-        // An answer's name may have the value of a piece in it, so the log has only its id.
+        // // Log only the id. An answer's name may contain the value that identifies a piece, which is content.
         let (destination, answer) = (visit.round.destination, answer.id);
         match &end {
             ReadingEnd::Read { .. } => tracing::info!(%destination, %answer, "an answer was read"),
@@ -109,7 +115,7 @@ async fn read_one(
         }
     }
     match (end, content) {
-        (ReadingEnd::Read { .. }, Some(whole)) => retire_beginnings(visit, answer, &whole).await,
+        (ReadingEnd::Read { .. }, Some(whole)) => dismiss_truncated_copies(visit, answer, &whole).await,
         _ => Ok(()),
     }
 }
@@ -117,16 +123,20 @@ async fn read_one(
 async fn content_of(
     visit: &Visit<'_>,
     upload: &Upload,
-    at_hand: Option<&(Uuid, SpoolFile)>,
+    last_download: Option<&(Uuid, SpoolFile)>,
 ) -> Result<SpoolFile, UploadError> {
-    match at_hand {
+    match last_download {
         Some((id, file)) if *id == upload.id => Ok(file.clone()),
         _ => visit.uploads.fetch(visit.pool, upload, visit.spool).await,
     }
 }
 
-/// Dismisses the copies that were fetched while the partner was still writing this answer.
-async fn retire_beginnings(visit: &Visit<'_>, answer: &UnreadAnswer, whole: &SpoolFile) -> Result<(), RoundError> {
+/// Dismisses the truncated copies that were fetched while the partner was still writing this answer.
+async fn dismiss_truncated_copies(
+    visit: &Visit<'_>,
+    answer: &UnreadAnswer,
+    whole: &SpoolFile,
+) -> Result<(), RoundError> {
     const BLOCK_BYTES: usize = 1 << 20;
     for shorter in reading::shorter_answers(visit.pool, answer.id).await? {
         let (mut beginning, length) = (Sha256::new(), usize::try_from(shorter.bytes).unwrap_or_default());
@@ -140,8 +150,11 @@ async fn retire_beginnings(visit: &Visit<'_>, answer: &UnreadAnswer, whole: &Spo
     Ok(())
 }
 
-/// `reading` is that of the first reader, and becomes that of the last one to try. Returns `None` if another host has read
-/// the answer meanwhile.
+/// Tries the readers in order until the result of one is taken. Returns `None` if another host has read the answer
+/// meanwhile.
+///
+/// Each reader needs a reading of its own. The caller passes the first reader's in `reading`, and gets back that of the
+/// last reader that was tried.
 async fn try_readers(
     readers: &[Visit<'_>],
     reading: &mut Reading,
@@ -172,7 +185,7 @@ async fn try_readers(
     Ok(Some(why.map_or(other_kind, |why| ReadingEnd::Unreadable { why })))
 }
 
-/// Has one reader read the file. Also returns whether it has reported any finding.
+/// Runs one reader on the file. Also returns whether it reported any finding.
 async fn read_file(
     visit: &Visit<'_>,
     reading: Reading,
@@ -209,12 +222,13 @@ async fn read_file(
             {
                 return Ok((ReadingEnd::Unreadable { why }, false));
             }
-            // Where only refusals or returns are expected, an answer that is about no delivery is normal.
+            // // An answer without findings gets an implied one, so that it is matched or needs attention. The
+            // exception is a reader that expects only refusals or returns, where an answer about no delivery is normal.
             if is_answer
                 && !has_findings
                 && (recorder.named.is_some() || !(visit.rules.accepts_by_silence || visit.rules.reads_returns))
             {
-                recorder.record(vec![without_statements(visit)]).await?;
+                recorder.record(vec![implied_finding(visit)]).await?;
             }
             if is_answer {
                 let text = ReadText { fetched: file, other_kinds: &others, converted };
@@ -230,19 +244,20 @@ async fn read_file(
     }
 }
 
-/// What an answer without any statement says of the delivery that its name quotes.
-fn without_statements(visit: &Visit<'_>) -> Finding {
+/// The finding that an empty answer implies for the delivery that its file name identifies.
+fn implied_finding(visit: &Visit<'_>) -> Finding {
     let result = if visit.rules.accepts_unnamed_rows { AnswerResult::Accepted } else { AnswerResult::Received };
     Finding::implied(None, Subject::File, result)
 }
 
-/// Returns the secret of the record of rows that the partner quotes. Without a `row_key`, the digests only tell rows
-/// apart, and the destination's id serves.
+/// Returns the secret with which row keys are hashed, from the ledger of the query whose rows the partner quotes.
+/// Without a `row_key` there is no ledger. The digests then only have to tell rows apart, so the destination's id
+/// serves as the secret.
 async fn row_secret(visit: &Visit<'_>) -> Result<RowSecret, RoundError> {
     let destination = &visit.served.destination;
     let all = records::of_tenant(visit.pool, destination.tenant, Some(destination.id)).await?;
-    let record = all.iter().find(|record| !record.is_retired && Some(&record.query) == visit.rules.query.as_ref());
+    let ledger = all.iter().find(|ledger| !ledger.is_retired && Some(&ledger.query) == visit.rules.query.as_ref());
     let mut secret = [0; 32];
     secret.iter_mut().zip(destination.id.as_bytes()).for_each(|(byte, of_id)| *byte = *of_id);
-    Ok(RowSecret::new(record.map_or(&secret, |record| &record.secret.0)))
+    Ok(RowSecret::new(ledger.map_or(&secret, |ledger| &ledger.secret.0)))
 }

@@ -1,4 +1,10 @@
-//! Stores a reader's findings while it reads. A record that may be somebody else's is first compared with the ledger.
+//! Stores a reader's findings while it reads. A finding is one thing that the reader reports, such as "row 7 is
+//! refused".
+//!
+//! Most findings are stored as they are, and the database matches them to jobs. But a bank's report covers the whole
+//! account, so its entries may be about other systems' payments. Those entries, and the records that the reader's
+//! settings skip, are first compared with the ledger here. In a [`RecordedFinding`], `tied_by` says how it was matched,
+//! and `why_untied` why it was not.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -17,21 +23,23 @@ use crate::visit::Visit;
 
 /// How many findings one statement records.
 const CHUNK_FINDINGS: usize = 4096;
-/// A reader may report one by one, so findings wait until they are so many.
+/// A reader may report findings one at a time, so they are buffered until there are this many.
 const FEWEST_FINDINGS: usize = 1000;
-/// A reader goes on while the findings of so many of its calls wait for the database.
+/// How many of the reader's calls may have findings waiting for the database before the reader has to wait too.
 pub(crate) const WAITING_CALLS: usize = 4;
-/// Stands before the word that names a group, so that its digest is no row's. The words of findings have no such character.
+/// Is hashed in front of a group's identifier, so that its digest cannot equal that of a row key. Identifiers in
+/// findings never contain this character.
 const GROUP_MARK: &str = "\0";
 
-/// The payments that were sent under each of some words.
+/// The sent payments that each clue identifies. A clue is a word in a bank's entry that may be one of our keys or
+/// labels.
 type PaymentsByClue = HashMap<String, Vec<SentPayment>>;
 
 pub(crate) struct Recorder<'a> {
     visit: &'a Visit<'a>,
     reading: Reading,
     pub secret: RowSecret,
-    /// What the answer's name quotes.
+    /// The identifier of a delivery in the answer's file name, and its kind.
     pub named: Option<(&'a str, TieBy)>,
     /// The reader has reported something other than a skipped record.
     pub has_findings: bool,
@@ -45,11 +53,12 @@ impl<'a> Recorder<'a> {
         Self { visit, reading, secret, named, has_findings: false, next_number: 0 }
     }
 
-    /// Records until the reader has ended. After a failure the channel is closed, which ends the reader.
+    /// Stores findings until the reader has finished. On an error, the channel is dropped, which stops the reader.
     pub async fn record_all(&mut self, mut receiver: mpsc::Receiver<Vec<Finding>>) -> Result<(), RoundError> {
         let (mut waiting, mut gathered) = (Vec::new(), Vec::new());
         while receiver.recv_many(&mut waiting, WAITING_CALLS).await > 0 {
             for mut findings in waiting.drain(..) {
+                // An empty chunk separates two reports of an archive.
                 if findings.is_empty() {
                     self.record(std::mem::take(&mut gathered)).await?;
                     reading::end_report(self.visit.pool, self.reading).await?;
@@ -94,7 +103,8 @@ impl<'a> Recorder<'a> {
         in_own_task(async move { reading::payments_named(&pool, reading, &identifiers).await }).await
     }
 
-    /// Puts the hyphens back into a UUID that was sent without them, if the ledger has the key only in that form.
+    /// Restores the hyphens in a UUID that the partner quotes without them, if the ledger has the key only with
+    /// hyphens.
     async fn restore_uuids(&self, findings: &mut [Finding]) -> Result<(), RoundError> {
         if self.visit.rules.quotes_labels || self.visit.rules.query.is_none() {
             return Ok(());
@@ -120,7 +130,8 @@ impl<'a> Recorder<'a> {
         Ok(())
     }
 
-    /// Leaves out the records that are provably not ours.
+    /// Compares bank entries and skipped records with the ledger, and drops those that are provably not ours. Those
+    /// that cannot be matched with certainty are marked for a person to review.
     async fn match_records(
         &self,
         converted: Vec<(RecordedFinding, RecordKind)>,
@@ -150,7 +161,8 @@ impl<'a> Recorder<'a> {
             match kind {
                 RecordKind::Statement => matched.push(finding),
                 RecordKind::Entry(entry) if !entry.names_row() => {
-                    // The text of an unmarked entry follows its id, and often repeats it.
+                    // // For an entry that is not marked as a return, the reader reports its id and then its free text.
+                    // The text often repeats the id, which must not produce a second finding.
                     let named = named_before.take();
                     let suspected = self.match_clues(&finding, &entry, &by_clue);
                     matched.extend(suspected.into_iter().filter(|one| one.digest != named));
@@ -169,20 +181,20 @@ impl<'a> Recorder<'a> {
                 RecordKind::Skipped => {
                     let may_be_ours = !sent.is_empty() || self.visit.rules.query.is_none() || finding.subject != "row";
                     let why = if finding.result == AnswerResult::Accepted.code() { "skipped" } else { "unclear" };
-                    matched.extend(may_be_ours.then(|| odd_record(finding, why)));
+                    matched.extend(may_be_ours.then(|| for_review(finding, why)));
                 }
                 RecordKind::Unclear { at } => {
                     let place = format!("at {at}");
                     let digest = Some(self.secret.key([GROUP_MARK, place.as_str()]));
                     let finding = RecordedFinding { digest, words: Some(vec![place]), ..finding };
-                    matched.push(odd_record(finding, "unclear"));
+                    matched.push(for_review(finding, "unclear"));
                 }
             }
         }
         Ok(matched)
     }
 
-    /// A single word may be a row's key, or its label if the partner quotes labels.
+    /// Returns the digests under which to look up a clue: as a row key, and as a label if the partner quotes labels.
     fn identifiers_of(&self, clue: &str) -> RecordIdentifiers {
         let label = self.visit.rules.quotes_labels.then(|| RowLabel::Word(clue).digest(&self.secret));
         RecordIdentifiers { digest: label, key: Some(self.secret.key([clue])), quote: None }
@@ -194,7 +206,8 @@ impl<'a> Recorder<'a> {
         Ok(clues.into_iter().zip(payments).filter(|(_, sent)| !sent.is_empty()).collect())
     }
 
-    /// A finding for each row to which one of the entry's clues leads. A clue proves nothing, so each needs a person.
+    /// Returns a finding for each row that one of the entry's clues identifies. A clue is not proof, so each finding is
+    /// left unmatched for a person to review.
     fn match_clues(
         &self,
         finding: &RecordedFinding,
@@ -205,7 +218,7 @@ impl<'a> Recorder<'a> {
             let mut payments: Vec<_> = by_clue.get(clue)?.iter().filter(|one| entry.may_be_about(clue, one)).collect();
             let is_label = payments.iter().any(|payment| payment.is_exact);
             payments.retain(|payment| payment.is_exact == is_label);
-            let comparison = comparison_in_words(entry, Some(*payments.first()?), Some(clue.as_str()));
+            let comparison = describe_comparison(entry, Some(*payments.first()?), Some(clue.as_str()));
             let RecordIdentifiers { digest, key, .. } = self.identifiers_of(clue);
             Some(RecordedFinding {
                 quote: None,
@@ -224,6 +237,8 @@ impl<'a> Recorder<'a> {
         entry.key.as_deref().map(|key| self.secret.key([key]))
     }
 
+    /// Matches a bank's entry to one of the payments in `sent`, or marks it for review. Returns `None` if it is not
+    /// ours.
     fn match_entry(
         &self,
         mut finding: RecordedFinding,
@@ -252,9 +267,9 @@ impl<'a> Recorder<'a> {
         if payments.iter().any(|payment| !payment.is_exact) {
             finding.digest = self.key_of(entry);
         }
-        let comparison = (!finding.is_notice).then(|| comparison_in_words(entry, payments.first(), None));
+        let comparison = (!finding.is_notice).then(|| describe_comparison(entry, payments.first(), None));
         finding.reason = with_comparison(finding.reason, comparison);
-        // Without a ledger, only the file that a return quotes can match it.
+        // // Without a ledger, a return can be matched only by the file that it quotes, which the database does.
         if self.visit.rules.query.is_none() && entry.kind == EntryKind::Returned {
             return Some(RecordedFinding { why_untied: None, ..finding });
         }
@@ -262,6 +277,7 @@ impl<'a> Recorder<'a> {
         Some(RecordedFinding { fitting_jobs, quote: None, ..finding })
     }
 
+    /// Converts a finding to the form in which it is stored, with a digest for the row or group that it names.
     fn convert(&mut self, finding: Finding) -> (RecordedFinding, RecordKind) {
         let is_warning = finding.is_warning();
         let Finding { delivery, subject, code, result, is_notice, reason, kind } = finding;
@@ -270,7 +286,8 @@ impl<'a> Recorder<'a> {
             other => *other != RecordKind::Skipped,
         };
         let counted = match subject {
-            // Where the builder joins or splits rows, the partner rightly counts another number than the file had.
+            // // If the builder merges or splits rows, the partner's total and its count of accepted rows rightly
+            // differ from ours, so they are not kept.
             Subject::Total(rows) | Subject::Count(rows) if !self.visit.served.bundle.manifest.merges_rows() => {
                 Some(rows)
             }
@@ -293,7 +310,7 @@ impl<'a> Recorder<'a> {
             Subject::Group(word) => ("group", Some(self.secret.key([GROUP_MARK, word.as_str()])), Some(vec![word])),
         };
         let named = self.named.filter(|_| delivery.is_none());
-        // Nobody needs the key of a row that is simply accepted, which may be personal data.
+        // // The key of a row that is simply accepted is not stored. Nobody needs it, and it may be personal data.
         let is_shown = is_notice || result != AnswerResult::Accepted || kind == RecordKind::Skipped;
         let recorded = RecordedFinding {
             number: 0,
@@ -316,7 +333,8 @@ impl<'a> Recorder<'a> {
     }
 }
 
-/// The reader computes in the recorder's task, and would hold up a statement there.
+/// Runs a statement in a separate task. The reader plugin runs in the same task as the recorder, so its computation
+/// would stall a statement there.
 async fn in_own_task<T: Send + 'static>(
     statement: impl Future<Output = Result<T, StoreError>> + Send + 'static,
 ) -> Result<T, RoundError> {
@@ -325,7 +343,7 @@ async fn in_own_task<T: Send + 'static>(
         .map_err(|error| RoundError::Reading(error.to_string()))??)
 }
 
-/// True of a record whose identifier must be compared with the ledger.
+/// True if a record of this kind has an identifier that must be looked up in the ledger.
 fn is_looked_up(kind: &RecordKind) -> bool {
     match kind {
         RecordKind::Entry(entry) => entry.names_row(),
@@ -334,8 +352,8 @@ fn is_looked_up(kind: &RecordKind) -> bool {
     }
 }
 
-/// A record that decides nothing, and that a person must review.
-fn odd_record(finding: RecordedFinding, why: &str) -> RecordedFinding {
+/// Turns a finding into one that decides nothing and is matched to no job, so that a person must review it.
+fn for_review(finding: RecordedFinding, why: &str) -> RecordedFinding {
     RecordedFinding {
         subject: "line".to_owned(),
         result: AnswerResult::Received.code().to_owned(),
@@ -350,8 +368,9 @@ fn with_comparison(reason: Option<String>, comparison: Option<String>) -> Option
     reason.into_iter().chain(comparison).reduce(|theirs, ours| format!("{theirs} {ours}"))
 }
 
-/// It is stored with the bank's reason, because amounts are content too.
-fn comparison_in_words(entry: &BankEntry, sent: Option<&SentPayment>, clue: Option<&str>) -> String {
+/// Describes how a bank's entry compares with the payment that we sent. The text is appended to the bank's reason,
+/// because amounts are content too, and must be protected and removed like the reason.
+fn describe_comparison(entry: &BankEntry, sent: Option<&SentPayment>, clue: Option<&str>) -> String {
     let theirs = match (&entry.amount, &entry.original_amount) {
         (Some(booked), Some(original)) if booked != original => {
             format!("the bank booked {booked} of an original {original}")

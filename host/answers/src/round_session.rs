@@ -1,4 +1,5 @@
-//! The session of a round, which counts against the server's limit like that of a job.
+//! The session on the partner's server that a round (one poll for answers) uses. It counts against the server's limit
+//! of sessions, like the session of a job.
 
 use std::time::Duration;
 
@@ -9,8 +10,9 @@ use waybill_store::{self as store, SessionSlot};
 use crate::error::RoundError;
 use crate::visit::Visit;
 
-/// After this time a round gives its session back, and leaves the other answers to the next one.
+/// After this time, a round gives up its session and leaves the remaining answers to the next round.
 pub(crate) const LONGEST_ROUND: Duration = Duration::from_secs(10);
+/// How long a round waits for a free session.
 const SESSION_WITHIN: Duration = Duration::from_mins(1);
 
 pub(crate) struct RoundSession {
@@ -28,10 +30,12 @@ impl RoundSession {
         let session = match sessions.checkout(destination, &account).await {
             Ok(session) => session,
             Err(error) => {
-                let is_crowded = matches!(error, ConnectError::Credential { .. })
+                // Some servers reject a login because too many sessions are open, although the credential is valid.
+                let hit_session_limit = matches!(error, ConnectError::Credential { .. })
                     && store::detect_session_limit(visit.pool, &login).await?;
-                // Further logins could get the account locked.
-                if error.needs_attention() && !is_crowded {
+                // // Stop logging in until a person has fixed the problem, because further attempts could get the
+                // account locked.
+                if error.needs_attention() && !hit_session_limit {
                     store::mark_attention(visit.pool, destination, &error.to_string()).await?;
                 }
                 return Err(error.into());

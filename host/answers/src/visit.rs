@@ -1,4 +1,4 @@
-//! What both steps of a round work with.
+//! The context of a round (one poll of a destination), which fetching and reading share.
 
 use waybill_plugin::ServedDestination;
 use waybill_rules::answers::{AnswerRules, readers_to_try};
@@ -7,27 +7,27 @@ use waybill_store::Pool;
 use waybill_store::answers::fetching::Round;
 use waybill_uploads::Uploads;
 
-/// A round at one destination, with the host's parts that it uses.
+/// A round at one destination, with the services of the host that it uses.
 #[derive(Clone, Copy)]
 pub(crate) struct Visit<'a> {
     pub pool: &'a Pool,
     pub spool: &'a Spool,
     pub uploads: &'a Uploads,
     pub served: &'a ServedDestination,
-    /// The position of the reader that is at work, and its rules.
+    /// The index of the current reader among the destination's readers. `rules` are that reader's.
     pub reader: usize,
     pub rules: &'a AnswerRules,
     pub round: Round,
 }
 
 impl Visit<'_> {
-    /// The same round for each of the destination's readers.
+    /// Returns a copy of this context for each of the destination's readers.
     pub fn readers(&self) -> Vec<Self> {
         let all = self.served.destination.answer_rules().iter().enumerate();
         all.map(|(reader, rules)| Self { reader, rules, ..*self }).collect()
     }
 
-    /// The same round for each reader that tries the file with this name.
+    /// Returns a copy of this context for each reader that should try the file with this name.
     pub fn readers_of(&self, name: &str) -> Vec<Self> {
         let mut all = self.readers();
         let tried = readers_to_try(all.iter().map(|one| &one.rules.name), |pattern| pattern.matches(name));

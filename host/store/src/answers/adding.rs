@@ -1,4 +1,5 @@
-//! Answers that a person hands in or records. Only the corrector's login can add them.
+//! Answers that a person adds by hand, either by uploading a file or by recording what the partner said. Only the
+//! database role `waybill_corrector` may add them.
 
 use std::ops::RangeInclusive;
 
@@ -13,7 +14,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// Its fields are columns of `answers`.
+/// An answer to be added. Its fields are columns of the table `answers`.
 #[derive(Debug, Serialize)]
 pub struct NewAnswer<'a> {
     pub destination_id: Uuid,
@@ -21,6 +22,7 @@ pub struct NewAnswer<'a> {
     pub upload_id: Uuid,
     pub added_by: &'a str,
     pub added_because: &'a str,
+    /// The unreadable answer that this one replaces.
     pub stands_for: Option<Uuid>,
 }
 
@@ -33,16 +35,19 @@ pub enum AddOutcome {
     AlreadyAdded {
         answer: Uuid,
     },
+    /// Waybill is in recovery mode.
     Held,
-    /// The answer that it should stand for counts itself.
+    /// The answer that it should replace was read successfully, and already counts.
     AlreadyRead,
+    /// The job's file cannot have reached the partner before this answer.
     NotSentBefore,
-    /// The job's file has no row with this digest on record.
+    /// According to the ledger, the job's file has no row with the digest `stranger`.
     NotInFile {
         stranger: Uuid,
     },
 }
 
+/// Adds an uploaded file as an answer, and requests that a host read it.
 pub async fn hand_in(pool: &Pool, answer: &NewAnswer<'_>) -> Result<AddOutcome, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::add_answer_file
@@ -58,6 +63,7 @@ pub struct RefusedRow {
     pub words: Vec<String>,
 }
 
+/// Records a person's statement of what the partner answered to a job. It counts at once.
 pub async fn record(
     pool: &Pool,
     answer: &NewAnswer<'_>,
@@ -89,6 +95,7 @@ pub async fn answered_query(pool: &Pool, job: Uuid) -> Result<Option<String>, St
     run!(pool, "answered_query", query.fetch_one)
 }
 
+/// Returns the rules of the destination's active version.
 pub async fn rules_in_force(pool: &Pool, destination: Uuid) -> Result<Value, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::rules_for_added_answer

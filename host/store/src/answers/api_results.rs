@@ -1,4 +1,5 @@
-//! The fields of an API's replies, and the results that are awaited from it. Every statement can be repeated.
+//! Stores the fields of an API's replies, such as the id of an import, and tracks the results that the API still has to
+//! give. A route is a request, named in the manifest, that gives such a result. Every statement is safe to repeat.
 
 use std::time::Duration;
 
@@ -15,9 +16,10 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::storable;
 
-/// Records the fields, or says which id among them is another job's.
+/// Records the fields of a reply. If one of its ids belongs to another job, it returns a message that says so instead.
 ///
-/// The journal gets the fields from before the commit with the fence. Later ones need an event to get there.
+/// Fields from before the commit reach the journal with the publish fence. Fields from after the fence need an event of
+/// their own to get there, which this statement adds.
 pub async fn keep_fields(
     pool: &Pool,
     job: Uuid,
@@ -75,12 +77,13 @@ pub struct AwaitedResult {
     pub job: Uuid,
     pub routes: Vec<String>,
     pub waited_seconds: u64,
-    /// Where its file went, unless its history was purged.
+    /// The server to which its file was sent, unless its history was purged.
     pub server: Option<String>,
-    /// Its key, its final name and its ids.
+    /// The values for the result requests: its key, its file's final name, and the ids from the API's replies.
     pub values: ReplyFields,
 }
 
+/// Makes every missing or unreadable result of the destination due at once.
 pub async fn await_unread(pool: &Pool, round: Round) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::await_unread_results
@@ -132,7 +135,7 @@ pub async fn add_failed_import(pool: &Pool, job: Uuid, why: &str) -> Result<(), 
     run!(pool, "add_failed_import", query.execute).map(drop)
 }
 
-/// Ends the wait with an answer that has no content, and needs a person.
+/// Ends the wait for a result with an unreadable answer, which tells a person why the result is missing.
 pub async fn add_missing(pool: &Pool, job: Uuid, route: &str, why: &str) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::add_missing_result
@@ -144,7 +147,7 @@ pub async fn add_missing(pool: &Pool, job: Uuid, route: &str, why: &str) -> Resu
     run!(pool, "add_missing_result", query.execute).map(drop)
 }
 
-/// Ends the wait with an answer that refuses the whole file, in the partner's words.
+/// Ends the wait for a result with an answer that refuses the whole file. `words` is the partner's reason.
 pub async fn add_refusal(
     pool: &Pool,
     job: Uuid,
@@ -165,7 +168,8 @@ pub async fn add_refusal(
     run_and_judge!(pool, ACT, query).map(drop)
 }
 
-/// What has become of an API's reply to a commit, where that reply is the answer. Of several, the last of these counts.
+/// The status of an API's reply to a commit, where that reply is the answer. If several replies differ, the status that
+/// is listed last applies.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
 )]
@@ -178,7 +182,8 @@ pub enum CommitReply {
     BeingRead,
 }
 
-/// Covers the job's pieces and members too. It is `None` if no reply to a commit is stored.
+/// Returns the combined status of the replies to the commits of a job, its pieces and the members of its set. `None` if
+/// no such reply is stored.
 pub async fn commit_reply(pool: &Pool, job: Uuid) -> Result<Option<CommitReply>, StoreError> {
     let query = sqlx::query!(
         r#"-- store::commit_replies

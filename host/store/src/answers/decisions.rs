@@ -9,12 +9,13 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// A person's word that a part of an answer is about a job.
+/// A person's decision to match a part of an answer to a job (`waybill answer tie`). A part holds what the answer says
+/// about one delivery.
 #[derive(Debug)]
 pub struct Tie<'a> {
     pub tenant: Uuid,
     pub answer: Uuid,
-    /// Without it, the answer must have only one part that is not tied.
+    /// The part's number. Without it, the answer must have exactly one unmatched part.
     pub part: Option<i32>,
     pub job: Uuid,
     pub person: &'a str,
@@ -32,7 +33,8 @@ pub enum TieOutcome {
     OtherDestination,
     /// The job's file cannot have been at the partner when the answer was seen.
     NotSentBefore,
-    /// The part is a return or an odd record, and names no row of the job's file.
+    /// The part returns rows that the job's file did not have, or it holds unclear, skipped or merely mentioned
+    /// records.
     NotInFile,
 }
 
@@ -55,9 +57,9 @@ pub enum DismissOutcome {
     Dismissed,
     NothingToDismiss,
     NoSuchAnswer,
-    /// It is an API's result, and a person must say what became of the import.
+    /// The answer is a missing or unreadable result from an API. A person must first record what became of the import.
     ResultUnknown,
-    /// It mentions rows without a result, and a person must say what became of them.
+    /// The answer mentions rows without a result. A person must first record what became of them.
     RowsUndecided,
 }
 
@@ -98,7 +100,7 @@ pub async fn dismiss_earlier(
     run!(pool, "dismiss_earlier_answers", query.fetch_one).map(i64::unsigned_abs)
 }
 
-/// Makes a round at the destination's folder due. False if the destination has no reader.
+/// Requests that a host poll the destination for answers. Returns false if the destination has no reader.
 pub async fn request_round(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::request_answers
@@ -109,7 +111,7 @@ pub async fn request_round(pool: &Pool, tenant: Uuid, destination: Uuid) -> Resu
     run!(pool, "request_answers", query.fetch_one)
 }
 
-/// What became of the refused rows of one file.
+/// The result of asking to send the refused rows of one file again. A "released" row is marked to be sent again.
 #[derive(Debug, Deserialize)]
 pub struct RefusedRows {
     pub outcome: ReleaseOutcome,
@@ -117,7 +119,7 @@ pub struct RefusedRows {
     pub released_before: u64,
     /// The partner has also accepted these.
     pub disputed: u64,
-    /// The file has no rows with these keys on record.
+    /// The ledger does not show these keys in the file.
     pub not_on_record: u64,
 }
 
@@ -129,9 +131,9 @@ pub enum ReleaseOutcome {
     /// The partner has refused the whole file, and has also accepted some of it.
     Disputed,
     NotCompleted,
-    /// The database has lost commits since the file left.
+    /// The database has lost commits since the file was sent.
     BeforeLoss,
-    /// The query withholds no rows.
+    /// The query sends all its rows in every file, so there is nothing to mark.
     SendsAll,
     /// A changed reader has read an answer differently, and nobody has reviewed that.
     ReadDifferently,
@@ -141,7 +143,8 @@ pub enum ReleaseOutcome {
     PartlyLabeled,
 }
 
-/// Lets the refused rows of a job leave again. Without a person and a reason, it only counts them.
+/// Marks the refused rows of a job, or the `selected` ones, to be sent again. `decision` is the person and the reason.
+/// Without it, the rows are only counted.
 pub async fn release_refused_rows(
     pool: &Pool,
     tenant: Uuid,

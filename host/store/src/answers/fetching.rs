@@ -1,4 +1,5 @@
-//! Rounds at a destination's folder of answers, and the files that they fetch. Every statement can be repeated.
+//! Records the polling of a destination for answers, and the files that it fetches. One poll is called a round. Every
+//! statement is safe to repeat.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::storable;
 
-/// One host's turn at a destination.
+/// One poll of a destination, for which this host has the lease.
 #[derive(Debug, Clone, Copy)]
 pub struct Round {
     pub destination: Uuid,
@@ -20,7 +21,8 @@ pub struct Round {
     token: Uuid,
 }
 
-/// Begins a round that is due. `served` has each destination with the digest of this host's rules for its answers.
+/// Claims a round that is due, if there is one. `served` lists this host's destinations, each with the digest of its
+/// rules for answers.
 pub async fn claim(pool: &Pool, served: &[(Uuid, String)], lease: Duration) -> Result<Option<Round>, StoreError> {
     let (destinations, digests): (Vec<Uuid>, Vec<String>) = served.iter().cloned().unzip();
     let token = Uuid::new_v4();
@@ -63,7 +65,7 @@ pub async fn finish(pool: &Pool, round: Round, problem: Option<&str>) -> Result<
     run!(pool, "finish_answer_folder", query.execute).map(drop)
 }
 
-/// Makes another round due after this time, for the files that this one has left.
+/// Schedules another round after `wait`, for the work that this one has left.
 pub async fn go_on_after(pool: &Pool, round: Round, wait: Duration) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::go_on_with_answers
@@ -74,7 +76,8 @@ pub async fn go_on_after(pool: &Pool, round: Round, wait: Duration) -> Result<()
     run!(pool, "go_on_with_answers", query.execute).map(drop)
 }
 
-/// Lets silence count for the periods that had ended when this round began. The round must have stored every answer.
+/// Lets the partner's silence count as acceptance of the files whose period had ended when this round began. The round
+/// must have stored every answer.
 pub async fn note_silence(pool: &Pool, round: Round, digest: &str) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::note_silence
@@ -89,16 +92,17 @@ pub async fn note_silence(pool: &Pool, round: Round, digest: &str) -> Result<(),
 /// The result of [`note_listing`].
 pub struct NewFiles {
     pub listed_at: OffsetDateTime,
-    /// The places in the listing, from 0, of the files that have not been fetched. If they are many, those that seem
+    /// The indexes in the listing of the files that have not been fetched. If there are more than 100, those that seem
     /// to be older than the destination's first job come last.
     pub places: Vec<i32>,
 }
 
-/// Records that the folder was listed, and finds the new files in it. A file that was too large is new again when a
-/// person asks, or when the rules have changed.
+/// Records that the folder was listed, and finds the new files in it. A file that was too large to fetch counts as new
+/// again if a person requested the round, or if the rules have changed.
 pub async fn note_listing(pool: &Pool, round: Round, digest: &str, files: &[Entry]) -> Result<NewFiles, StoreError> {
     let names: Vec<String> = files.iter().map(|file| file.name.clone()).collect();
-    let (sizes, times): (Vec<i64>, Vec<i64>) = files.iter().map(|file| (told(file.bytes), told(file.modified))).unzip();
+    let (sizes, times): (Vec<i64>, Vec<i64>) =
+        files.iter().map(|file| (stored_form(file.bytes), stored_form(file.modified))).unzip();
     let query = sqlx::query_scalar!(
         "-- store::skip_old_answers
          SELECT skip_old_answers($1, $2, $3, $4)",
@@ -138,10 +142,12 @@ pub struct StoredContent {
     pub sha256: Sha256,
 }
 
-/// Records a file, unless another round has done so. It has no content if it is too large to be fetched.
+/// Records a fetched file as an answer, unless another round has done so. `content` is `None` if it was too large to
+/// fetch.
 ///
-/// A refusal that a restore has lost keeps its time. An older file is dated before it, because an acceptance would otherwise
-/// seem to contradict that refusal.
+/// If a restore has lost a refusal, its placeholder keeps the original time. A file that the partner wrote before that
+/// refusal is dated just before it. Otherwise an older acceptance would seem to come later, and to contradict the
+/// refusal.
 pub async fn add_answer(
     pool: &Pool,
     round: Round,
@@ -162,8 +168,8 @@ pub async fn add_answer(
          SET upload_id = excluded.upload_id, bytes = excluded.bytes, sha256 = excluded.sha256 WHERE known.upload_id IS NULL",
         round.destination,
         file.name,
-        told(file.bytes),
-        told(file.modified),
+        stored_form(file.bytes),
+        stored_form(file.modified),
         listed_at,
         content.map(|content| content.upload),
         content.map(|content| content.bytes.cast_signed()),
@@ -172,7 +178,7 @@ pub async fn add_answer(
     run!(pool, "add_answer", query.execute).map(drop)
 }
 
-/// Makes a look due for each job whose standing has changed.
+/// Schedules a check of the partner's server for each job whose answers have a new result.
 pub async fn request_looks(pool: &Pool) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::request_checks_after_answer
@@ -181,7 +187,7 @@ pub async fn request_looks(pool: &Pool) -> Result<(), StoreError> {
     run!(pool, "request_checks_after_answer", query.execute).map(drop)
 }
 
-/// A size or a time as it is stored, where -1 means that the server tells none.
-fn told(value: Option<u64>) -> i64 {
+/// Converts a size or a time to its stored form, in which -1 means that the server reports none.
+fn stored_form(value: Option<u64>) -> i64 {
     value.and_then(|value| i64::try_from(value).ok()).unwrap_or(-1)
 }

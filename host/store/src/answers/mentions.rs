@@ -1,4 +1,6 @@
-//! Compares the words of an answer that its reader has not reported with the rows that the answer would accept.
+//! Protects against a reader that misses a refusal. The words in an answer that its reader has not reported are
+//! compared with the keys and labels of the rows that the answer would accept by default. See
+//! `sql/answers/mentions.sql`.
 
 use uuid::Uuid;
 
@@ -17,21 +19,23 @@ pub async fn accepts_unnamed_rows(pool: &Pool, reading: Reading) -> Result<bool,
     run!(pool, "accepts_unnamed_rows", query.fetch_one)
 }
 
-/// The words, column by column.
+/// The unreported words of an answer. The four vectors are parallel, with one element for each word.
 #[derive(Default)]
 pub struct MentionedWords {
     pub words: Vec<String>,
-    /// The digest of each word as a key.
+    /// The digest that each word would have as a row key.
     pub keys: Vec<Uuid>,
-    /// Its digest as a label, if the partner quotes labels.
+    /// The digest that each word would have as a label, if the partner quotes labels.
     pub labels: Vec<Option<Uuid>>,
+    /// Whether the word certainly means the row whose key it equals. The other words only help to recognize an answer
+    /// that lists every row.
     pub are_certain: Vec<bool>,
-    /// The words come from so much of the answer's text.
+    /// How many bytes of the answer's text were searched, out of `all_bytes`.
     pub searched_bytes: u64,
     pub all_bytes: u64,
 }
 
-/// Leaves the rows that these words name undecided, and returns how many those are.
+/// Marks the rows that these words identify as undecided, and returns their number.
 pub async fn note(pool: &Pool, reading: Reading, words: &MentionedWords) -> Result<i64, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::note_mentions

@@ -1,4 +1,6 @@
-//! The partner's answers: fetching them, recording what a reader finds, and what people read and decide.
+//! The statements about a partner's answers: fetching them, storing what a reader plugin finds in them, showing them to
+//! people, and recording people's decisions. The SQL functions that they call are in `sql/answers/` and
+//! `sql/verdicts/`.
 
 pub mod adding;
 pub mod api_results;

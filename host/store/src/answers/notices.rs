@@ -15,32 +15,34 @@ use crate::database::timestamp::Timestamp;
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct AnswerNotice {
-    /// The number of the answer's part, and the job that this is tied to. A difference has the part 0.
+    /// The number of the answer's part, and the job that the part is matched to. It is 0 for a difference between
+    /// readings.
     pub part: u32,
     pub job: Option<Uuid>,
     pub delivery_key: Option<String>,
     pub about: VerdictSubject,
-    /// The words by which the partner names the row or group. They are removed with the answer's content, and so is the reason.
+    /// The partner's identifier for the row or group. It is removed with the answer's content, and so is the reason.
     pub key: Option<Vec<String>>,
     pub result: AnswerResult,
-    /// The partner's word.
+    /// The partner's code.
     pub code: String,
     pub reason: Option<String>,
     pub why_untied: Option<WhyUntied>,
-    /// What a changed reader has read differently. `result` and `code` then say nothing.
+    /// What a changed reader has read differently. If it is set, `result` and `code` have no meaning.
     pub change: Option<ReadingChange>,
-    /// When it did so. The latest differences come first.
+    /// When that difference was found. The latest differences come first.
     pub changed_at: Option<Timestamp>,
 }
 
-/// In each case, null means that the reading does not name the row or the file.
+/// A difference between two readings of an answer. `earlier` or `later` is null if that reading does not name the row
+/// or file.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum ReadingChange {
     Row {
         earlier: Option<AnswerResult>,
         later: Option<AnswerResult>,
-        /// A later file has the row, which the first reading had refused.
+        /// The first reading refused the row, and a later file already contains it.
         was_taken_again: bool,
     },
     File {
@@ -64,7 +66,8 @@ pub struct FileReading {
     pub counts: PartnerCounts,
 }
 
-/// The notices of an answer, or of one of its parts, in their order. `all` adds the other records that need a person.
+/// Lists the notices of an answer, or of one of its parts, in order. With `all`, it also lists unmatched records and
+/// the differences between readings.
 pub async fn list(
     pool: &Pool,
     answer: Uuid,

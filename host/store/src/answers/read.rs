@@ -1,4 +1,7 @@
-//! Answers as people see them. Only the API's login can read their parts and rows.
+//! Reads answers for display to people. Only the API's database role may read their parts and rows.
+//!
+//! A part holds what an answer says about one delivery. Names that contain "tied" or "untied" refer to whether a part
+//! is matched to a job.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -56,19 +59,19 @@ pub struct FetchedAnswer {
     pub differences: u64,
     /// Its notices in a few words, if it has any.
     pub notices: Option<String>,
-    /// It is unreadable, has a part that is tied to no job, or has a notice, and nobody has dismissed it.
+    /// It is unreadable, has a part that is matched to no job, or has a notice, and nobody has dismissed it.
     pub needs_person: bool,
     pub dismissed_by: Option<String>,
     pub dismissed_because: Option<String>,
-    /// The person who handed it in or recorded it, and that person's reason. Null if a host fetched it.
+    /// The person who uploaded or recorded it, and that person's reason. Null if a host fetched it.
     pub added_by: Option<String>,
     pub added_because: Option<String>,
-    /// The unreadable answer whose place it takes.
+    /// The unreadable answer that it replaces.
     pub stands_for: Option<Uuid>,
 }
 
 impl FetchedAnswer {
-    /// True if it stands for an API's report of a failed import, which does not say what became of the rows.
+    /// True if this is the placeholder for a failed import, where the API did not say what became of the rows.
     pub fn is_failed_import(&self) -> bool {
         self.problem.as_deref().and_then(waybill_rules::stored_text::parse_failed_import).is_some()
     }
@@ -83,7 +86,7 @@ impl FetchedAnswer {
 pub enum AnswerState {
     Reading,
     Read,
-    /// The reader knows it as a message that is no answer, such as an account statement.
+    /// The reader recognizes it as a message that is not an answer, such as an account statement.
     OtherKind,
     Unreadable,
 }
@@ -93,7 +96,7 @@ pub enum AnswerState {
 pub struct Filter {
     pub destination: Option<Uuid>,
     pub needs_person: bool,
-    /// The last answer of the page before.
+    /// The last answer of the previous page.
     pub before: Option<Uuid>,
 }
 
@@ -168,7 +171,8 @@ async fn described(pool: &Pool, ids: &[Uuid]) -> Result<Vec<FetchedAnswer>, Stor
     Ok(run!(pool, "describe_answers", query.fetch_all)?.into_iter().map(|Json(answer)| answer).collect())
 }
 
-/// The stored content of an answer. `None` if it could not be fetched.
+/// Returns the stored content of an answer, or with `as_text` the text into which its reader converted it. `None` if
+/// there is none.
 pub async fn content(pool: &Pool, answer: Uuid, as_text: bool) -> Result<Option<Upload>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::content_of_answer
@@ -189,11 +193,11 @@ pub struct AnswerPart {
     pub answer: Uuid,
     pub answer_name: String,
     pub fetched_at: Timestamp,
-    /// Its place in the answer, from 1.
+    /// Its position in the answer, from 1.
     pub part: u32,
-    /// The word by which the partner names the delivery. Null if only rows do.
+    /// The identifier by which the partner names the delivery. Null if it names only rows.
     pub quoted: Option<String>,
-    /// What it says of the file as a whole, and the partner's word for that.
+    /// Its result for the whole file, and the partner's code for that result.
     pub result: Option<AnswerResult>,
     pub code: Option<String>,
     /// How many rows or groups it names, and how many of those it refuses.
@@ -202,15 +206,15 @@ pub struct AnswerPart {
     /// How many of the refusals are of groups.
     #[serde(default)]
     pub refused_groups: u64,
-    /// How many of its statements refuse nothing, but ask a person to look.
+    /// How many notices it has: remarks that refuse nothing, but need a review.
     #[serde(default)]
     pub notices: u64,
-    /// The job that it is tied to.
+    /// The job that it is matched to.
     pub job: Option<Uuid>,
     pub delivery_key: Option<String>,
-    /// `key`, `name`, `stem`, `serial`, `reference`, `rows`, `labels` or `person`.
+    /// How it was matched: by `key`, `name`, `stem`, `serial`, `reference`, `rows`, `labels`, `request` or `person`.
     pub tied_by: Option<String>,
-    /// The person who tied it, and that person's reason.
+    /// The person who matched it, and that person's reason.
     pub decided_by: Option<String>,
     pub decided_because: Option<String>,
     pub why_untied: Option<WhyUntied>,
@@ -227,11 +231,11 @@ pub enum WhyUntied {
     FitsNone,
     FitsSeveral,
     NamesNothing,
-    /// The same was said before, and was not tied to this job then.
+    /// An earlier answer said the same, and was not matched to this job.
     Repeated,
     /// The job's file had none of the rows that it names.
     OtherRows,
-    /// The database has lost commits since the job's file left, and a forgotten job may fit too.
+    /// The database has lost commits since the job's file was sent, and a job that was lost may fit too.
     AfterLoss,
     /// A return has the identifier of one of our payments, but not its amount.
     OtherAmount,
@@ -245,8 +249,8 @@ pub enum WhyUntied {
     Mentioned,
 }
 
-/// The parts of one answer, with the unmatched first. For jobs, the parts that are matched to them, and then the unmatched
-/// ones that fit them and need a person.
+/// Returns the parts of one answer, unmatched ones first. For `jobs`, it returns the parts that are matched to them,
+/// and then the unmatched ones that may be about them and need attention.
 pub async fn parts(pool: &Pool, answer: Option<Uuid>, jobs: &[Uuid], most: u16) -> Result<Vec<AnswerPart>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::answer_parts
@@ -277,17 +281,17 @@ pub struct RowVerdict {
     /// The job whose file it is in.
     pub job: Uuid,
     pub about: VerdictSubject,
-    /// The words by which the partner names the row or group. They are removed with the answer's content, and so is the reason.
+    /// The partner's identifier for the row or group. It is removed with the answer's content, and so is the reason.
     pub key: Option<Vec<String>>,
     /// The row's own key, if the partner names it by a number or another label. It is empty until a balance has found it.
     pub row_key: Option<Vec<String>>,
     pub result: AnswerResult,
-    /// The partner's word for the result.
+    /// The partner's code for the result.
     pub code: String,
     pub reason: Option<String>,
     /// The partner has also accepted it, in the same answer or a later one.
     pub is_disputed: bool,
-    /// It was released, or has left again.
+    /// It is marked to be sent again, or was sent again.
     pub is_released: bool,
     /// The job's file had no row with this identifier.
     #[serde(default)]
@@ -306,7 +310,7 @@ pub struct RowVerdict {
     /// The partner says that it already has the row.
     #[serde(default)]
     pub is_duplicate: bool,
-    /// It was released or has left again, and would not have done so with every file anyway.
+    /// Like `is_released`, but false if the row was written off, or if the query sends all rows in every file anyway.
     #[serde(default)]
     pub is_retried: bool,
     #[serde(default)]
@@ -324,7 +328,7 @@ pub enum VerdictSubject {
     Row,
 }
 
-/// What the answers have not accepted of these jobs, in the order in which they say it.
+/// Lists the rows, groups and files of these jobs that the answers refuse or leave undecided, in the answers' order.
 pub async fn not_accepted(pool: &Pool, jobs: &[Uuid], skip: u32, most: u16) -> Result<Vec<RowVerdict>, StoreError> {
     let query = sqlx::query_file_scalar!("src/answers/not_accepted.sql", jobs, i64::from(skip), i64::from(most));
     Ok(run_by_index!(pool, "rows_not_accepted", query.fetch_all)?.into_iter().map(|Json(row)| row).collect())
@@ -355,7 +359,7 @@ pub struct UnmatchedRecord {
     pub is_possible_return: bool,
     /// When a host saw that answer.
     pub seen_at: Option<Timestamp>,
-    /// The partner's word for the result.
+    /// The partner's code for the result.
     pub code: Option<String>,
     /// The identifier that the partner has quoted. Only the role downloader gets it and the reason.
     pub quoted: Option<Vec<String>>,

@@ -1,4 +1,7 @@
-//! Records what a reader finds in a fetched answer. Nothing of a reading counts before [`finish`] has committed.
+//! Stores what a reader plugin finds in a fetched answer.
+//!
+//! A reading is one pass of a reader over an answer, and a finding is one thing that the reader reports, such as "row 7
+//! is refused". No finding counts before [`finish`] has committed.
 
 use uuid::Uuid;
 use waybill_rules::answers::AnswerRules;
@@ -21,12 +24,13 @@ pub struct UnreadAnswer {
     pub content: Option<Upload>,
     /// The length of each page, if it comes from an API.
     pub page_bytes: Vec<i64>,
-    /// It stands for a kept answer that a changed reader is to read again.
+    /// This is the temporary entry for a second reading of a stored answer, after its reader was changed.
     pub is_rereading: bool,
 }
 
-/// Returns the answers that were never read to their end, oldest first. Unreadable ones are among them when a person
-/// has asked for the round, or when the rules have changed. Second readings come last.
+/// Returns the answers that have not been read to their end, oldest first, followed by the second readings. Unreadable
+/// answers are included if a person requested this round of polling, or if they were read under other rules than those
+/// with this `digest`.
 pub async fn unread(pool: &Pool, round: Round, digest: &str) -> Result<Vec<UnreadAnswer>, StoreError> {
     const ACT: &str = "unread_answers";
     let query = sqlx::query!(
@@ -58,14 +62,14 @@ pub async fn unread(pool: &Pool, round: Round, digest: &str) -> Result<Vec<Unrea
     .collect()
 }
 
-/// One reading of an answer. Once a later one has begun, it can write nothing.
+/// One reading of an answer. Once a later reading has begun, the token is invalid and this one can write nothing.
 #[derive(Debug, Clone, Copy)]
 pub struct Reading {
     pub(super) answer: Uuid,
     pub(super) token: Uuid,
 }
 
-/// Returns `None` if another host has read the answer meanwhile.
+/// Begins a reading. Returns `None` if another host has read the answer meanwhile, or in recovery mode.
 pub async fn begin(pool: &Pool, answer: Uuid, rules: &AnswerRules) -> Result<Option<Reading>, StoreError> {
     const ACT: &str = "begin_reading";
     let token = Uuid::new_v4();
@@ -84,36 +88,42 @@ pub async fn begin(pool: &Pool, answer: Uuid, rules: &AnswerRules) -> Result<Opt
 #[derive(Debug, Clone, sqlx::Type)]
 #[sqlx(type_name = "finding")]
 pub struct RecordedFinding {
-    /// Its place in the answer.
+    /// Its position in the answer.
     pub number: i32,
-    /// The word that names the delivery.
+    /// The identifier by which the partner names the delivery.
     pub quote: Option<String>,
-    /// What that word is, if it comes from the answer's name.
+    /// The kind of that identifier, such as `stem`, if it comes from the answer's file name.
     pub quoted_as: Option<String>,
-    /// `file`, `row`, `line`, `group`, `count` or `total`. A line is a row that cannot lead to its file.
+    /// `file`, `row`, `line`, `group`, `count` or `total`. A `line` is a row whose identifier, such as a line number,
+    /// cannot be used to find its file.
     pub subject: String,
-    /// The digest of what names the row or the group.
+    /// The digest of the partner's identifier for the row or group.
     pub digest: Option<Uuid>,
+    /// That identifier as text. It is left out for a row that is simply accepted.
     pub words: Option<Vec<String>>,
-    /// The number of rows of a count or a total.
+    /// The number of rows, if the subject is `count` or `total`.
     pub counted: Option<i64>,
     pub result: String,
     pub code: String,
     pub reason: Option<String>,
     pub is_notice: bool,
     pub is_warning: bool,
-    /// It is set if the host has matched the finding itself, together with one of the next two fields.
+    /// The jobs that the finding may be about, if the host has matched it instead of the database. One of the next two
+    /// fields is then set.
     pub fitting_jobs: Option<Vec<Uuid>>,
+    /// How it was matched to its job.
     pub tied_by: Option<String>,
+    /// Why it could not be matched.
     pub why_untied: Option<String>,
 }
 
 /// The identifiers in a record that may be about one of our rows.
 pub struct RecordIdentifiers {
-    /// The digest of what names the row.
+    /// The digest of the key or label by which the record names the row.
     pub digest: Option<Uuid>,
-    /// The digest of the row's key, if the record has that beside a label.
+    /// The digest of the row's key, if the record gives the key in addition to a label.
     pub key: Option<Uuid>,
+    /// The identifier by which the record names the file.
     pub quote: Option<String>,
 }
 
@@ -150,7 +160,7 @@ pub async fn payments_named(
     Ok(found)
 }
 
-/// Lets the first reading of an answer stand.
+/// Abandons a second reading, so that the first one remains valid.
 pub async fn discard_rereading(pool: &Pool, rereading: Uuid) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::discard_rereading
@@ -160,7 +170,7 @@ pub async fn discard_rereading(pool: &Pool, rereading: Uuid) -> Result<(), Store
     run!(pool, "discard_rereading", query.execute).map(drop)
 }
 
-/// Adds findings with consecutive numbers, and ties them. False if another reading has begun.
+/// Stores findings with consecutive numbers, and matches them to jobs. Returns false if another reading has begun.
 pub async fn add_findings(pool: &Pool, reading: Reading, findings: &[RecordedFinding]) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::add_findings
@@ -172,7 +182,7 @@ pub async fn add_findings(pool: &Pool, reading: Reading, findings: &[RecordedFin
     run!(pool, "add_findings", query.fetch_one)
 }
 
-/// Says that the findings which follow are from another report of the same archive.
+/// Marks the end of one report in an archive, so that the findings of the next report are kept separate.
 pub async fn end_report(pool: &Pool, reading: Reading) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::end_report
@@ -183,7 +193,7 @@ pub async fn end_report(pool: &Pool, reading: Reading) -> Result<(), StoreError>
     run!(pool, "end_report", query.execute).map(drop)
 }
 
-/// Gives the answer the stored text that its reader has made of it, unless another reading has begun.
+/// Attaches the text into which the reader has converted the answer, unless another reading has begun.
 pub async fn keep_text(pool: &Pool, reading: Reading, upload: Uuid) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::keep_answer_text
@@ -202,7 +212,8 @@ pub enum ReadingEnd {
     Unreadable { why: String },
 }
 
-/// Lets the findings count, or discards them if the file is unreadable or no answer. False if another reading has begun.
+/// Ends a reading. Its findings then count, or are discarded if the file is unreadable or is not an answer. Returns
+/// false if another reading has begun.
 pub async fn finish(pool: &Pool, reading: Reading, end: &ReadingEnd) -> Result<bool, StoreError> {
     let (outcome, why, digest, signer, was_encrypted) = match end {
         ReadingEnd::Read { is_answer, reader_digest, signed_by, was_encrypted } => {
@@ -225,7 +236,7 @@ pub async fn finish(pool: &Pool, reading: Reading, end: &ReadingEnd) -> Result<b
     run_and_judge!(pool, "finish_reading", query)
 }
 
-/// The key of a delivery that one of these words names, or that had one of these rows.
+/// Returns the key of a delivery that has one of these identifiers, or whose file had one of these rows.
 pub async fn delivery_with_identifier(
     pool: &Pool,
     round: Round,
@@ -242,14 +253,14 @@ pub async fn delivery_with_identifier(
     run!(pool, "delivery_with_identifier", query.fetch_one)
 }
 
-/// An unreadable answer that may be the beginning of a later one.
+/// An unreadable answer that may be a truncated copy of a later one.
 pub struct ShorterAnswer {
     pub id: Uuid,
     pub bytes: i64,
     pub sha256: Vec<u8>,
 }
 
-/// The unreadable answers that need a person, have the name of this one, and are shorter.
+/// Returns the unreadable answers that need attention, have the same name as this one, and are shorter.
 pub async fn shorter_answers(pool: &Pool, answer: Uuid) -> Result<Vec<ShorterAnswer>, StoreError> {
     let query = sqlx::query_as!(
         ShorterAnswer,
@@ -262,6 +273,7 @@ pub async fn shorter_answers(pool: &Pool, answer: Uuid) -> Result<Vec<ShorterAns
     run!(pool, "shorter_answers", query.fetch_all)
 }
 
+/// Dismisses the answer `incomplete`, whose content the caller has found to be a prefix of `whole`.
 pub async fn retire_incomplete(pool: &Pool, incomplete: Uuid, whole: Uuid) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::retire_incomplete_answer

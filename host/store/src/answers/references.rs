@@ -1,4 +1,5 @@
-//! The word that a builder has reported for a file.
+//! Stores a file's reference: an identifier in the file, such as a message id, that the builder reports and that the
+//! partner quotes in answers.
 
 use uuid::Uuid;
 use waybill_rules::job::facts::Sha256;
@@ -7,7 +8,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// Records the reference of the file with this digest. It can be repeated.
+/// Records the reference of the file with this digest. It is safe to repeat.
 pub async fn record_reference(pool: &Pool, destination: Uuid, file: Sha256, reference: &str) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::record_reference

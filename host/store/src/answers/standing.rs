@@ -1,4 +1,5 @@
-//! What the answers add up to for one job, as far as a look needs it.
+//! Reads the combined result of a job's answers, which counts as evidence when the host decides whether the file
+//! arrived.
 
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
@@ -10,11 +11,11 @@ use crate::database::statement::run;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobStanding {
     pub result: AnswerResult,
-    /// The name of the latest answer that changed the standing.
+    /// The name of the latest answer that changed the verdict, and who added it if a person did.
     pub answer_name: String,
 }
 
-/// Returns `None` while no answer is tied to the job.
+/// Returns `None` while no answer is matched to the job.
 pub async fn standing_of_job(pool: &Pool, job: Uuid) -> Result<Option<JobStanding>, StoreError> {
     const ACT: &str = "standing_of_job";
     let query = sqlx::query!(

@@ -1,4 +1,5 @@
-//! What the answers add up to for a job, as people are told. It has no content of an answer, so every login can read it.
+//! Reads the combined result of all answers to a job, as it is shown to people. It has none of an answer's content, so
+//! every database role may read it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
 
-/// How a file, or a set of files, stands with the partner.
+/// The status of a file, or a set of files, according to the partner's answers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts for clients")]
@@ -28,17 +29,18 @@ pub struct Standing {
     pub refused_rows: u64,
     /// The refused groups, such as blocks of payments, whose rows the answers do not name.
     pub refused_groups: u64,
-    /// How many of the refused rows were released, or have left again.
+    /// How many of the refused rows are marked to be sent again, or were sent again.
     pub released_rows: u64,
     /// How many of the refused rows a person has written off.
     pub written_off_rows: u64,
-    /// Refused rows are still withheld, and a person can release them.
+    /// Some refused rows still count as sent, and a person can have them sent again.
     pub has_rows_to_release: bool,
     /// The partner names the refused rows by labels or numbers that may point to other rows, so only a person can resend them, by key.
     pub has_doubtful_labels: bool,
     /// That doubt comes from a change of the setting `row_numbers`. Otherwise only some rows of the file have a label.
     pub is_numbered_differently: bool,
-    /// The database has lost commits since the file left, so it cannot tell whether the refused rows have left again.
+    /// The database has lost commits since the file was sent, so it cannot tell whether the refused rows were sent
+    /// again.
     pub may_have_left_again: bool,
     /// An answer has accepted the whole file, whatever later ones say.
     pub was_accepted: bool,
@@ -50,12 +52,12 @@ pub struct Standing {
     pub counts_disagree: bool,
     /// The result is `partly_accepted` only because a part is refused. No answer says that the rest was accepted.
     pub shows_no_acceptance: bool,
-    /// It is partly accepted, and what was refused is neither released nor dismissed.
+    /// The file is partly accepted, and what was refused is neither marked to be sent again nor written off.
     pub needs_person: bool,
-    /// The name of the latest answer that changed the standing.
+    /// The name of the latest answer that changed this status.
     pub answer: Option<String>,
     pub answered_at: Option<Timestamp>,
-    /// The people who have handed in or recorded some of its answers.
+    /// The people who have uploaded or recorded some of its answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub added_by: Option<String>,
     /// The end of the agreed period. Null once the partner has decided.
@@ -67,7 +69,7 @@ pub struct Standing {
     /// `accepted_rows` have only what the partner has said.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silence: Option<Silence>,
-    /// How many statements refuse nothing, but ask a person to look at the file or a row.
+    /// The number of notices: remarks that refuse nothing, but ask a person to review the file or a row.
     pub notices: u64,
     /// The first answer with such a notice that nobody has dismissed.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -77,7 +79,7 @@ pub struct Standing {
     pub answer_with_differences: Option<Uuid>,
     /// The job's history may have answers as an earlier reading understood them, which no longer count.
     pub was_read_differently: bool,
-    /// An answer has something unclear that may be about any row, so the unnamed rows stay open.
+    /// An answer has something unclear that may be about any row, so the rows that it does not name stay undecided.
     pub has_unplaced_doubts: bool,
     /// How many of the refusals quote an identifier that no row of the file has.
     pub unknown_rows: u64,
@@ -101,17 +103,17 @@ pub struct Silence {
     pub until: Timestamp,
 }
 
-/// A set has the last of these that one of its files has.
+/// Whether silence counts as acceptance. If the files of a set differ, the set has the state that is listed last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SilenceState {
-    /// They count as accepted, until an answer refuses them.
+    /// The rows count as accepted, until an answer refuses them.
     Accepted,
-    /// The period has ended, but not all answers have been fetched, read and tied since.
+    /// The period has ended, but not all answers have been fetched, read and matched since.
     Unconfirmed,
     /// The period has not ended.
     Open,
-    /// It will never count, because a restore or a failover may have lost a refusal.
+    /// Silence will never count, because a restore or a failover may have lost a refusal.
     Lost,
 }
 
@@ -125,13 +127,13 @@ impl Standing {
         self.silence.is_some_and(|silence| silence.state == SilenceState::Accepted)
     }
 
-    /// True if there is more to tell than that an answer is awaited.
+    /// True if there is something to report other than that an answer is still awaited.
     pub const fn has_news(&self) -> bool {
         self.result.is_some() || self.silence.is_some() || self.unmatched_parts > 0
     }
 }
 
-/// The standing of one file.
+/// The status of one file according to the partner's answers.
 #[derive(Debug, Deserialize)]
 pub struct FileStanding {
     /// The job that was asked about.
@@ -141,8 +143,10 @@ pub struct FileStanding {
     pub standing: Standing,
 }
 
-/// Reads the standings of jobs that the caller has looked up in their tenant. The job of a set has one for each file. A file
-/// that has no answer and awaits none is left out. The caller words the summaries.
+/// Reads the answer status of each job's file, or of each file of its set. A file that has no answer and awaits none is
+/// left out.
+///
+/// The caller must have checked that the jobs belong to its tenant, and fills in each `summary`.
 pub async fn read(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<FileStanding>, StoreError> {
     let query = sqlx::query_file_scalar!("src/answers/summaries.sql", jobs);
     Ok(run!(pool, "standings", query.fetch_all)?.into_iter().map(|Json(file)| file).collect())

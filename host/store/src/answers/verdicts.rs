@@ -1,6 +1,7 @@
-//! Reads the facts about a job's answers, has them judged, and stores the verdict.
+//! Computes and stores verdicts. A job's verdict is the combined result of all answers to its file. The database
+//! gathers the facts, and [`judge`] decides.
 //!
-//! That happens in the transaction that changes the answers, so nobody sees an answer without its verdict.
+//! This happens in the transaction that changes the answers, so nobody sees an answer without its verdict.
 
 use serde_json::json;
 use sqlx::types::Json;
@@ -10,7 +11,8 @@ use crate::database::connection::Connection;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Judges the jobs whose answers were changed without a verdict, as a host of 0.4.0 does during an upgrade.
+/// Computes the verdicts that are still pending. During an upgrade, a host of version 0.4.0 changes answers without
+/// computing them.
 pub async fn judge_pending(pool: &Pool) -> Result<(), StoreError> {
     const ACT: &str = "judge_answers";
     let mut connection = pool.acquire(ACT).await?;
