@@ -1,5 +1,12 @@
--- The rows in the delivered files of an incomplete set are unconfirmed. They go into no other file unless a person
--- asks for that, and the set can then no longer be completed.
+-- Finds the unconfirmed rows of an incomplete set.
+--
+-- A set is a delivery of several files, and a partner may import it only when the last file has arrived. So the rows in
+-- the delivered files of an incomplete set are unconfirmed: the partner may or may not have processed them. They go
+-- into no other file unless a person asks for that. The set can then no longer be completed, because the partner could
+-- import those rows twice.
+--
+-- A batch (`row_batches`) is the rows of one build, and each row has a position in it. sent_rows.sql describes the
+-- ledger's tables.
 
 CREATE FUNCTION unconfirmed_positions(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -11,15 +18,18 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION unconfirmed_positions IS
-    'The rows of a batch that have reached the partner only in unconfirmed files of an incomplete set.';
+    'Returns the positions of those rows of a batch that have reached the partner only in unconfirmed files of an '
+    'incomplete set.';
 
--- A plan that was made while the tables were small would read one of them again for each row.
+-- Sequential scans are off because PostgreSQL caches the plan. A plan that was made while the tables were small would
+-- scan a whole table once for each row.
 CREATE FUNCTION unconfirmed_entries(own export_jobs) RETURNS SETOF row_entries
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     of_set uuid := set_of(own);
 BEGIN
-    -- A purge removes acknowledgments, so the partner may have accepted a purged file.
+    -- A purge removes acknowledgments, so the partner may have accepted a purged file. The rows of a set with a purged
+    -- job therefore do not count as unconfirmed.
     IF of_set IS NULL OR EXISTS (SELECT FROM jobs_of_set(of_set) WHERE (job).purged_at IS NOT NULL) THEN
         RETURN;
     END IF;
@@ -31,9 +41,11 @@ BEGIN
          ) AS entry
     WHERE NOT isempty(positions) AND (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id);
 END $$;
-COMMENT ON FUNCTION unconfirmed_entries IS 'The unconfirmed rows of a job''s set that have no newer version.';
+COMMENT ON FUNCTION unconfirmed_entries IS
+    'Returns the ledger entries of the unconfirmed rows in a job''s set, except for rows that have a newer version.';
 
--- A plan that was made while the tables were small would read one of them again for each row.
+-- Sequential scans are off because PostgreSQL caches the plan. A plan that was made while the tables were small would
+-- scan a whole table once for each row.
 CREATE FUNCTION set_is_superseded(own export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
@@ -58,12 +70,13 @@ BEGIN
                    WHERE batch_id = batch.id AND NOT is_current AND position <@ positions
                    OFFSET 0
                ) AS entry
+        -- `released_by` is set if a person has decided to send the row again.
         WHERE (entry.released_by IS NOT NULL AND was_given_up)
            OR (batch.send <> 'all' AND (delivery_of_sent_row(entry.key)).kind = 'file')
     );
 END $$;
 COMMENT ON FUNCTION set_is_superseded IS
-    'True if completing a job''s set could make the partner import a row that a later file has too, or that is to '
-    'be sent again because the set was given up.';
+    'True if completing a job''s set could make the partner import a row twice. That is so if a later file also has '
+    'one of its unconfirmed rows, or if the set was given up and such a row is to be sent again.';
 GRANT EXECUTE ON FUNCTION set_is_superseded TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

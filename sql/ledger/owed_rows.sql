@@ -1,6 +1,23 @@
--- A row that a build or a balance has found is owed until it has arrived, in whichever file, or a person writes it off.
--- A row that leaves its query can also be withdrawn (withdrawn.sql).
--- Whoever changes a debt holds the lock of its record.
+-- Records which rows are owed, and finds out when they have arrived.
+--
+-- A row that a build or a balance has found is owed until it has arrived in any file, or a person writes it off. A row
+-- that drops out of its query can also be withdrawn (withdrawn.sql). sent_rows.sql describes ledgers (`row_records`),
+-- batches, positions and entries.
+--
+-- `row_debts` has the owed rows. A row is stored there only if the batch that found it does not deliver it, so an
+-- ordinary delivery writes nothing to that table. These are its main columns:
+-- - `batch_id` is the batch that found the row first, and `seen_by` is the latest batch whose query returned it.
+-- - `owed_by` has the ids of all batches that owe the row.
+-- - `carried_by` and `position` say which batch has taken the row since, if any. The row is owed until that has
+--   arrived.
+-- - `why` is 'due' (it goes into the next file), 'bad' (invalid), 'held' (put on hold by a person), 'late' (older than
+--   the lookback, so only a balance finds it) or 'unsure' (late, and it may have been sent already).
+-- - `is_missing` means that a later query should have returned the row, and did not.
+--
+-- In `row_batches`, `has_debts` marks a batch that may have owed rows. `counts_debts` says that its rows become owed
+-- again if they do not arrive, and `holds_returned` that a person wants them put on hold in that case.
+--
+-- A caller that changes an owed row must hold the lock on its ledger's row in `row_records`.
 
 CREATE FUNCTION id_range_of(batch row_batches) RETURNS int8multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -10,19 +27,22 @@ BEGIN
     ));
 END $$;
 COMMENT ON FUNCTION id_range_of IS
-    'The ids that stand for a batch in owed_by. Those of consecutive batches touch, so a long outage makes one range.';
+    'Returns the range of ids that represents a batch in row_debts.owed_by. It begins just after the ledger''s '
+    'previous batch, so the ranges of consecutive batches merge. A row that stays owed through a long outage then '
+    'needs only one range.';
 
 CREATE FUNCTION covers_batch(own row_batches, other row_batches) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
     SELECT (own).scope_digest = (other).scope_digest AND coalesce((own).period_end >= (other).period_end, true)
            AND coalesce((own).source_time >= (other).source_time, true)
 $$;
 COMMENT ON FUNCTION covers_batch IS
-    'False if a batch may lack rows of another just because of its scope, its period or the lag of its source.';
+    'True if the query of batch `own` can be expected to return the rows that batch `other` found. False if it may '
+    'lack them merely because it has another scope, its period ends earlier, or its source database lagged behind.';
 
-CREATE FUNCTION add_owed_rows(batch row_batches, keys uuid[], digests bigint[], reason text,
-    surplus boolean DEFAULT false)
-RETURNS void
-LANGUAGE plpgsql AS $$
+CREATE FUNCTION add_owed_rows(
+    batch row_batches, keys uuid[], digests bigint[], reason text, surplus boolean DEFAULT false
+)
+RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     span int8multirange := id_range_of(batch);
 BEGIN
@@ -32,7 +52,10 @@ BEGIN
     ON CONFLICT DO NOTHING;
     UPDATE row_batches SET has_debts = true WHERE id = batch.id AND NOT has_debts AND FOUND;
 END $$;
-COMMENT ON FUNCTION add_owed_rows IS 'Records that a batch has found these rows, unless they are owed already.';
+COMMENT ON FUNCTION add_owed_rows IS
+    'Records rows that a batch has found as owed, unless they are owed already. `reason` is the value for '
+    'row_debts.why. `surplus` means that the batch left the rows for a later file, so a decision about its own file '
+    'does not cover them.';
 
 CREATE FUNCTION owe_again(batch row_batches, keys uuid[], digests bigint[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -47,31 +70,34 @@ BEGIN
     PERFORM add_owed_rows(batch, keys, digests, CASE WHEN batch.holds_returned THEN 'held' ELSE 'due' END);
 END $$;
 COMMENT ON FUNCTION owe_again IS
-    'Records that a batch owes rows that it had taken, because they did not arrive or were released.';
+    'Makes rows that a batch had taken owed again, because they did not arrive or a person has decided to send them '
+    'again.';
 
 CREATE FUNCTION link_owed_rows(of_record integer, keys uuid[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
-    rule text := (SELECT send FROM row_records WHERE id = of_record);
+    send_rule text := (SELECT send FROM row_records WHERE id = of_record);
 BEGIN
-    UPDATE row_debts AS debt
+    UPDATE row_debts AS owed_row
     SET (carried_by, position) = (
         SELECT entry.batch_id, entry.position
         FROM row_entries AS entry
-        WHERE entry.key = debt.key
+        WHERE entry.key = owed_row.key
           AND is_current
-          AND (rule = 'once' OR entry.digest = debt.digest OR entry.batch_id > debt.seen_by)
+          AND (send_rule = 'once' OR entry.digest = owed_row.digest OR entry.batch_id > owed_row.seen_by)
     )
     WHERE key = ANY (keys)
-      AND (carried_by IS NOT NULL OR (SELECT true FROM row_entries WHERE key = debt.key AND is_current));
+      AND (carried_by IS NOT NULL OR (SELECT true FROM row_entries WHERE key = owed_row.key AND is_current));
 END $$;
 COMMENT ON FUNCTION link_owed_rows IS
-    'Ties each of these debts to the batch that has its row now, in the owed version or a newer one.';
+    'Points each of these owed rows to the batch that currently has it, in the owed version or a newer one. If no '
+    'batch has it, the link is cleared.';
 
 CREATE FUNCTION mark_owed_rows_seen(own row_batches, keys uuid[], digests bigint[]) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- This form finds each debt by its index, whatever the planner believes of the table's size.
-    INSERT INTO row_debts AS debt (key, batch_id, owed_by, digest, why, seen_by, carried_by, position)
+    -- This statement only updates existing rows. It is written as an upsert because ON CONFLICT always finds a row by
+    -- its index, whatever the planner estimates for the table's size.
+    INSERT INTO row_debts AS owed_row (key, batch_id, owed_by, digest, why, seen_by, carried_by, position)
     SELECT DISTINCT ON (one.key) one.key, own.id, '{}', one.digest, 'due', own.id, entry.batch_id, entry.position
     FROM unnest(keys, digests) AS one (key, digest)
     CROSS JOIN LATERAL (SELECT FROM row_debts WHERE key = one.key AND batch_id <> own.id LIMIT 1) AS owed
@@ -84,27 +110,38 @@ BEGIN
     ON CONFLICT (key) DO UPDATE
     SET seen_by = own.id, is_missing = false, digest = excluded.digest, carried_by = excluded.carried_by,
         position = excluded.position,
-        balanced_by = CASE WHEN own.kind = 'skip' OR owed_row_is_blocked(debt, excluded.digest)
-            THEN debt.balanced_by END,
-        why = CASE WHEN own.kind = 'skip' OR owed_row_is_blocked(debt, excluded.digest) THEN debt.why ELSE 'due' END;
+        balanced_by = CASE
+            WHEN own.kind = 'skip' OR owed_row_is_blocked(owed_row, excluded.digest) THEN owed_row.balanced_by
+        END,
+        why = CASE
+            WHEN own.kind = 'skip' OR owed_row_is_blocked(owed_row, excluded.digest) THEN owed_row.why
+            ELSE 'due'
+        END;
 END $$;
 COMMENT ON FUNCTION mark_owed_rows_seen IS
-    'Notes that a batch was offered these rows. The offered version takes over a debt.';
+    'Records that a batch''s query has returned these rows. For each one that another batch had found and that is '
+    'still owed, the returned version becomes the owed one. The row becomes due, unless it is blocked or the batch is '
+    'a skip.';
 
 CREATE FUNCTION owed_row_is_blocked(debt row_debts, offered bigint) RETURNS boolean LANGUAGE sql IMMUTABLE
     RETURN (debt).why = 'unsure' OR ((debt).why IN ('held', 'late') AND (debt).digest = offered);
 COMMENT ON FUNCTION owed_row_is_blocked IS
-    'True if no build may take an owed row. A held or late row is free once its values have changed.';
+    'True if no build may take an owed row, where `offered` is the digest of the values that the query has returned. A '
+    'row that may have been sent already is always blocked. One that is on hold or late is blocked until its values '
+    'change.';
 
 CREATE FUNCTION arrived_rows(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF batch.kind = 'skip' THEN
         RETURN CASE WHEN batch.built_at IS NULL THEN '{}' ELSE batch.held END;
     END IF;
-    RETURN (SELECT coalesce(range_agg(positions), '{}') FROM jobs_with_batch(batch)
-    WHERE outcome_of_rows(job) = 'arrived');
+    RETURN (
+        SELECT coalesce(range_agg(positions), '{}') FROM jobs_with_batch(batch) WHERE outcome_of_rows(job) = 'arrived'
+    );
 END $$;
-COMMENT ON FUNCTION arrived_rows IS 'The positions of a batch that have arrived, or that a person has written off.';
+COMMENT ON FUNCTION arrived_rows IS
+    'Returns the positions of those rows of a batch that have arrived. For a finished skip, these are the rows that a '
+    'person has written off.';
 
 CREATE FUNCTION batches_delivering_owed_rows(of_record integer) RETURNS TABLE (payer bigint, arrived int4multirange)
 LANGUAGE plpgsql STABLE ROWS 1 AS $$
@@ -124,23 +161,27 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION batches_delivering_owed_rows IS
-    'The batches in which owed rows have arrived. Those debts are over, also before update_owed_rows has removed them.';
+    'Returns each batch of a ledger that has taken owed rows and has arrived at least in part: its id as `payer`, and '
+    'the positions that have arrived. The rows at those positions are not owed, even before update_owed_rows has '
+    'deleted them from row_debts.';
 
 CREATE FUNCTION owed_rows_in(of_record integer) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
-    SELECT debt.*
+    SELECT owed_row.*
     FROM public.row_batches AS origin
-    JOIN public.row_debts AS debt ON debt.batch_id = origin.id
+    JOIN public.row_debts AS owed_row ON owed_row.batch_id = origin.id
     WHERE origin.record_id = of_record
       AND origin.has_debts
+      -- The subquery runs once, and maps each batch's id to its positions that have arrived.
       AND NOT coalesce(
-          debt.position <@ (
-              (SELECT jsonb_object_agg(payer, arrived)
-              FROM public.batches_delivering_owed_rows(of_record)) ->> carried_by::text
+          owed_row.position <@ (
+              (SELECT jsonb_object_agg(payer, arrived) FROM public.batches_delivering_owed_rows(of_record))
+                  ->> carried_by::text
           )::int4multirange,
           false
       )
 $$;
-COMMENT ON FUNCTION owed_rows_in IS 'The debts of a record whose rows have not arrived.';
+COMMENT ON FUNCTION owed_rows_in IS
+    'Returns the owed rows of a ledger, without those in row_debts that have arrived meanwhile.';
 
 CREATE FUNCTION rows_to_owe_again(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -154,8 +195,8 @@ BEGIN
     RETURN (batch.applied - (status_of_batch(batch)).held) * int4multirange(int4range(0, batch.rows_read));
 END $$;
 COMMENT ON FUNCTION rows_to_owe_again IS
-    'The positions of a batch that did not arrive, and become debts at the next build. Until then, a replacement can '
-    'send the kept file.';
+    'Returns the positions of those rows of a batch that did not arrive, and that the ledger does not yet list as owed '
+    'again. The next build records them as owed. Until then, a replacement can send the kept file.';
 
 CREATE FUNCTION report_stuck_owed_rows(of_record integer) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -166,14 +207,16 @@ BEGIN
     WHERE record_id = of_record
       AND has_debts
       AND (rows_dropped > 0 OR (SELECT true FROM rows_owed_by(origin) WHERE needs_person LIMIT 1))
-      -- The conflict would wait for whoever changes that problem, and they may be waiting for the record.
+      -- This check prevents a deadlock. ON CONFLICT alone would wait for a transaction that is changing the open
+      -- problem, and that transaction may be waiting for our lock on the ledger.
       AND NOT EXISTS (
           SELECT FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND closed_at IS NULL
       )
     ON CONFLICT DO NOTHING;
 END $$;
 COMMENT ON FUNCTION report_stuck_owed_rows IS
-    'Opens a problem for each file whose owed rows do not leave by themselves.';
+    'Opens a problem for each delivery of a ledger with owed rows that will not be sent until a person acts, or whose '
+    'builder reported fewer rows than it received.';
 
 CREATE FUNCTION batches_of_delivery(tenant uuid, key text) RETURNS SETOF row_batches
 LANGUAGE plpgsql STABLE ROWS 2 AS $$
@@ -184,11 +227,13 @@ BEGIN
     WHERE job.tenant_id = tenant AND job.delivery_key = key AND batch.send <> 'all';
 END $$;
 COMMENT ON FUNCTION batches_of_delivery IS
-    'The batches of all attempts and jobs of a delivery key, under once or changes.';
+    'Returns the batches of all jobs and attempts of a delivery key, except those that were taken under send = "all".';
 
 CREATE FUNCTION rows_owed_by(batch row_batches)
 RETURNS TABLE (key uuid, why text, needs_person boolean, is_carried boolean, is_surplus boolean)
 LANGUAGE sql STABLE AS $$
+    -- The three branches find the stored owed rows of an ordinary batch, those of a piece's batch, and the rows that
+    -- did not arrive but are not yet stored as owed.
     SELECT key, CASE WHEN is_missing THEN 'missing' ELSE why END, needs_person,
            coalesce(
                carried_by <@ (
@@ -207,7 +252,8 @@ LANGUAGE sql STABLE AS $$
       AND batch_id <= batch.id
       AND upper(owed_by) > batch.id
       AND owed_by @> batch.id
-      -- A new record begins in 1970, so it finds the rows of a retired one again, unless they are missing.
+      -- The watermark of a new ledger starts at 1970, so that ledger finds the owed rows of a retired one again. A
+      -- retired ledger therefore owes only the rows that are missing from the query.
       AND (is_missing OR (SELECT retired_at IS NULL FROM public.row_records WHERE id = batch.record_id))
     UNION ALL
     SELECT *, false
@@ -226,8 +272,9 @@ LANGUAGE sql STABLE AS $$
       )
 $$;
 COMMENT ON FUNCTION rows_owed_by IS
-    'The rows that a batch has found, and that are neither delivered nor in its own waiting file. A key may come '
-    'twice.';
+    'Returns the rows that a batch has found, and that are neither delivered nor in its own waiting file. The same key '
+    'may be returned twice. `why` is row_debts.why, or missing. `is_carried` means that the row is in another batch '
+    'that may still arrive, and `is_surplus` that this batch left it for a later file.';
 
 CREATE FUNCTION batch_has_arrived(batch row_batches) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -246,7 +293,8 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION batch_has_arrived IS
-    'True of a batch that was delivered or skipped, that had nothing to send, or whose rows have all gone to pieces.';
+    'True if a batch is complete and was delivered, was a skip, had nothing to send, or has passed all its rows on to '
+    'pieces.';
 GRANT EXECUTE ON FUNCTION batch_has_arrived TO waybill_worker;
 
 CREATE FUNCTION is_accounted_for(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -255,8 +303,9 @@ BEGIN
         AND (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id)
         AND (
             batch.built_at IS NOT NULL
-            -- Nobody knows which rows a build would have found after it broke off, unless a later one has asked for the
-            -- same time.
+            -- If a build broke off, it is unknown which rows it would have found. They are accounted for only if a
+            -- later batch has queried the same span of time and has arrived. That does not apply to a query that uses
+            -- :period_start, which hides older rows.
             OR EXISTS (
                 SELECT FROM row_batches AS later
                 WHERE record_id = batch.record_id
@@ -267,53 +316,58 @@ BEGIN
                   AND batch_has_arrived(later)
             )
                 AND NOT EXISTS (
-                    SELECT FROM row_records AS known
+                    SELECT FROM row_records AS ledger
                     JOIN destination_versions USING (destination_id)
-                    WHERE known.id = batch.record_id
+                    WHERE ledger.id = batch.record_id
                       AND in_force_since IS NOT NULL
                       AND 'period_start' = ANY (parameters)
                 )
         );
 END $$;
-COMMENT ON FUNCTION is_accounted_for IS 'True if the record knows every row that a batch should have taken.';
+COMMENT ON FUNCTION is_accounted_for IS
+    'True if the ledger knows every row that a batch should have taken, so that none is lost if its file is never '
+    'sent.';
 
--- A plan that was made while the tables were small would read one of them again for each row.
+-- Sequential scans are off because PostgreSQL caches the plan. A plan that was made while the tables were small would
+-- scan a whole table once for each row.
 CREATE FUNCTION owed_rows_of_piece(batch row_batches)
 RETURNS TABLE (key uuid, why text, needs_person boolean, is_carried boolean)
 LANGUAGE plpgsql STABLE ROWS 10 SET enable_seqscan = off AS $$
 BEGIN
+    -- `returned_at` is set once some of the batch's rows turned out not to have arrived. `was_passed` means that a
+    -- later batch has taken one of its rows, or marked one to be sent again.
     IF batch.returned_at IS NULL AND NOT batch.was_passed AND NOT batch.has_debts THEN
         RETURN;
     END IF;
     RETURN QUERY
     SELECT one.key, CASE WHEN one.is_missing THEN 'missing' ELSE one.why END, one.needs_person,
-           coalesce(carrier.is_open, false)
+           coalesce(carrying_batch.is_open, false)
     FROM (
-        SELECT (debt).carried_by, array_agg(debt) AS debts
+        SELECT (owed_row).carried_by, array_agg(owed_row) AS owed_rows
         FROM (
-            SELECT (SELECT own FROM row_debts AS own WHERE own.key = entry.key) AS debt
+            SELECT (SELECT own FROM row_debts AS own WHERE own.key = entry.key) AS owed_row
             FROM row_entries AS entry
             WHERE batch_id = batch.id
             OFFSET 0
         ) AS found
-        WHERE (debt).owed_by @> batch.id
+        WHERE (owed_row).owed_by @> batch.id
         GROUP BY 1
     ) AS owed
     LEFT JOIN LATERAL (
-        SELECT arrived_rows(other) AS arrived, is_open AND id <> batch.id
-            AND isempty(rows_to_owe_again(other)) AS is_open
+        SELECT arrived_rows(other) AS arrived,
+               is_open AND id <> batch.id AND isempty(rows_to_owe_again(other)) AS is_open
         FROM row_batches AS other
         WHERE id = owed.carried_by
         OFFSET 0
-    ) AS carrier ON true
+    ) AS carrying_batch ON true
     CROSS JOIN LATERAL (
-        SELECT * FROM unnest(owed.debts) WHERE NOT coalesce(position <@ carrier.arrived, false) OFFSET 0
+        SELECT * FROM unnest(owed.owed_rows) WHERE NOT coalesce(position <@ carrying_batch.arrived, false) OFFSET 0
     ) AS one
     WHERE one.is_missing OR (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id);
 END $$;
 COMMENT ON FUNCTION owed_rows_of_piece IS
-    'The debts of a piece''s batch. It looks them up by their keys, because thousands of other batches may have debts '
-    'too.';
+    'Returns the owed rows of a piece''s batch, for rows_owed_by. It looks them up by their keys, because the batches '
+    'of thousands of other pieces may have owed rows too.';
 
 CREATE FUNCTION pieces_owe_rows(run uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -329,4 +383,4 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION pieces_owe_rows IS
-    'True if rows that a piece of the run had must still go into another file, or arrive in it.';
+    'True if a piece of the run owes rows: they must still go into another file, or that file has yet to arrive.';

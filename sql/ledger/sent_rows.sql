@@ -1,4 +1,23 @@
--- A row is withheld for as long as a file that carries it may arrive or may have arrived.
+-- Decides which rows count as sent, and stops a file whose rows must not be sent.
+--
+-- A row counts as sent, and is left out of later files, for as long as a file that contains it may arrive or may have
+-- arrived. The ledger is stored in these tables:
+-- - `row_records` has one row for each ledger. A ledger belongs to one query of one destination, and parameters named
+--   `of_record` are its id.
+-- - `row_batches` has the batches. A batch is the rows of one build (kind 'file'), one balance, or one decision by a
+--   person to skip rows ('skip') or to send them again ('release'). Each row has a position in its batch.
+-- - `row_entries` has one entry for each row that a batch has taken. `is_current` marks the latest entry of a key that
+--   still counts as sent. `released_by` is set once a person has decided to send the row again.
+-- - `row_files` says which positions of a batch are in which kept file.
+--
+-- These columns of a batch say what became of it:
+-- - `held` has the positions that have arrived or still may. The other rows are owed again.
+-- - `applied` is the value of `held` that the entries already reflect.
+-- - `is_open` means that it is not settled whether its rows have arrived.
+-- - `was_passed` means that a later batch has taken one of its rows, or marked one to be sent again.
+-- - `revived_at` is when rows that were owed again last turned out to have arrived after all, or possibly so.
+--
+-- The code 'returned' means here that rows did not arrive and are owed again. It is not about a bank's returns.
 
 CREATE FUNCTION jobs_with_batch(batch row_batches) RETURNS TABLE (job export_jobs, positions int4multirange)
 LANGUAGE plpgsql STABLE AS $$
@@ -9,6 +28,7 @@ BEGIN
     JOIN public.kept_files AS kept ON kept.upload_id = file.upload_id AND kept.is_fixed
     WHERE file.batch_id = batch.id
     UNION ALL
+    -- A job without a fixed kept file sends everything that its latest attempt has taken.
     SELECT one, '{[0,)}'
     FROM public.export_jobs AS one
     WHERE id = batch.job_id
@@ -16,8 +36,8 @@ BEGIN
       AND NOT EXISTS (SELECT FROM public.kept_files WHERE job_id = one.id AND is_fixed);
 END $$;
 COMMENT ON FUNCTION jobs_with_batch IS
-    'The jobs whose files have rows of a batch: the one that built it, the members of its set, replacements and '
-    'resends.';
+    'Returns the jobs whose files contain rows of a batch, each with the positions of those rows. These are the job '
+    'that built the batch, the members of its set, and their replacements and resends.';
 GRANT EXECUTE ON FUNCTION jobs_with_batch TO PUBLIC;
 
 CREATE FUNCTION rows_in_file_of(job export_jobs) RETURNS TABLE (batch_id bigint, positions int4multirange)
@@ -35,15 +55,17 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION rows_in_file_of IS
-    'The rows in a job''s file: those of its kept file, or those that its last attempt has taken.';
+    'Returns the rows in a job''s file, as positions in batches. They are those of its kept file if that is fixed, and '
+    'otherwise those that its latest attempt has taken.';
 GRANT EXECUTE ON FUNCTION rows_in_file_of TO PUBLIC;
 
 CREATE FUNCTION outcome_of_rows(job export_jobs) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     IF job.status = 'Completed' THEN
-        -- After a restore, a job may build again and meet the file that it had sent in the lost time.
-        -- That file has other rows.
+        -- After a restore, a job may build its file again, and then find at the partner the file that it had sent in
+        -- the lost time. A person closes it as delivered (`delivery_forgotten`). The file that arrived has other rows
+        -- than the new build, so the rows of the new build do not count as sent.
         RETURN CASE
             WHEN job.delivery_forgotten
                 AND job.delivery_authorized_at IS NULL
@@ -58,7 +80,7 @@ BEGIN
     ELSIF job.status IN ('Queued', 'Running', 'Delivering') THEN
         RETURN 'pending';
     ELSIF job.status = 'OutcomeUnknown' THEN
-        -- The replacement of such a job has carried the same rows.
+        -- The replacement of a job with an unknown outcome has the same rows, so they have arrived if it has.
         RETURN CASE
             WHEN EXISTS (
                 SELECT FROM export_jobs
@@ -72,8 +94,8 @@ BEGIN
     ) THEN
         RETURN 'returned';
     END IF;
-    -- A later look, or a replacement, has seen the file of a job that is recorded as failed.
-    -- A dismissal does not settle that.
+    -- The job is recorded as failed, but a later check of the partner's server, or a replacement, may have seen its
+    -- file there. The rows are then unconfirmed, even if a person has dismissed the problem.
     IF (
         EXISTS (
             SELECT FROM events WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = 'Failed'
@@ -90,15 +112,18 @@ BEGIN
     ) THEN
         RETURN 'in_doubt';
     END IF;
+    -- A failed piece keeps its rows until a person decides.
     IF job.piece_of IS NOT NULL THEN
         RETURN CASE status_of_piece(job) WHEN 'failed' THEN 'pending' ELSE 'returned' END;
     END IF;
-    -- A set can be completed only with the files that it has.
+    -- A set can be completed only with the files that were built for it. So a failed file keeps its rows until the set
+    -- has ended or is given up.
     RETURN CASE WHEN set_of(job) IS NOT NULL AND NOT set_has_ended(set_of(job)) AND set_given_up_by(set_of(job)) IS NULL
                 THEN 'pending' ELSE 'returned' END;
 END $$;
 COMMENT ON FUNCTION outcome_of_rows IS
-    'What a job means for the rows in its file: arrived, in_doubt, pending (they can still leave with it) or returned.';
+    'Returns what became of the rows in a job''s file: arrived, in_doubt (they may have arrived), pending (they can '
+    'still be sent in this file) or returned (they did not arrive in this file, and will not).';
 GRANT EXECUTE ON FUNCTION outcome_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -113,15 +138,17 @@ BEGIN
         held := CASE WHEN is_open OR batch.built_at IS NOT NULL THEN batch.held ELSE '{}' END;
         RETURN;
     END IF;
-    -- A file that has not left gets no returned row back.
-    SELECT coalesce(range_agg(positions) FILTER (WHERE fate = 'arrived'), '{}'),
-           coalesce(range_agg(positions) FILTER (WHERE fate = 'in_doubt'), '{}')
-               + coalesce(range_agg(positions) FILTER (WHERE fate = 'pending'), '{}') * batch.held
+    -- The intersection with `batch.held` keeps a file that is still to be sent from taking back rows that are already
+    -- owed again.
+    SELECT coalesce(range_agg(positions) FILTER (WHERE outcome = 'arrived'), '{}'),
+           coalesce(range_agg(positions) FILTER (WHERE outcome = 'in_doubt'), '{}')
+               + coalesce(range_agg(positions) FILTER (WHERE outcome = 'pending'), '{}') * batch.held
     INTO arrived, unsettled
-    FROM (SELECT positions, public.outcome_of_rows(job) AS fate FROM public.jobs_with_batch(batch) OFFSET 0) AS carrier;
+    FROM (SELECT positions, public.outcome_of_rows(job) AS outcome FROM public.jobs_with_batch(batch) OFFSET 0) AS file;
     held := arrived + unsettled;
     is_open := NOT isempty(unsettled - arrived);
-    -- A partner may import a set when its last file arrives. Until then, newer versions of all its rows must wait.
+    -- A partner may import a set only when its last file arrives. The batch stays open until then, which makes newer
+    -- versions of all its rows wait. Otherwise the older versions could be imported last.
     IF batch.send = 'changes' AND NOT is_open AND NOT isempty(arrived) THEN
         is_open := coalesce(
             (
@@ -134,7 +161,8 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION status_of_batch IS
-    'The values of held and is_open that follow from the present state of the jobs.';
+    'Computes a batch''s `held` (the positions that have arrived or still may) and `is_open` (some are not settled) '
+    'from the present state of its jobs. The stored columns are only as recent as the batch''s last review.';
 GRANT EXECUTE ON FUNCTION status_of_batch TO PUBLIC;
 
 CREATE FUNCTION entries_of_row(row_digest uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
@@ -143,7 +171,9 @@ BEGIN ATOMIC
     UNION ALL
     SELECT * FROM row_entries WHERE key = row_digest AND NOT is_current;
 END;
-COMMENT ON FUNCTION entries_of_row IS 'All entries of one row. Each of the two halves has its own index.';
+COMMENT ON FUNCTION entries_of_row IS
+    'Returns all ledger entries of one row, given the digest of its key. Current and earlier entries are read '
+    'separately, because each kind has its own partial index.';
 GRANT EXECUTE ON FUNCTION entries_of_row TO PUBLIC;
 
 CREATE FUNCTION active_entries_of_row(row_digest uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
@@ -151,7 +181,9 @@ BEGIN ATOMIC
     SELECT * FROM entries_of_row(row_digest) AS entry
     WHERE released_by IS NULL AND entry.position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id);
 END;
-COMMENT ON FUNCTION active_entries_of_row IS 'The entries of one row that are neither returned nor released.';
+COMMENT ON FUNCTION active_entries_of_row IS
+    'Returns the entries because of which a row counts as sent. It leaves out those that did not arrive, and those '
+    'that a person has decided to send again.';
 GRANT EXECUTE ON FUNCTION active_entries_of_row TO PUBLIC;
 
 CREATE FUNCTION obstacle_of_rows_in(job export_jobs) RETURNS text
@@ -165,17 +197,19 @@ BEGIN
             CASE
                 WHEN carried.batch_id IS NOT NULL
                     THEN obstacle_of_rows(carried.batch_id, carried.positions, job.resends IS NOT NULL)
-                WHEN job.resends IS NULL OR record.send = 'changes' THEN 'unrecorded'
+                WHEN job.resends IS NULL OR ledger.send = 'changes' THEN 'unrecorded'
             END
         )
-        FROM row_records AS record
+        FROM row_records AS ledger
         LEFT JOIN rows_in_file_of(job) AS carried
-            ON record.id = (SELECT record_id FROM row_batches WHERE id = carried.batch_id)
-        WHERE record.destination_id = job.destination_id AND record.retired_at IS NULL AND record.send <> 'all'
+            ON ledger.id = (SELECT record_id FROM row_batches WHERE id = carried.batch_id)
+        WHERE ledger.destination_id = job.destination_id AND ledger.retired_at IS NULL AND ledger.send <> 'all'
     );
 END $$;
 COMMENT ON FUNCTION obstacle_of_rows_in IS
-    'Why the file that a job has built or kept must not leave, by the records in force.';
+    'Returns why the destination''s active ledgers forbid sending the file that a job has built or kept, or null if '
+    'they allow it. The code is overtaken if the job''s set is superseded, unrecorded if a ledger has no batch for the '
+    'file, or one of the codes of obstacle_of_rows.';
 GRANT EXECUTE ON FUNCTION obstacle_of_rows_in TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -183,9 +217,9 @@ CREATE FUNCTION obstacle_of_rows(named bigint, positions int4multirange, is_rese
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     batch row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
-    rule text := (SELECT send FROM row_records WHERE id = batch.record_id);
+    send_rule text := (SELECT send FROM row_records WHERE id = batch.record_id);
 BEGIN
-    IF rule = 'all' THEN
+    IF send_rule = 'all' THEN
         RETURN NULL;
     ELSIF batch.built_at IS NULL OR (batch.send = 'all' AND NOT is_resend) THEN
         RETURN 'unrecorded';
@@ -193,17 +227,21 @@ BEGIN
         RETURN 'returned';
     ELSIF is_resend THEN
         -- A resend repeats rows on purpose, but never an older version.
-        RETURN CASE WHEN rule = 'changes' AND batch.was_passed AND EXISTS (
+        RETURN CASE WHEN send_rule = 'changes' AND batch.was_passed AND EXISTS (
             SELECT FROM row_entries AS own, entries_of_row(own.key) AS other
             WHERE own.batch_id = named AND NOT own.is_current AND own.position <@ positions
-              -- Without `+ 0`, a plan may read all later batches for each row, if the statistics do not know them yet.
+              -- `+ 0` keeps the planner from using an index on batch_id. If its statistics do not include the later
+              -- batches yet, it might otherwise read all of them for each row.
               AND other.batch_id + 0 > named AND other.digest IS DISTINCT FROM own.digest
               AND other.position <@ (SELECT held FROM row_batches WHERE id = other.batch_id)) THEN 'outdated' END;
     ELSIF batch.was_passed AND EXISTS (
         SELECT FROM row_entries AS own
         WHERE batch_id = named AND NOT is_current AND position <@ positions
-          AND (released_by IS NOT NULL OR EXISTS (SELECT FROM active_entries_of_row(own.key)
-          WHERE batch_id + 0 > named))) THEN
+          AND (
+              released_by IS NOT NULL
+              OR EXISTS (SELECT FROM active_entries_of_row(own.key) WHERE batch_id + 0 > named)
+          )
+    ) THEN
         RETURN 'decided';
     ELSIF EXISTS (
         SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at AND id <> named
@@ -211,14 +249,16 @@ BEGIN
         RETURN CASE WHEN EXISTS (
             SELECT FROM row_entries AS own, active_entries_of_row(own.key) AS other
             WHERE own.batch_id = named AND own.position <@ positions AND other.batch_id <> named
-              AND (rule = 'once' OR other.digest = own.digest OR other.batch_id > named)
+              AND (send_rule = 'once' OR other.digest = own.digest OR other.batch_id > named)
               AND (SELECT revived_at FROM row_batches WHERE id = other.batch_id) > batch.began_at) THEN 'arrived' END;
     END IF;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION obstacle_of_rows IS
-    'Why these rows of a batch must not leave: unrecorded, returned, outdated, decided (skipped or released) or '
-    'arrived (in another file).';
+    'Returns why the rows at these positions of batch `named` must not be sent, or null if they may. unrecorded: the '
+    'batch is unfinished, or was built without filtering out sent rows. returned: some of the rows are owed again. '
+    'outdated: a resend would repeat an older version of a row. decided: a person has since skipped a row, or marked '
+    'it to be sent again. arrived: a row has turned out to have arrived in another file, or may have.';
 GRANT EXECUTE ON FUNCTION obstacle_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -229,24 +269,25 @@ DECLARE
         OR EXISTS (SELECT FROM query_checks WHERE destination_id = job.destination_id AND fault IS NOT NULL);
     has_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
     unprotected text[] := ARRAY(SELECT version_digest FROM protection_gaps(job.destination_id) WHERE missing <> '{}');
-    in_force destination_versions;
+    active destination_versions;
 BEGIN
     IF NOT (has_notes OR has_one_receiver OR unprotected <> '{}') THEN
         RETURN NULL;
     END IF;
-    SELECT * INTO in_force
+    SELECT * INTO active
     FROM destination_versions
     WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL;
     RETURN jsonb_build_object(
         'queries', coalesce(rules #> '{rows,queries}', '{}'),
-        'query_digest', in_force.query_digest,
+        'query_digest', active.query_digest,
         'has_source_notes', has_notes,
         'unprotected_versions', unprotected,
         'missing_protection', CASE WHEN unprotected = '{}' THEN '{}' ELSE missing_protection(job.destination_id) END,
+        -- These versions deliver to another account or folder than the active version does.
         'misdirected_versions', ARRAY(
             SELECT digest
             FROM destination_versions
-            WHERE has_one_receiver AND destination_id = job.destination_id AND receiver <> in_force.receiver
+            WHERE has_one_receiver AND destination_id = job.destination_id AND receiver <> active.receiver
         ),
         'waits', CASE WHEN has_one_receiver THEN why_rows_wait(job.destination_id) END,
         'obstacle', CASE
@@ -255,7 +296,9 @@ BEGIN
         END
     );
 END $$;
-COMMENT ON FUNCTION row_conditions IS 'What the record of rows, and what it rests on, add to a job''s conditions.';
+COMMENT ON FUNCTION row_conditions IS
+    'Returns the part of job_conditions that concerns the ledger, the source and the protection of files (encryption, '
+    'signing and approval), or null if none of that applies. `rules` are the rules of the job''s destination.';
 GRANT EXECUTE ON FUNCTION row_conditions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -263,7 +306,8 @@ CREATE FUNCTION guard_rows(changed export_jobs) RETURNS void LANGUAGE plpgsql AS
 DECLARE
     obstacle text;
 BEGIN
-    -- A review either sees this job as it leaves, or has committed before the next statement.
+    -- This lock prevents a race with a review, which makes rows owed again. Either the review waits and then sees that
+    -- this job is being sent, or it has committed before the next statement checks the rows.
     PERFORM FROM row_records WHERE destination_id = changed.destination_id AND retired_at IS NULL ORDER BY id FOR SHARE;
     IF FOUND THEN
         obstacle := coalesce(why_rows_wait(changed.destination_id), obstacle_of_rows_in(changed));
@@ -273,12 +317,14 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION guard_rows IS
-    'Refuses cutoff 2 for a file whose rows the record has not given to it, or has taken from it since.';
+    'Raises an error at cutoff 2 if the ledger has not assigned a file''s rows to that file, has taken them back '
+    'since, or is waiting for a person''s decision.';
 
 CREATE FUNCTION filters_sent_rows(of_record integer) RETURNS boolean LANGUAGE sql STABLE
     RETURN (SELECT send <> 'all' FROM public.row_records WHERE id = of_record);
 COMMENT ON FUNCTION filters_sent_rows IS
-    'False if every file has all rows of the query, so that a release would change nothing.';
+    'True if a ledger keeps rows that were already sent out of later files. Under send = "all" every file has all rows '
+    'of the query, so marking a row to be sent again would change nothing.';
 GRANT EXECUTE ON FUNCTION filters_sent_rows TO PUBLIC;
 
 CREATE FUNCTION delivery_of_sent_row(of_key uuid) RETURNS row_batches
@@ -290,4 +336,6 @@ BEGIN
         WHERE id = (SELECT batch_id FROM row_entries WHERE key = of_key AND is_current)
     );
 END $$;
-COMMENT ON FUNCTION delivery_of_sent_row IS 'The file or skip because of which a row counts as sent.';
+COMMENT ON FUNCTION delivery_of_sent_row IS
+    'Returns the batch, a file or a skip, because of which the row with this key counts as sent. Null if there is '
+    'none.';

@@ -1,4 +1,7 @@
--- Whether a ledger can be used, or its jobs must wait for a person.
+-- Decides whether a destination's ledgers (`row_records`) can be trusted, or its jobs must wait for a person.
+--
+-- A ledger says which rows the partner has. That may stop being true after a database restore, or when the source, the
+-- key or the receiver changes. The receiver is the account and folder to which the destination delivers.
 
 CREATE FUNCTION why_rows_wait(destination uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -8,7 +11,8 @@ BEGIN
             ORDER BY wait <> 'restored', wait = 'earlier_files', wait LIMIT 1);
 END $$;
 COMMENT ON FUNCTION why_rows_wait IS
-    'What a person must say about a destination''s records before any of its jobs starts.';
+    'Returns what a person must confirm about a destination''s ledgers before any of its jobs may start, as a code of '
+    'why_ledger_waits, or null. If there are several codes, restored comes first and earlier_files last.';
 GRANT EXECUTE ON FUNCTION why_rows_wait TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -19,7 +23,11 @@ BEGIN
                 WHEN known.question IS NOT NULL THEN known.question
                 WHEN known.lacks_earlier_files THEN 'earlier_files' END;
 END $$;
-COMMENT ON FUNCTION why_ledger_waits IS 'Why a record may no longer say which rows the partner has.';
+COMMENT ON FUNCTION why_ledger_waits IS
+    'Returns why a ledger may be wrong about which rows the partner has, or null if it can be trusted. restored: the '
+    'database was restored or has failed over. other_receiver: the destination delivers to another account or folder. '
+    'earlier_files: the ledger may lack rows that were sent or written off. Any other code is the open question in '
+    'row_records.question.';
 
 CREATE FUNCTION receiver_in_force(destination uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -28,4 +36,5 @@ BEGIN
         WHERE destination_id = destination AND in_force_since IS NOT NULL
     );
 END $$;
-COMMENT ON FUNCTION receiver_in_force IS 'The account and folder to which a destination delivers now.';
+COMMENT ON FUNCTION receiver_in_force IS
+    'Returns the account and folder to which a destination''s active version delivers.';

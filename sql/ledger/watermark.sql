@@ -1,17 +1,28 @@
--- The watermark says how far back a query must read to find every row that is still owed.
+-- Computes the watermark, which tells a query how far back it must read to find every row that is still to be sent.
+--
+-- Each ledger has one watermark for each scope (a digest of the query's other parameters). `watermark` returns how far
+-- builds have come, and `delivered_until` moves that back for owed rows. The query gets the result as its parameter
+-- :delivered_until.
+--
+-- In `row_batches`, `since` is the value that a batch's query got, and `covers_until` is the value that the watermark
+-- takes once the batch has arrived. sent_rows.sql describes ledgers and batches, and owed_rows.sql describes
+-- `row_debts`, the table of owed rows.
 
--- A plan that was made while the tables were small would read one of them again for each batch.
+-- Sequential scans are off because PostgreSQL caches the plan. A plan that was made while the tables were small would
+-- scan a whole table once for each batch.
 CREATE FUNCTION watermark(of_record integer, scope bytea) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     first_unsettled timestamptz;
     latest timestamptz;
 BEGIN
-    -- The standing is asked for, and not read from the row, so that a preview gets the same answer as a build.
+    -- The watermark must not pass a batch that is unsettled, or whose undelivered rows are not yet stored as owed. Each
+    -- batch's status is computed here, because only a review updates the stored one. A preview thus gets the same
+    -- answer as a build.
     SELECT coalesce(min(began_at), 'infinity') INTO first_unsettled
-    FROM row_batches AS batch, status_of_batch(batch) AS now
+    FROM row_batches AS batch, status_of_batch(batch) AS present
     WHERE record_id = of_record AND (batch.is_open OR batch.held <> applied) AND (rows_taken > 0 OR built_at IS NULL)
-      AND (now.is_open OR NOT applied * int4multirange(int4range(0, rows_read)) <@ now.held);
+      AND (present.is_open OR NOT applied * int4multirange(int4range(0, rows_read)) <@ present.held);
     SELECT (batch).covers_until
     INTO latest
     FROM (
@@ -28,7 +39,7 @@ BEGIN
     RETURN coalesce(latest, 'epoch');
 END $$;
 COMMENT ON FUNCTION watermark IS
-    'The time up to which builds have found the rows of this scope; 1970 if there is none.';
+    'Returns the time up to which builds have found the rows of this scope, or 1970 if there is no such time yet.';
 GRANT EXECUTE ON FUNCTION watermark TO waybill_api, waybill_worker;
 
 CREATE FUNCTION delivered_until(of_record integer, scope bytea) RETURNS timestamptz
@@ -37,6 +48,7 @@ DECLARE
     owed_since timestamptz;
     withdrawn timestamptz := withdrawn_since(of_record, scope);
 BEGIN
+    -- Late rows, and rows that may have been sent already, wait for a decision and do not keep the watermark back.
     SELECT min(since)
     INTO owed_since
     FROM row_batches AS origin
@@ -46,7 +58,8 @@ BEGIN
       AND EXISTS (
           SELECT FROM owed_rows_in(of_record) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
       );
-    -- Where no daily balance looks for withdrawn rows, each build does.
+    -- A withdrawn row must be found if it comes back. If the destination has no daily balance to do that, each build
+    -- reads back far enough.
     IF withdrawn IS NOT NULL THEN
         SELECT least(owed_since, CASE WHEN NOT rules -> 'rows' ? 'balance_seconds' THEN withdrawn END)
         INTO owed_since
@@ -55,7 +68,9 @@ BEGIN
     END IF;
     RETURN least(watermark(of_record, scope), owed_since);
 END $$;
-COMMENT ON FUNCTION delivered_until IS 'The watermark, or an earlier time if the query must reach back for owed rows.';
+COMMENT ON FUNCTION delivered_until IS
+    'Returns the value for a query''s :delivered_until. That is the watermark, or an earlier time if the query must '
+    'read further back to find owed or withdrawn rows.';
 GRANT EXECUTE ON FUNCTION delivered_until TO waybill_api, waybill_worker;
 
 CREATE FUNCTION rewind_watermark(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
@@ -64,7 +79,8 @@ BEGIN
     WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.began_at AND covers_until IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION rewind_watermark IS
-    'Sets :delivered_until back to before a batch that did not arrive, and whose rows do not become debts.';
+    'Moves the watermark back to before a batch, so that the query returns its rows again. It is for a batch whose '
+    'rows did not arrive or are to be sent again, but are not tracked as owed rows, as under send = "all".';
 
 CREATE FUNCTION extend_lookback_for(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
@@ -74,12 +90,14 @@ BEGIN
         SELECT batch_id, min((SELECT min(horizon) FROM row_batches WHERE id IN (batch_id, seen_by))) AS horizon
         FROM (
             SELECT DISTINCT batch_id, seen_by FROM row_debts WHERE key = ANY (keys) AND why IN ('late', 'unsure')
-        ) AS debt
+        ) AS late_row
         GROUP BY batch_id
     ) AS found
     WHERE origin.id = found.batch_id;
 END $$;
-COMMENT ON FUNCTION extend_lookback_for IS 'Lets a query look for these late rows as far back as the balance did.';
+COMMENT ON FUNCTION extend_lookback_for IS
+    'Moves the `since` of the batches that found these late rows back to where the balance began to read (`horizon`). '
+    'Once the rows are due, an ordinary query then reads far enough back to return them.';
 
 CREATE FUNCTION keep_rows(of_record integer) RETURNS interval LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -89,13 +107,14 @@ BEGIN
         WHERE id = (SELECT destination_id FROM row_records WHERE id = of_record)
     );
 END $$;
-COMMENT ON FUNCTION keep_rows IS 'How long a ledger keeps its rows. Null if it keeps them forever.';
+COMMENT ON FUNCTION keep_rows IS 'Returns how long a ledger keeps its rows, or null if it keeps them forever.';
 
 CREATE FUNCTION earliest_safe_watermark(known row_records) RETURNS timestamptz LANGUAGE sql STABLE
     RETURN (known).purged_until + (statement_timestamp() - (known).purged_until) / 2;
 COMMENT ON FUNCTION earliest_safe_watermark IS
-    'With an earlier :delivered_until, a row that the ledger lacks may have been purged. It lies half of the way to '
-    'the forgotten rows, because the query subtracts a margin.';
+    'Returns the earliest :delivered_until with which a row that the ledger lacks can be taken as unsent. With an '
+    'earlier one, the query may return rows that were sent and then purged from the ledger. The result lies halfway '
+    'between the purged time and now, because the query subtracts its own lookback. Null if nothing was purged.';
 
 CREATE FUNCTION may_read_purged_rows(known row_records, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -105,4 +124,5 @@ BEGIN
         AND watermark(known.id, scope) = 'epoch';
 END $$;
 COMMENT ON FUNCTION may_read_purged_rows IS
-    'True if a new scope would begin in 1970, where it may meet forgotten rows, and no person has allowed that.';
+    'True if the watermark of a new scope would start at 1970 although the ledger was purged, and no person has '
+    'allowed that. The query could then return purged rows, which would be sent a second time.';

@@ -1,6 +1,12 @@
--- A row that leaves its query before it is sent was canceled, erased or put on hold. It is not owed, and it is not
--- written off either: if the query returns it again, it is sent without a person's decision, however old it is by then.
--- Whoever changes these rows holds the lock of their ledger.
+-- Keeps track of withdrawn rows.
+--
+-- A row that drops out of its query before it is sent was canceled, erased or put on hold in the source database. It is
+-- not owed, and it is not written off either: if the query returns it again, it is sent without a person's decision,
+-- however old it is by then. The exception is a row marked `needs_decision`, which was already late or may have been
+-- sent since. If that comes back beyond the lookback, a person decides.
+--
+-- Withdrawing a row moves it from `row_debts`, the table of owed rows (see owed_rows.sql), to `withdrawn_rows`. A
+-- caller that changes these rows must hold the lock on their ledger.
 
 CREATE FUNCTION withdraw_rows(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
@@ -14,7 +20,7 @@ BEGIN
     )
     UPDATE row_batches SET withdrawn_at = clock_timestamp() WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM ended));
 END $$;
-COMMENT ON FUNCTION withdraw_rows IS 'Makes these owed rows withdrawn.';
+COMMENT ON FUNCTION withdraw_rows IS 'Turns these owed rows into withdrawn rows.';
 
 CREATE FUNCTION withdraw_unseen_rows(own row_batches) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
@@ -28,6 +34,7 @@ BEGIN
             FROM row_batches AS origin
             WHERE record_id = own.record_id AND has_debts AND kind = 'balance' AND covers_batch(own, origin)
         ))
+          -- `balanced_by` is the latest balance that found the row. It is null once a build could have taken the row.
           AND balanced_by < own.id
           AND seen_by < own.id
           AND carried_by IS NULL
@@ -37,7 +44,8 @@ BEGIN
     HAVING count(*) > 0;
 END $$;
 COMMENT ON FUNCTION withdraw_unseen_rows IS
-    'Withdraws the rows that only balances have seen, and that this complete build or balance has not found again.';
+    'Withdraws the owed rows that only balances have found, and that batch `own` should have found again but did not. '
+    '`own` must be a build or a balance that has read its query''s whole result.';
 
 CREATE FUNCTION end_withdrawals(of_record integer, keys uuid[]) RETURNS uuid[]
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -58,10 +66,12 @@ BEGIN
     RETURN found_keys;
 END $$;
 COMMENT ON FUNCTION end_withdrawals IS
-    'Returns those of these rows that were withdrawn and need no decision, or null. The caller must take all of them, '
-    'or record them as owed.';
+    'Ends the withdrawal of these rows, because a query has returned them again. Returns the keys of those that were '
+    'withdrawn and need no decision, or null if there are none. The caller must take all of them into a batch, or '
+    'record them as owed.';
 
--- Most withdrawn rows never return, so without a limit each search would come to read the source's whole history.
+-- Most withdrawn rows never come back. Without the limit of one year, each search for them would eventually read the
+-- source's whole history.
 CREATE FUNCTION withdrawn_since(of_record integer, scope bytea) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
@@ -73,4 +83,5 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION withdrawn_since IS
-    'The watermark with which the query would find the rows that were withdrawn in the last year.';
+    'Returns the watermark with which the query would find the rows that were withdrawn in the last year, or null if '
+    'there are none.';
