@@ -1,4 +1,7 @@
--- A job's new state is announced, and so is evidence against its outcome.
+-- Writes the events about a job: one for each new status, and one for each contradiction.
+--
+-- A contradiction is evidence against a job's recorded outcome. For example, the partner refuses a file that is
+-- recorded as delivered, or the file of a failed job is found on the partner's server.
 
 CREATE FUNCTION announce_state(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -10,9 +13,10 @@ BEGIN
         jsonb_strip_nulls(jsonb_build_object(
             'status', job.status, 'failure_reason', job.failure_reason, 'delivery_key', job.delivery_key,
             'member_of', job.member_of, 'piece_of', job.piece_of, 'resends', job.resends,
+            -- This is the id of the automatic retry that will replace the failed job, or may still do so.
             'awaits_standing_order', CASE WHEN job.status = 'Failed' THEN pending_automatic_retry(job) END)));
 END $$;
-COMMENT ON FUNCTION announce_state IS 'Writes the event for the state that a job has.';
+COMMENT ON FUNCTION announce_state IS 'Writes the event for a job''s present status.';
 
 CREATE FUNCTION announce_contradiction(
     job uuid, why text, is_refusal boolean, is_news boolean DEFAULT true, judged_status text DEFAULT NULL
@@ -26,8 +30,9 @@ BEGIN
              'status', status, 'delivery_key', delivery_key, 'why', why, 'is_refusal', is_refusal
          ) AS about
     WHERE id = job
-      -- A person may have corrected the outcome during the check. A refusal that speaks against Completed would then be
-      -- recorded against Failed, and would leave the rows unconfirmed with no way to settle them.
+      -- A person may have corrected the outcome while the partner's server was being checked. A refusal that
+      -- contradicts Completed would then be recorded against Failed, and would leave the rows unconfirmed with no way
+      -- to settle them.
       AND status = coalesce(judged_status, status)
       AND NOT was_misread(job, about)
       AND (
@@ -38,5 +43,8 @@ BEGIN
       );
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION announce_contradiction IS 'Announces that evidence speaks against a recorded outcome.';
+COMMENT ON FUNCTION announce_contradiction IS
+    'Writes the event job.contradicted, and returns whether it did. `is_refusal` says that the evidence is a refusal '
+    'by the partner. Nothing is written if a second reading of the answer has taken that refusal back, if the job''s '
+    'status differs from `judged_status`, or if `is_news` is false and the same contradiction was announced before.';
 GRANT EXECUTE ON FUNCTION announce_contradiction TO waybill_reconciler;

@@ -1,5 +1,16 @@
--- Guards and lists need a delivery's state inside their statements, so these functions repeat the rule of
--- host/rules/src/status/file_facts.rs. A test compares the two over all facts (tests/suite/functions/states.rs).
+-- Derives the state of a delivery from the facts that facts.sql reads.
+--
+-- Guards and lists need that state inside their statements, so these functions repeat the rule of
+-- host/rules/src/status/file_facts.rs, which also describes each fact. Change both together. A test compares the two
+-- over all combinations of facts (tests/suite/functions/states.rs).
+--
+-- Some codes need an explanation:
+-- - 'dismissed': a person has given the delivery up.
+-- - 'replacing': a person has retried the delivery, and the replacement is under way.
+-- - 'rows_owed': the delivery has owed rows that need a person. With 'rows_to_follow', a later file will take them.
+-- - 'rows_settled': the file failed or was refused, but none of its rows is owed. For a failed file this follows from
+--   the fact 'made_up_for': each row has arrived in another file or was written off.
+-- - 'to_released_file': the file's outcome is contradicted, but a person has since had all its rows sent again.
 
 CREATE FUNCTION state_of_file(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
@@ -37,7 +48,8 @@ BEGIN
         ELSE 'failed'
     END;
 END $$;
-COMMENT ON FUNCTION state_of_file IS 'The state of a file or set, whatever has become of its rows since.';
+COMMENT ON FUNCTION state_of_file IS
+    'Returns the state of a file or set alone, regardless of what has become of its rows since.';
 GRANT EXECUTE ON FUNCTION state_of_file TO PUBLIC;
 
 CREATE FUNCTION state_of_delivery(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
@@ -60,7 +72,8 @@ BEGIN
         ELSE of_file
     END;
 END $$;
-COMMENT ON FUNCTION state_of_delivery IS 'The state of a delivery, which also considers the rows that it owes.';
+COMMENT ON FUNCTION state_of_delivery IS
+    'Returns the state of a delivery. It is that of its file or set, adjusted for the rows that it owes.';
 GRANT EXECUTE ON FUNCTION state_of_delivery TO PUBLIC;
 
 CREATE FUNCTION state_needs_person(state text) RETURNS boolean LANGUAGE sql IMMUTABLE

@@ -1,5 +1,9 @@
--- These functions read the facts from which a delivery's state follows, and leave the conclusion to codes.sql.
--- FileFacts in host/rules/src/status/file_facts.rs describes each fact.
+-- Reads the facts about a delivery as JSON. codes.sql derives the delivery's state from them.
+--
+-- `FileFacts` in host/rules/src/status/file_facts.rs describes each fact. A delivery key can have several jobs: the
+-- original and its replacements. In a set, each file but the last is sent by a member, which is a job with a key of its
+-- own. A row of `problems` tracks a delivery that needs attention, and is closed as 'dismissed' when a person gives the
+-- delivery up.
 
 CREATE FUNCTION disputed_job(tenant uuid, key text, keys text[]) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -21,7 +25,8 @@ BEGIN
             AND dismissed.state = 'contradicted'
             AND dismissed.raised_at >= events.recorded_at
       )
-    -- A refused file of a set whose rows are sent again must not hide a refusal in another file.
+    -- In a set, a refused file whose rows are all being sent again must not hide a refusal in another file. So it sorts
+    -- last here, and the check below ignores it while single rows of the set are still refused.
     ORDER BY is_set AND is_wholly_sent_again(one.id), events.id DESC LIMIT 1;
     IF FOUND
        AND is_set
@@ -33,7 +38,8 @@ BEGIN
     RETURN disputed;
 END $$;
 COMMENT ON FUNCTION disputed_job IS
-    'The job of a delivery whose recorded outcome is contradicted by evidence that no person has dismissed.';
+    'Returns the job of a delivery whose recorded outcome is contradicted by evidence that no person has dismissed, or '
+    'null. `keys` has the delivery''s key and those of the members of its set.';
 
 CREATE FUNCTION leading_job(delivery deliveries, is_set boolean) RETURNS export_jobs LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -42,6 +48,7 @@ DECLARE
 BEGIN
     SELECT * INTO own FROM export_jobs WHERE tenant_id = delivery.tenant_id AND delivery_key = delivery.delivery_key
     ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1;
+    -- `delivery_forgotten` marks a job that a person closed as delivered after a restore.
     IF is_set AND own.status NOT IN ('Canceled', 'Stopped') AND NOT own.delivery_forgotten THEN
         missing := (
             SELECT file.job
@@ -62,8 +69,9 @@ BEGIN
     RETURN own;
 END $$;
 COMMENT ON FUNCTION leading_job IS
-    'The job that shows how far a delivery has come. For a set, that is its first file that has not arrived, unless '
-    'the set has ended without that file having failed.';
+    'Returns the job that shows how far a delivery has come: a completed one, or else one with an unknown outcome, or '
+    'else the newest. For a set it is the job of the first file that has not arrived, unless the set has ended without '
+    'that file having failed.';
 
 CREATE FUNCTION progress_facts(delivery deliveries, own export_jobs, latest problems) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
@@ -76,6 +84,7 @@ BEGIN
         RETURN jsonb_build_object(
             'progress', 'under_way',
             'is_queued', own.status = 'Queued',
+            -- `standing_order_id` is set if an automatic retry has created the replacement.
             'is_manual_retry', own.replaces_job_id IS NOT NULL AND own.standing_order_id IS NULL
                 AND latest.id IS NOT NULL AND latest.closed_at IS NULL
         );
@@ -117,7 +126,9 @@ BEGIN
             )
     );
 END $$;
-COMMENT ON FUNCTION progress_facts IS 'How far the leading job of a delivery has come, given its latest problem.';
+COMMENT ON FUNCTION progress_facts IS
+    'Returns the facts about how far a delivery has come. `own` is its leading job, and `latest` is its latest '
+    'problem, if it has one.';
 
 CREATE FUNCTION file_facts(tenant uuid, key text) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -136,7 +147,8 @@ BEGIN
     keys := key || ARRAY(SELECT delivery_key FROM members_of(delivery.original_job_id));
     disputed := disputed_job(tenant, key, keys);
     own := leading_job(delivery, cardinality(keys) > 1);
-    -- A refused file whose rows are sent again needs nobody, and must not hide another file at which its set is stuck.
+    -- A refused file whose rows are all being sent again needs no attention. It must not hide another file at which its
+    -- set is stuck.
     IF disputed <> own.id AND cardinality(keys) > 1 AND own.status IN ('OutcomeUnknown', 'Failed') THEN
         IF is_wholly_sent_again(disputed)
            AND (own.status = 'OutcomeUnknown' OR set_given_up_by(delivery.original_job_id) IS NULL)
@@ -144,13 +156,15 @@ BEGIN
             disputed := NULL;
         END IF;
     END IF;
-    -- Whatever goes wrong with the file after a dismissal opens a new problem, which is then the latest.
+    -- Only the latest problem needs to be read. If anything goes wrong with the file after a dismissal, that opens a
+    -- new problem.
     is_given_up := coalesce(
         latest.closed_as = 'dismissed' AND latest.job_id = own.id
             AND (own.status <> 'Completed' OR latest.state = 'contradicted'),
         false
     );
-    -- Giving up an incomplete set decides nothing about the rows that were refused in its delivered files.
+    -- Giving up an incomplete set decides nothing about the rows that the partner refused in its delivered files, so
+    -- those refusals must still be reported.
     IF cardinality(keys) > 1 AND own.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped') THEN
         is_abandoned_set := EXISTS (
             SELECT FROM problems AS ended
@@ -162,8 +176,8 @@ BEGIN
         )
         AND EXISTS (
             SELECT FROM jobs_with_keys(tenant, keys) AS one
-            JOIN job_answers AS standing ON standing.job_id = one.id
-            WHERE standing.result = 'partly_accepted'
+            JOIN job_answers AS answered ON answered.job_id = one.id
+            WHERE answered.result = 'partly_accepted'
         );
     END IF;
     IF disputed IS NULL AND (own.status = 'Completed' OR is_abandoned_set) THEN
@@ -172,9 +186,9 @@ BEGIN
         FROM jobs_with_keys(tenant, keys) AS one,
              LATERAL (
                  SELECT job_id, raised_at FROM job_answers WHERE job_id = one.id AND result = 'partly_accepted' OFFSET 0
-             ) AS standing
-        WHERE has_open_refusals(standing.job_id)
-        ORDER BY standing.raised_at DESC LIMIT 1;
+             ) AS answered
+        WHERE has_open_refusals(answered.job_id)
+        ORDER BY answered.raised_at DESC LIMIT 1;
     END IF;
     RETURN progress_facts(delivery, own, latest) || jsonb_build_object(
         'job', coalesce(disputed, refused, own.id),
@@ -184,9 +198,10 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION file_facts IS
-    'The facts about the file or set of a delivery key, without those about the rows that it owes.';
+    'Returns the facts about the file or set of a delivery key, without those about the rows that it owes.';
 
--- A plan that was made while the tables were small would read one of them again for each batch.
+-- Sequential scans are off because PostgreSQL caches the plan. A plan that was made while the tables were small would
+-- scan a whole table once for each batch.
 CREATE FUNCTION row_facts(tenant uuid, of_key text, has_failed boolean) RETURNS text
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
@@ -205,7 +220,9 @@ BEGIN
     ELSIF NOT has_failed OR batch.id IS NULL THEN
         RETURN 'none_owed';
     END IF;
-    -- A partner may wait for the file itself: for its number, for the rest of its set, or for an empty one.
+    -- The file has failed and owes no rows, but later files may still not make up for it. The partner may wait for the
+    -- file itself: for its serial number, for the rest of its set, or for an empty file. The outcome 'returned' means
+    -- that a job's rows did not arrive, and `turn_holder` is the job at the head of the delivery order.
     RETURN CASE
         WHEN (
             SELECT bool_and(is_accounted_for(one)) AND bool_or(rows_taken > 0 OR built_at IS NULL)
@@ -220,7 +237,11 @@ BEGIN
         ELSE 'none_owed'
     END;
 END $$;
-COMMENT ON FUNCTION row_facts IS 'What has become of the rows of a delivery that has ended.';
+COMMENT ON FUNCTION row_facts IS
+    'Returns what has become of the rows of a delivery that has ended. need_person: some will not be sent until a '
+    'person acts. owed: some are still to be delivered. made_up_for: the file failed, but each of its rows has arrived '
+    'in another file or was written off. Otherwise it returns none_owed. `has_failed` says that the file failed or was '
+    'rejected.';
 
 CREATE FUNCTION delivery_facts(tenant uuid, key text) RETURNS jsonb
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -234,6 +255,7 @@ BEGIN
         IF NOT is_wholly_sent_again(shown) THEN
             RETURN facts;
         END IF;
+        -- A person has had all rows of the file sent again, so the state depends on those rows.
         facts := facts || '{"objection": "to_released_file"}';
     ELSIF of_file NOT IN ('failed', 'rejected', 'delivered', 'nothing_to_send', 'canceled', 'dismissed') THEN
         RETURN facts;
@@ -253,7 +275,7 @@ BEGIN
     END IF;
     RETURN facts;
 END $$;
-COMMENT ON FUNCTION delivery_facts IS 'All facts from which the state of a delivery follows.';
+COMMENT ON FUNCTION delivery_facts IS 'Returns all facts from which the state of a delivery is derived.';
 GRANT EXECUTE ON FUNCTION delivery_facts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -274,7 +296,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION contradicted_failures IS
-    'The failed jobs of a key whose files have turned out to be at the partner, even if that was dismissed.';
+    'Returns the failed jobs of a delivery key whose files have turned out to be at the partner, even if a person has '
+    'dismissed that problem.';
 GRANT EXECUTE ON FUNCTION contradicted_failures TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -303,7 +326,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION later_delivery_like IS
-    'The key of a delivered job that someone has created after this one, for the same destination and parameters. '
-    'That is how a script sends the data again. Only the next thousand jobs are searched.';
+    'Returns the key of a delivered job that someone created after this one, for the same destination and parameters, '
+    'or null. Such a job suggests that a script has already sent the data again under a new key. Only the next '
+    'thousand jobs are searched.';
 GRANT EXECUTE ON FUNCTION later_delivery_like TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -1,29 +1,35 @@
--- The deliveries that have an open problem, wait for a person, or were never sent.
+-- Lists unfinished work: open problems, things that wait for a person, and deliveries that were never sent.
+--
+-- A row of `problems` tracks one delivery that needs attention. If it has no delivery key, it is about an expected file
+-- for which no job was created, and its state is 'missing'.
 
 CREATE VIEW open_problems AS
 SELECT problem.id, problem.tenant_id, coalesce(job.destination_id, problem.destination_id) AS destination_id,
        problem.delivery_key, job.id AS job_id, job.expected_file_name AS file, problem.due_at, problem.opened_at,
-       problem.raised_at, coalesce(now.state, 'missing') AS state, coalesce(now.is_late, false) AS is_late,
-       state_needs_person(coalesce(now.state, 'missing')) AS needs_person,
+       problem.raised_at, coalesce(present.state, 'missing') AS state, coalesce(present.is_late, false) AS is_late,
+       state_needs_person(coalesce(present.state, 'missing')) AS needs_person,
        coalesce(
-           problem.state = coalesce(now.state, 'missing') AND problem.job_id IS NOT DISTINCT FROM job.id, false
+           problem.state = coalesce(present.state, 'missing') AND problem.job_id IS NOT DISTINCT FROM job.id, false
        ) AS is_announced
 FROM problems AS problem
-CROSS JOIN LATERAL delivery_state(problem.tenant_id, problem.delivery_key) AS now
-LEFT JOIN export_jobs AS job ON job.id = now.job
+CROSS JOIN LATERAL delivery_state(problem.tenant_id, problem.delivery_key) AS present
+LEFT JOIN export_jobs AS job ON job.id = present.job
 WHERE problem.closed_at IS NULL;
 COMMENT ON VIEW open_problems IS
-    'The open problems, with the present state of each. One that does not need a person is about to be closed, or '
-    'awaits a standing order.';
+    'The open problems, each with the present state of its delivery. One that does not need a person is about to be '
+    'closed, or waits for an automatic retry or a later file. `is_announced` means that it was announced with this '
+    'state and job.';
 GRANT SELECT ON open_problems TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
 CREATE VIEW waiting_for_people AS
+-- An export that is empty or unusually small waits for an approval.
 SELECT 'small_export'::text AS kind, job.destination_id, job.id AS job_id, job.delivery_key AS subject
 FROM small_exports AS small
 JOIN export_jobs AS job ON job.id = small.job_id AND job.version = small.version
 WHERE job.status = 'Queued' AND NOT small.skip AND small.approved_by IS NULL
 UNION ALL
+-- The job at the head of the delivery order (`turn_holder`) has ended undelivered, and blocks the later ones.
 SELECT 'order_blocked', ordered.id, job.id, job.delivery_key
 FROM destinations AS ordered,
      turn_holder(ordered.id) AS holder,
@@ -31,10 +37,12 @@ FROM destinations AS ordered,
 WHERE ordered.rules ? 'in_order'
   AND job.status NOT IN ('Queued', 'Running', 'Delivering')
 UNION ALL
+-- After a restore, a person must confirm the last serial number that was used.
 SELECT 'serial_held', destination_id, NULL, 'serial numbers'
 FROM serial_numbers
 WHERE serial_needs_confirmation(destination_id)
 UNION ALL
+-- A schedule has recorded a problem, or a person must confirm its last run after a restore.
 SELECT 'schedule_stuck', destination_id, NULL, name
 FROM schedules, database_history() AS here
 WHERE problem IS NOT NULL
@@ -47,7 +55,9 @@ SELECT 'approval', job.destination_id, job.id, job.delivery_key
 FROM export_jobs AS job
 JOIN kept_files AS kept ON kept.job_id = job.id
 WHERE job.status = 'Queued' AND (job.member_of IS NULL OR job.replaces_job_id IS NOT NULL) AND awaits_approval(kept);
-COMMENT ON VIEW waiting_for_people IS 'What does not go on until a person acts.';
+COMMENT ON VIEW waiting_for_people IS
+    'The jobs, serial number counters and schedules that cannot continue until a person acts. `kind` says why, and '
+    '`subject` is a delivery key or the name of what waits.';
 GRANT SELECT ON waiting_for_people TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -64,6 +74,7 @@ BEGIN ATOMIC
       );
 END;
 COMMENT ON FUNCTION unsent_deliveries IS
-    'The keys of a destination whose latest job failed, of which nothing may have arrived, and of which the partner '
-    'has said nothing. Dismissed ones are left out.';
+    'Returns the deliveries of a destination whose latest job failed, of which no file can have arrived, and about '
+    'which the partner has said nothing. It leaves out those that were dismissed, and those for which only their rows '
+    'still matter.';
 GRANT EXECUTE ON FUNCTION unsent_deliveries TO PUBLIC;
