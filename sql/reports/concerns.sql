@@ -1,7 +1,16 @@
--- Whatever waits for a person is listed for the doctor and the metrics.
+-- Lists the concerns and the health figures that `waybill doctor` and the metrics report.
+--
+-- A concern is anything that needs a person, other than the problem of a single delivery (see `open_problems`).
+-- Examples are a file that awaits approval, a blocked delivery order, and an answer that matches no job. Each has a
+-- `kind`, and a `subject` that names what it is about.
+--
+-- The kinds that end in `_held` wait for a person's confirmation, usually after a database restore. 'serial_held' is
+-- about the last serial number, 'standing_order_held' about an automatic retry, and 'rows_held' about a ledger
+-- (`row_records`).
 
--- Each branch must let a condition on destination_id reach its first table, so that one tenant's concerns can be read
--- without judging all other destinations. An OFFSET, or a function that covers all destinations, would prevent that.
+-- Each branch must let the planner push a condition on destination_id down to its first table, so that one tenant's
+-- concerns can be read without evaluating all other destinations. An OFFSET, or a function that covers all
+-- destinations, would prevent that.
 CREATE VIEW open_concerns AS
 SELECT kind, destination_id, job_id, subject,
        CASE kind
@@ -11,7 +20,7 @@ SELECT kind, destination_id, job_id, subject,
        END AS why,
        NULL::uuid AS answer_id
 FROM (TABLE waiting_for_people UNION ALL TABLE awaited_confirmations UNION ALL TABLE unclear_answers) AS concern
--- What an automatic retry is about to replace needs no person.
+-- A failed job that blocks the delivery order needs no person if an automatic retry is about to replace it.
 WHERE (
     kind <> 'order_blocked'
     OR NOT EXISTS (
@@ -19,7 +28,7 @@ WHERE (
         WHERE job.id = job_id AND outlook.verdict = 'due'
     )
 )
-  -- These only hold up later jobs, and a retired destination gets none.
+  -- These kinds only block later jobs, and a retired destination gets no more jobs.
   AND NOT (
       kind IN ('order_blocked', 'serial_held', 'standing_order_held', 'rows_held', 'unknown_file')
       AND is_retired(destination_id)
@@ -64,18 +73,21 @@ SELECT kind, destination_id, job_id, subject,
 FROM answer_concerns
 WHERE kind <> 'answers_not_fetched' OR NOT is_retired(destination_id) OR (awaited_answers(destination_id)).files > 0
 UNION ALL
+-- A ledger has an open question, such as whether a new source has the same rows. `awaited_confirmations` lists the two
+-- reasons that are left out here.
 SELECT 'rows_question', destination_id, NULL, 'ledger', NULL, NULL
 FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all') AS keyed,
      why_rows_wait(destination_id) AS why
 WHERE why NOT IN ('restored', 'earlier_files') AND (SELECT enabled FROM destinations WHERE id = destination_id)
 UNION ALL
+-- A batch without a job, such as a balance, has found owed rows (`row_debts`) that need a decision.
 SELECT 'rows_missed', destination_id, NULL, query, NULL, NULL
-FROM row_records AS known
+FROM row_records AS ledger
 WHERE retired_at IS NULL
   AND (
       SELECT true
       FROM row_batches AS origin
-      WHERE record_id = known.id
+      WHERE record_id = ledger.id
         AND has_debts
         AND job_id IS NULL
         AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1)
@@ -89,18 +101,18 @@ UNION ALL
 SELECT kind, destination_id, NULL, 'last_build', note, NULL
 FROM source_notes
 WHERE kind <> 'source_in_doubt' AND NOT is_retired(destination_id);
-COMMENT ON VIEW open_concerns IS 'Everything that needs a person, apart from the problems of single files.';
+COMMENT ON VIEW open_concerns IS 'Everything that needs a person, apart from the problems of single deliveries.';
 GRANT SELECT ON open_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- Planning the view takes longer than running it, so the statement keeps one plan.
+-- Planning the view takes longer than running it, so this function forces a generic plan, which is made only once.
 CREATE FUNCTION concerns_at(chosen uuid[])
 RETURNS TABLE (kind text, destination_id uuid, job_id uuid, subject text, why text, answer_id uuid)
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     RETURN QUERY SELECT * FROM public.open_concerns AS concern WHERE concern.destination_id = ANY (chosen);
 END $$;
-COMMENT ON FUNCTION concerns_at IS 'The open concerns of a few destinations, found by index.';
+COMMENT ON FUNCTION concerns_at IS 'Returns the open concerns of a few destinations, which it finds by index.';
 GRANT EXECUTE ON FUNCTION concerns_at TO PUBLIC;
 
 CREATE FUNCTION concerns_among(tenants uuid[], wanted uuid[])
@@ -111,7 +123,8 @@ DECLARE
 BEGIN
     IF tenants IS NOT NULL OR wanted IS NOT NULL THEN
         chosen := ARRAY(SELECT id FROM public.destinations_among(tenants, wanted));
-        -- For half of the destinations or more, it is cheaper to read all of them.
+        -- This tests whether fewer than half of all destinations are chosen. For half or more, it is cheaper to read
+        -- all concerns and filter them.
         IF (SELECT true FROM public.destinations OFFSET 2 * cardinality(chosen) LIMIT 1) THEN
             RETURN QUERY SELECT * FROM public.concerns_at(chosen);
             RETURN;
@@ -121,15 +134,16 @@ BEGIN
     WITH concern AS MATERIALIZED (TABLE public.open_concerns)
     SELECT * FROM concern WHERE coalesce(concern.destination_id = ANY (chosen), true);
 END $$;
-COMMENT ON FUNCTION concerns_among IS 'The open concerns of these destinations. A null array stands for all.';
+COMMENT ON FUNCTION concerns_among IS
+    'Returns the open concerns of the `wanted` destinations of these tenants. A null array means all.';
 GRANT EXECUTE ON FUNCTION concerns_among TO PUBLIC;
 
 CREATE FUNCTION installation_health() RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     moment timestamptz := clock_timestamp();
-    -- A job that awaits an approval is not due yet.
-    -- Neither are the other files of its set, nor the jobs behind it in the order.
+    -- A job that awaits an approval is not due yet, so it does not count as the oldest queued job. Neither do the other
+    -- files of its set, nor the jobs behind it in the delivery order.
     unapproved uuid[] := ARRAY(
         SELECT coalesce(member_of, replaces_job_id, id)
         FROM export_jobs
@@ -149,7 +163,8 @@ BEGIN
             FROM unnest('{fsync,full_page_writes,autovacuum}'::text[]) AS name
             WHERE NOT current_setting(name)::boolean
         ),
-        -- An administrator may have made only the reader's login read-only.
+        -- This reports only a setting of the whole server or database. An administrator may have made just the reader's
+        -- database role read-only, which does no harm.
         'is_read_only', EXISTS (
             SELECT FROM pg_settings
             WHERE name = 'default_transaction_read_only'
@@ -207,10 +222,9 @@ BEGIN
                      FROM export_jobs,
                           LATERAL (
                               SELECT status = 'Queued'
-                              AND destination_id <> ALL (behind_approval)
-                              AND coalesce(
-                                  member_of, replaces_job_id, export_jobs.id
-                              ) NOT IN (SELECT unnest(unapproved)) AS is_due
+                                  AND destination_id <> ALL (behind_approval)
+                                  AND coalesce(member_of, replaces_job_id, export_jobs.id)
+                                      NOT IN (SELECT unnest(unapproved)) AS is_due
                           ) AS now
                      WHERE destination_id = destinations.id
                        AND status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
@@ -237,8 +251,8 @@ BEGIN
                             count(*) FILTER (WHERE failures > 0) AS retrying,
                             count(*) FILTER (WHERE expires_at < moment) AS expired,
                             greatest(0, extract(epoch FROM moment - min(ready_at)))::integer AS oldest_ready_seconds,
-                            -- A receiver that keeps asking to wait causes no failure, and its entries are never ready
-                            -- for long.
+                            -- A receiver that keeps asking us to wait causes no failure, and its entries are never
+                            -- ready for long. Only the age of the oldest unsent entry shows that it is stuck.
                             greatest(
                                 0,
                                 extract(
@@ -261,7 +275,9 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION installation_health IS
-    'Counts of what is under way or stuck. It reads nothing that has ended well.';
+    'Returns counts of the jobs and outbox entries that are under way or stuck, with warnings about database settings, '
+    'expiring tokens and refused mail recipients. The key `held` is true in recovery mode. It reads no jobs or entries '
+    'that have ended successfully.';
 GRANT EXECUTE ON FUNCTION installation_health TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
 
 CREATE VIEW awaited_confirmations AS
@@ -270,6 +286,8 @@ SELECT 'standing_order_held'::text AS kind, id AS destination_id, NULL::uuid AS 
 FROM destinations
 WHERE id IN (SELECT destination_id FROM standing_orders) AND automatic_retry_in_recovery_mode(id)
 UNION ALL
+-- A file that Waybill did not send occupies a reused name. `overtaken` means that a later job has been delivered under
+-- that name since.
 SELECT 'unknown_file', job.destination_id, job.id, file.name
 FROM destinations AS destination
 JOIN export_jobs AS job
@@ -282,7 +300,8 @@ FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL) 
      why_rows_wait(destination_id) AS why
 WHERE why IN ('restored', 'earlier_files')
   AND (why = 'restored' OR (SELECT enabled FROM destinations WHERE id = destination_id))
-  -- After a recovery, the hosts end this wait by themselves, once they have read the partner's answers.
+  -- After a recovery from journals, the hosts end this wait by themselves once they have read the partner's answers. So
+  -- it is not reported during the first hour.
   AND NOT (
       why = 'restored'
       AND NOT installation_in_recovery_mode()
@@ -293,7 +312,7 @@ WHERE why IN ('restored', 'earlier_files')
       )
   );
 COMMENT ON VIEW awaited_confirmations IS
-    'Automatic retries that must be ordered again after a restore, files that block a destination until they are '
+    'Automatic retries that must be set up again after a restore, files that block a destination until they are '
     'adopted or removed, and ledgers that a person must confirm. Its columns are those of the view waiting_for_people.';
 GRANT SELECT ON awaited_confirmations TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
@@ -310,6 +329,7 @@ WHERE job.status = 'Queued'
   AND since < clock_timestamp() - interval '1 hour'
   AND job_ahead_for_name(job, wait.name) IS NULL;
 COMMENT ON VIEW long_name_waits IS
-    'The first job of each line, once it has waited an hour for the partner to take our previous file.';
+    'The jobs that have waited for over an hour for the partner to collect our previous file, which has the name that '
+    'they need. Where several jobs wait for one name, only the first is listed.';
 GRANT SELECT ON long_name_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;

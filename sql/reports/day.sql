@@ -1,4 +1,7 @@
--- The deliveries that are due in a period, each with its state.
+-- Lists the deliveries that are due in a span of time, such as a day, each with its state.
+--
+-- In `export_jobs`, `occurrence` is the time of the scheduled run that created a job, and `not_before` is the earliest
+-- start that was requested for it.
 
 CREATE FUNCTION files_due(tenants uuid[], wanted uuid[], since timestamptz, before timestamptz)
 RETURNS TABLE (
@@ -7,7 +10,7 @@ RETURNS TABLE (
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
-    -- One of these two branches runs, each by an index of its own.
+    -- Only one of these two branches runs, depending on whether `wanted` is null. Each uses its own index.
     WITH created AS (
         SELECT *
         FROM public.export_jobs
@@ -23,6 +26,8 @@ BEGIN
              ) AS own
         WHERE own.tenant_id = ANY (tenants)
     ),
+    -- The original job of each delivery, with its due time. The branches find the jobs that are due when they are
+    -- created, those that are due at a scheduled run or a requested start, and those that are due at a deadline.
     original AS (
         SELECT one.id, one.tenant_id, one.destination_id, one.delivery_key, one.status, one.completed_by_pieces,
                one.created_at AS due
@@ -59,7 +64,9 @@ BEGIN
           AND delivery.deadline < before
           AND one.occurrence IS NULL
     ),
-    -- Nothing has gone wrong with most deliveries, and then the state of their one job is that of the delivery.
+    -- This is a shortcut. Most deliveries have one job and no problem, so their state follows from that job's status.
+    -- `plain_state` is null for the others, whose state is computed in full below. `has_debts` marks a batch that may
+    -- have owed rows.
     judged AS MATERIALIZED (
         SELECT original.*,
                CASE
@@ -95,6 +102,7 @@ BEGIN
     FROM (SELECT * FROM judged WHERE plain_state IS NULL) AS other,
          public.state_with_pieces(tenant_id, delivery_key) AS now
     UNION ALL
+    -- Expected files for which no job was created.
     SELECT missing.tenant_id, missing.destination_id, missing.due_at, coalesce(missing.closed_as, 'missing'),
            NULL, NULL, missing.id, NULL
     FROM public.problems AS missing
@@ -104,6 +112,7 @@ BEGIN
       AND missing.due_at < before
       AND (wanted IS NULL OR missing.destination_id = ANY (wanted))
     UNION ALL
+    -- Scheduled runs that got no job.
     SELECT destinations.tenant_id, run.destination_id, run.period_end,
            CASE WHEN run.closed_at IS NULL THEN 'missing' ELSE 'dismissed' END, NULL, NULL, NULL, run.id
     FROM public.open_periods AS run
@@ -115,7 +124,8 @@ BEGIN
       AND (wanted IS NULL OR run.destination_id = ANY (wanted));
 END $$;
 COMMENT ON FUNCTION files_due IS
-    'The deliveries, missing expected files and runs without a job that were due in this time, at all destinations of '
-    'the tenants or at the wanted ones. A scheduled delivery is due at its run, another at its deadline, and one '
-    'without a deadline when it may start.';
+    'Returns the deliveries, missing expected files and scheduled runs without a job that were due from `since` until '
+    'just before `before`. It covers the `wanted` destinations of the tenants, or all of them if that is null. A '
+    'scheduled delivery is due at its run, any other at its deadline, and one without a deadline when it may start. '
+    '`problem` is set for a missing expected file, and `period` (an id of open_periods) for a run without a job.';
 GRANT EXECUTE ON FUNCTION files_due TO PUBLIC;

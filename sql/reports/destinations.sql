@@ -1,37 +1,46 @@
--- The facts from which host/rules/src/status/ decides whether a destination's conditions hold.
+-- Gathers the facts that show whether a destination needs attention although no file has failed.
+--
+-- A condition is something that should be true of a healthy destination, for example that its owed rows are sent soon
+-- and that its files are answered. host/rules/src/status/ decides from these facts whether one is violated, and
+-- `DestinationFacts` there describes them.
+--
+-- `row_records` has the ledgers, and `row_debts` the owed rows. sql/ledger/ describes those tables and `row_batches`.
+-- `looks` has the later checks of the partner's server, and `in_force_since` marks a destination's active version.
 
 CREATE FUNCTION rows_awaiting_file(destination uuid) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         WITH waiting AS (
-            SELECT known.id AS ledger, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
+            SELECT row_ledger.id AS ledger, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
                    min(batch.id) AS first_batch,
                    min(greatest(batch.began_at, batch.returned_at, seen.began_at, seen.returned_at,
                                 (SELECT max(recorded_at) FROM cancellation_requests
                                  WHERE tenant_id = job.tenant_id AND job_id = job.id))) AS since
-            FROM row_records AS known
-            JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open OR held <> applied)
+            FROM row_records AS row_ledger
+            JOIN row_batches AS batch ON record_id = row_ledger.id AND (has_debts OR is_open OR held <> applied)
             LEFT JOIN export_jobs AS job ON job.id = batch.job_id
-            -- A larger backlog is judged by whether it shrinks.
+            -- At most 1,000 owed rows of a batch are read. A larger backlog is judged by whether it shrinks, which
+            -- `backlogs` shows.
             CROSS JOIN LATERAL (
                 SELECT min(seen_by) AS seen_by
                 FROM (SELECT seen_by FROM row_debts
                       WHERE batch_id = batch.id AND NOT needs_person AND carried_by IS NULL LIMIT 1000) AS some_rows
             ) AS due
             LEFT JOIN row_batches AS seen ON seen.id = due.seen_by
-            WHERE known.destination_id = destination AND retired_at IS NULL AND known.send <> 'all'
+            WHERE row_ledger.destination_id = destination AND retired_at IS NULL AND row_ledger.send <> 'all'
               AND CASE WHEN due.seen_by IS NULL AND isempty(rows_to_owe_again(batch)) THEN false
-                       -- A file that has failed needs a person itself.
+                       -- A failed file is reported as a problem of its own, so its rows are left out here.
                        WHEN job.status IN ('Failed', 'Rejected')
                            THEN (delivery_state(job.tenant_id, job.delivery_key)).state NOT IN ('failed', 'rejected')
                        ELSE true END
-            GROUP BY known.id, batch.scope_digest, is_found_by_balance)
+            GROUP BY row_ledger.id, batch.scope_digest, is_found_by_balance)
         SELECT coalesce(jsonb_agg(jsonb_build_object(
             'query', query, 'since', since, 'is_found_by_balance', is_found_by_balance, 'scope', selected.scope,
             'skipped_since', (
                 SELECT began_at FROM row_batches AS file
                 WHERE record_id = ledger AND scope_digest = waiting.scope_digest AND rows_taken > 0
-                  -- The last skipped export still carries the rows that earlier ones owe.
+                  -- The search starts at the ledger's first batch with owed rows, because the last skipped export still
+                  -- carries the rows that earlier ones owe.
                   AND id >= least(first_batch, (SELECT min(id) FROM row_batches WHERE record_id = ledger AND has_debts))
                   AND id > coalesce(latest.batch, 0)
                   AND CASE WHEN (SELECT skip FROM small_exports WHERE job_id = file.job_id)
@@ -57,9 +66,13 @@ BEGIN
         ) AS selected);
 END $$;
 COMMENT ON FUNCTION rows_awaiting_file IS
-    'For each query and scope with owed rows that the next file should take: since when they wait.';
+    'Returns one JSON object for each query and scope with owed rows that the next file should take. It says since '
+    'when they have waited, since when small exports with those rows have been skipped, and whether a job that can '
+    'take them is queued or running. `backlogs` has the number of rows that max_rows left over in each of the last two '
+    'delivered files, newest first.';
 
--- Each fact from which condition_facts and the schedules can show a violation needs an alternative here.
+-- This filter must not miss a violation. Each fact that can show one, in condition_facts or in the schedules, needs a
+-- matching alternative in this WHERE clause.
 CREATE FUNCTION destinations_with_conditions(tenants uuid[], wanted uuid[]) RETURNS uuid[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 BEGIN
@@ -75,7 +88,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION destinations_with_conditions IS
-    'Those of these destinations at which a condition can be violated. The facts about the others need not be read.';
+    'Returns those of these destinations at which a condition can be violated, so that the caller need not read the '
+    'facts about the others. A null array means all.';
 GRANT EXECUTE ON FUNCTION destinations_with_conditions
     TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
 
@@ -147,13 +161,15 @@ BEGIN
         'query_digest', (
             SELECT query_digest FROM destination_versions WHERE destination_id = one.id AND in_force_since IS NOT NULL
         ),
+        -- The keys of jobs that were lost in a restore, and have not been created again.
         'lost_jobs', ARRAY(
             SELECT target
             FROM audit AS lost
             WHERE outcome = 'LostInRestore'
               AND detail ->> 'owed_to' = one.id::text
               AND (SELECT true FROM deliveries WHERE tenant_id = one.tenant_id AND delivery_key = target) IS NULL
-              -- Where a ledger alone selects the rows, any later file has taken those of the lost job.
+              -- If the query has no parameters but the tenant and the watermark, the ledger alone selects the rows. Any
+              -- later file has then taken the rows of the lost job.
               AND NOT EXISTS (
                   SELECT FROM row_records AS known, LATERAL (
                       SELECT began_at FROM row_batches
@@ -168,6 +184,8 @@ BEGIN
               )
             ORDER BY recorded_at DESC LIMIT 4
         ),
+        -- Files that look like answers but were not understood, once the last check was over a week ago. Until then,
+        -- the view `unclear_answers` reports them.
         'unclear_answers', ARRAY(
             SELECT subject
             FROM looks, jsonb_array_elements_text(last_found -> 'not_understood') AS subject
@@ -181,7 +199,8 @@ BEGIN
     FROM destinations_among(tenants, wanted) AS one
     ORDER BY name, id;
 END $$;
-COMMENT ON FUNCTION condition_facts IS 'The facts about each of these destinations. A null array stands for all.';
+COMMENT ON FUNCTION condition_facts IS
+    'Returns the facts about each of the `wanted` destinations of these tenants. A null array means all.';
 GRANT EXECUTE ON FUNCTION condition_facts
     TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
 
@@ -189,7 +208,8 @@ CREATE FUNCTION obstacles_at(wanted uuid[])
 RETURNS TABLE (destination uuid, ledger_waits boolean, protection text[], query_fault text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    -- Protection can be missing only where a host serves a version that is not in force, or has refused one.
+    -- Protection (encryption, signing or approval) can be missing only where a host serves a version other than the
+    -- active one, or has refused a version. The other destinations need not be checked.
     disputed uuid[] := ARRAY(
         SELECT destination_id
         FROM served_versions JOIN destination_versions USING (destination_id, digest)
@@ -205,6 +225,8 @@ BEGIN
            (SELECT fault FROM query_errors() WHERE destination_id = one AND is_certain LIMIT 1)
     FROM unnest(wanted) AS one;
 END $$;
-COMMENT ON FUNCTION obstacles_at IS 'What makes the jobs of these destinations wait, even if they are enabled.';
+COMMENT ON FUNCTION obstacles_at IS
+    'Returns what makes the jobs of these destinations wait even if they are enabled: a ledger that needs a person''s '
+    'decision, the kinds of protection that are missing, and an error in a query (`query_fault`).';
 GRANT EXECUTE ON FUNCTION obstacles_at TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

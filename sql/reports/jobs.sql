@@ -1,4 +1,10 @@
--- Policy decides in Rust whether a job may run. This file gathers the facts that it reads, and decides nothing.
+-- Gathers the facts from which policy decides whether a job may run. Policy is in Rust (host/rules/src/policy/), and
+-- this file decides nothing.
+--
+-- `turns` has each delivery's position in the delivery order and its serial number. Its `released_by` names the person
+-- who let later jobs pass, and `turn_holder` returns the job at the head of that order. `standing_order_id` marks a
+-- replacement that an automatic retry has created. A kept file is a built file that is stored, for example for an
+-- approval or a resend.
 
 CREATE FUNCTION job_conditions(job export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
@@ -7,6 +13,7 @@ BEGIN
         SELECT jsonb_strip_nulls(
             jsonb_build_object(
                 'now', clock_timestamp(),
+                -- The latest time for sending does not apply to a replacement that a person has created.
                 'not_after', CASE
                     WHEN job.replaces_job_id IS NULL OR job.standing_order_id IS NOT NULL THEN key.not_after
                 END,
@@ -17,6 +24,8 @@ BEGIN
                 'piece_of', job.piece_of,
                 'pieces', CASE WHEN key.last_piece IS NOT NULL THEN public.describe_pieces(job) END,
                 'upload', public.describe_upload(key.upload_id),
+                -- The rules for kept files and approvals. Those of a destination from which the job was moved
+                -- (`carried_rules`) still apply.
                 'keeping', coalesce(
                     (destination.rules -> 'keeping') || key.carried_rules, destination.rules -> 'keeping',
                     key.carried_rules
@@ -34,6 +43,8 @@ BEGIN
                 'order', CASE
                     WHEN destination.rules ? 'in_order' THEN jsonb_build_object(
                         'serial_held', public.serial_needs_confirmation(destination.id),
+                        -- True if this delivery has ended undelivered at the head of the order, and blocks the later
+                        -- ones.
                         'holds_up', EXISTS (
                             SELECT FROM public.export_jobs
                             WHERE id = public.turn_holder(destination.id)
@@ -45,15 +56,17 @@ BEGIN
                         ),
                         'ahead', (
                             SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
-                            -- Outside a subquery, the planner would call the function, also where no order is kept.
                             FROM public.export_jobs
+                            -- The call is in a subquery because the planner would otherwise evaluate it while planning,
+                            -- even for a destination without a delivery order.
                             WHERE job.status = 'Queued' AND id = (SELECT public.job_ahead(job))
                         )
                     )
-                    -- Pieces have numbers without an order.
-                    WHEN destination.rules ? 'serial'
-                        THEN jsonb_build_object('serial_held', public.serial_needs_confirmation(destination.id),
-                            'holds_up', false)
+                    -- Pieces can have serial numbers without a delivery order.
+                    WHEN destination.rules ? 'serial' THEN jsonb_build_object(
+                        'serial_held', public.serial_needs_confirmation(destination.id),
+                        'holds_up', false
+                    )
                 END
             ) || public.kept_file_conditions(job)
         ) || public.name_wait_conditions(job)
@@ -63,7 +76,9 @@ BEGIN
         WHERE key.tenant_id = job.tenant_id AND key.delivery_key = job.delivery_key
     );
 END $$;
-COMMENT ON FUNCTION job_conditions IS 'What applies to a job besides the terms in its row.';
+COMMENT ON FUNCTION job_conditions IS
+    'Returns the facts that policy needs about a job beyond its row in export_jobs: its deadline, position in the '
+    'delivery order, serial number, ledger, kept file, set, pieces and any wait for a file name.';
 GRANT EXECUTE ON FUNCTION job_conditions TO PUBLIC;
 
 CREATE FUNCTION claim_obstacles(job export_jobs) RETURNS jsonb
@@ -95,8 +110,9 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION claim_obstacles IS
-    'What would keep any host from claiming a queued job that policy allows. It takes no lock, so it serves only to '
-    'tell people.';
+    'Returns what would keep every host from claiming a queued job that policy allows: recovery mode (`is_held`), a '
+    'rate or session limit, or the lack of a host with the right bundle. It takes no lock, so the result serves only '
+    'to explain a wait to people.';
 GRANT EXECUTE ON FUNCTION claim_obstacles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -161,6 +177,7 @@ BEGIN
                             'delivery_key', (job).delivery_key,
                             'status', (job).status,
                             'failure_reason', (job).failure_reason,
+                            -- A person closed this job as delivered after a restore.
                             'is_forgotten', (job).delivery_forgotten,
                             'reference', public.reference_of(job),
                             'kept', public.describe_kept_file((job).id)
@@ -173,5 +190,6 @@ BEGIN
         END
     );
 END $$;
-COMMENT ON FUNCTION kept_file_conditions IS 'What a kept file, a resend and a set add to a job''s conditions.';
+COMMENT ON FUNCTION kept_file_conditions IS
+    'Returns the part of job_conditions that describes a job''s kept file, its resends and its set.';
 GRANT EXECUTE ON FUNCTION kept_file_conditions TO PUBLIC;
