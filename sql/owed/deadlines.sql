@@ -1,4 +1,8 @@
--- A file that is due and has not arrived by its deadline is reported, also if nobody made a job for it.
+-- Reports deliveries that miss their deadline, and expected files for which nobody created a job.
+--
+-- A destination can declare when it expects files (`[destination.expected]`). Its row in `expected_files` describes the
+-- next one: it is due at `due_at`, and a job that starts after `counts_from` counts as that file. Such a job gets the
+-- due time as its deadline. If there is no job by then, a problem without a delivery key is opened.
 
 CREATE FUNCTION report_missed_deadlines() RETURNS SETOF uuid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
@@ -14,6 +18,7 @@ BEGIN
         LIMIT 500
         FOR NO KEY UPDATE SKIP LOCKED
     LOOP
+        -- The deadline is missed if the delivery is still owed, or if its file or one of its pieces was published late.
         UPDATE deliveries AS key
         SET deadline_missed = is_owed(key)
             OR EXISTS (
@@ -31,7 +36,7 @@ BEGIN
         WHERE tenant_id = due.tenant_id AND delivery_key = due.delivery_key
         RETURNING deadline_missed
         INTO is_missed;
-        -- A trigger leaves out the deliveries that are held after a restore.
+        -- In recovery mode a trigger skips this update, because the file may have arrived in the lost time.
         CONTINUE WHEN NOT FOUND OR NOT is_missed;
         PERFORM announce(
             'job.deadline_missed', tenant_id, destination_id, id,
@@ -42,12 +47,15 @@ BEGIN
         RETURN NEXT due.original_job_id;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION report_missed_deadlines IS 'Announces each missed deadline once, and returns those jobs.';
+COMMENT ON FUNCTION report_missed_deadlines IS
+    'Checks up to 500 deadlines that have passed, announces each missed one once, and returns the original jobs of '
+    'those deliveries.';
 GRANT EXECUTE ON FUNCTION report_missed_deadlines TO waybill_recovery;
 
 CREATE FUNCTION sync_expected_files(destination uuid, wanted jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
+    -- A retired destination expects no files. Its definition is kept with the retirement instead.
     UPDATE retirements SET expected = wanted WHERE destination_id = destination;
     IF FOUND OR wanted IS NULL THEN
         DELETE FROM expected_files WHERE destination_id = destination;
@@ -60,7 +68,8 @@ BEGIN
     WHERE known.definition <> wanted;
 END $$;
 COMMENT ON FUNCTION sync_expected_files IS
-    'Records what the version in force expects. Changed times apply from now on.';
+    'Stores which files a destination''s active version expects, or that it expects none if `wanted` is null. Changed '
+    'times apply only from now on.';
 GRANT EXECUTE ON FUNCTION sync_expected_files TO waybill_worker;
 
 CREATE FUNCTION expected_delivery(destination uuid, later_than timestamptz, until timestamptz, due timestamptz)
@@ -96,7 +105,7 @@ LANGUAGE sql STABLE AS $$
       AND piece_of IS NULL
       AND resends IS NULL
       AND status NOT IN ('Canceled', 'Stopped')
-      -- A job that was due before this time began is an earlier file.
+      -- A job whose deadline had passed before this span of time began belongs to an earlier expected file.
       AND NOT EXISTS (
           SELECT FROM public.deliveries
           WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND deadline <= later_than
@@ -104,8 +113,8 @@ LANGUAGE sql STABLE AS $$
     ORDER BY created_at LIMIT 1
 $$;
 COMMENT ON FUNCTION expected_delivery IS
-    'The key of the delivery that counts as an expected file: the first that starts in this time, or has the due time '
-    'as its deadline, and was not canceled.';
+    'Returns the key of the delivery that counts as an expected file, or null. It is the first delivery that was not '
+    'canceled, and that either starts after `later_than` and no later than `until`, or has `due` as its deadline.';
 GRANT EXECUTE ON FUNCTION expected_delivery TO PUBLIC;
 
 CREATE FUNCTION give_deadline(destination uuid, key text, due timestamptz) RETURNS void
@@ -115,14 +124,15 @@ LANGUAGE sql AS $$
       AND deadline_missed IS NULL AND coalesce(deadline > due, true)
 $$;
 COMMENT ON FUNCTION give_deadline IS
-    'Makes the due time of an expected file the deadline of its delivery, unless that has an earlier one.';
+    'Makes the due time of an expected file the deadline of its delivery, unless that has an earlier deadline or its '
+    'deadline was already checked.';
 
 CREATE FUNCTION match_expected_files() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     missing record;
 BEGIN
-    -- One host at a time, because each locks several deliveries.
+    -- Only one host at a time does this. Each would lock several deliveries, so two could deadlock.
     IF NOT pg_try_advisory_xact_lock(hashtextextended('waybill expected files', 0)) THEN
         RETURN;
     END IF;
@@ -136,7 +146,8 @@ BEGIN
         FOR UPDATE OF problems SKIP LOCKED
     LOOP
         PERFORM give_deadline(missing.destination_id, missing.key, missing.due_at);
-        -- The problem goes on as that of the late delivery, so that it ends only when the file has arrived.
+        -- The missing file has a job now. Its problem continues as the problem of that late delivery, so that it is
+        -- closed only when the file has arrived. If the delivery already has an open problem, the two are merged.
         DELETE FROM problems WHERE id = missing.id;
         INSERT INTO problems AS known (
             id, tenant_id, destination_id, delivery_key, due_at, opened_at, state, why, incidents
@@ -150,7 +161,8 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION match_expected_files IS
-    'Ties each expected file that is coming or missing to the job that has been created for it.';
+    'Matches each upcoming or missing expected file with the job that has been created for it, and gives that delivery '
+    'its deadline.';
 GRANT EXECUTE ON FUNCTION match_expected_files TO waybill_recovery;
 
 CREATE FUNCTION advance_expected_file(
@@ -185,6 +197,7 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION advance_expected_file IS
-    'Moves on to the next expected file, once for all hosts. If the file that was due has no job, that opens a '
-    'problem, except at a disabled destination.';
+    'Moves a destination on to its next expected file. If the file that was due has no job, it opens a problem, unless '
+    'the destination is disabled. It does nothing unless the definition and the due time are still those that the '
+    'caller has read (`seen_definition`, `seen_due`), so only one host makes each step.';
 GRANT EXECUTE ON FUNCTION advance_expected_file TO waybill_recovery;

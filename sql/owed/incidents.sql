@@ -1,17 +1,29 @@
--- Problems and findings with one cause make one message to each channel, and another when they end.
+-- Groups problems and findings into incidents, so that one cause makes one message to each channel, and another when it
+-- ends.
+--
+-- A problem is a delivery that needs attention, and a finding is a result of one of the doctor's checks. The watcher is
+-- the task that records both. There are three kinds of incident:
+-- - An incident with a tenant groups that tenant's problems with the same cause.
+-- - An incident whose tenant is null groups the findings of one check.
+-- - A joint incident has the nil UUID as its tenant. It combines the incidents of several tenants with the same cause,
+--   which are its parts and name it in `joint_id`.
+--
+-- `incidents.announced` is null while an incident is still collecting members, and afterwards holds what was announced.
+-- The table `webhooks` has all channels. Those for mail and chat have the kind 'notify'.
 
 CREATE FUNCTION lock_incidents() RETURNS void
 LANGUAGE sql AS $$
     SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('waybill incidents', 0))
 $$;
-COMMENT ON FUNCTION lock_incidents IS 'Lets one host at a time change incidents, until its transaction ends.';
+COMMENT ON FUNCTION lock_incidents IS
+    'Takes the lock that lets only one host at a time change incidents. It is held until the transaction ends.';
 
 CREATE FUNCTION incident_files(incident bigint, has_ended boolean) RETURNS jsonb
 LANGUAGE sql STABLE AS $$
     SELECT jsonb_build_object(
         'count', count(*),
         'destinations', count(DISTINCT problem.destination_id),
-        -- At the end, the files that never arrived come first.
+        -- When the incident has ended, the files that never arrived are listed first.
         'files', (array_agg(
             jsonb_build_object(
                 'tenant', problem.tenant_id,
@@ -40,7 +52,9 @@ LANGUAGE sql STABLE AS $$
     LEFT JOIN public.export_jobs AS job ON job.id = problem.job_id
     WHERE problem.incidents @> ARRAY[incident] AND (has_ended OR problem.closed_at IS NULL)
 $$;
-COMMENT ON FUNCTION incident_files IS 'Counts the problems of an incident for its event, and names the first ten.';
+COMMENT ON FUNCTION incident_files IS
+    'Counts the problems of an incident for its event, and describes the first ten. Closed problems are included only '
+    'if `has_ended` is true.';
 
 CREATE FUNCTION incident_approvals(incident bigint) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -49,6 +63,7 @@ BEGIN
             SELECT one, row_number() OVER (ORDER BY one.created_at) AS place
             FROM export_jobs AS one
             WHERE id IN (
+                -- A finding has no column for its job, so the id is taken from the end of its text.
                 SELECT substring(finding FROM '\(job ([0-9a-f-]{36})\)$')::uuid
                 FROM findings
                 WHERE incident_id = incident
@@ -102,9 +117,9 @@ DECLARE
             "check" text, subject text, finding text, advice text, destinations uuid[]
         )
     );
-    shrunk bigint[];
+    shrunk_incidents bigint[];
     added record;
-    joined bigint;
+    joined_incident bigint;
 BEGIN
     PERFORM lock_incidents();
     WITH gone AS (
@@ -115,7 +130,7 @@ BEGIN
         RETURNING incident_id
     )
     SELECT array_agg(DISTINCT incident_id)
-    INTO shrunk
+    INTO shrunk_incidents
     FROM gone;
     UPDATE findings AS known SET finding = changed.finding, destinations = changed.destinations
     FROM (SELECT check_name, subject, finding, destinations FROM unnest(present)
@@ -128,9 +143,10 @@ BEGIN
         ) AS unknown
         GROUP BY check_name
     LOOP
-        -- An incident whose findings are all gone does not lend its age to a new one.
+        -- New findings join an unannounced incident of their check only if it still has findings. Otherwise they would
+        -- inherit the age of an incident that is over, and be announced too early.
         SELECT id
-        INTO joined
+        INTO joined_incident
         FROM incidents
         WHERE tenant_id IS NULL
           AND cause = added.check_name
@@ -143,22 +159,27 @@ BEGIN
             WHERE check_name = added.check_name
             LIMIT 1
             RETURNING id
-            INTO joined;
+            INTO joined_incident;
         END IF;
         INSERT INTO findings
-        SELECT check_name, subject, finding, advice, joined, destinations
+        SELECT check_name, subject, finding, advice, joined_incident, destinations
         FROM unnest(present)
         WHERE check_name = added.check_name
         ON CONFLICT DO NOTHING;
-        -- "Ends tomorrow" that turns into "has ended" is no reason for an all-clear.
+        -- A finding that appears as another of the same check disappears may be the same issue in other words, as when
+        -- "ends tomorrow" turns into "has ended". The earlier incident must not be announced as fixed then, so it stays
+        -- open for as long as its successor does.
         UPDATE incidents
-        SET successor_id = joined,
+        SET successor_id = joined_incident,
             announced = jsonb_set(announced, '{subjects}', (announced -> 'subjects') || added.subjects)
-        WHERE (id = ANY (shrunk) OR successor_id = ANY (shrunk)) AND cause = added.check_name AND announced IS NOT NULL;
+        WHERE (id = ANY (shrunk_incidents) OR successor_id = ANY (shrunk_incidents))
+          AND cause = added.check_name
+          AND announced IS NOT NULL;
     END LOOP;
 END $$;
 COMMENT ON FUNCTION record_findings IS
-    'Makes these the findings on record. Each new one joins an incident of its check that is not announced yet.';
+    'Replaces the stored findings with `all_found`. Each new finding joins an incident of its check that has not been '
+    'announced yet, or opens one.';
 GRANT EXECUTE ON FUNCTION record_findings TO waybill_recovery;
 
 CREATE FUNCTION announce_problem(problem uuid, seen_state text, seen_job uuid, reason text, of_cause text)
@@ -183,8 +204,9 @@ BEGIN
       AND cause = of_cause
       AND (
           announced IS NULL
-          -- What was announced covers only the destinations that it had, and not a cause that returns after files got
-          -- through.
+          -- Joining an announced incident sends no new message. So the problem joins one only if that already has an
+          -- open problem at this destination, and the cause has not come back after a recovery. It counts as having
+          -- come back if the incident has not grown for an hour, and a job created since then was delivered.
           OR (
               EXISTS (
                   SELECT FROM problems
@@ -221,55 +243,59 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION announce_problem IS
-    'Announces a problem, if it is still as the watcher saw it, and adds it to the incident of its cause.';
+    'Announces a problem, and adds it to the incident of its cause. Returns false, and does nothing, if it is already '
+    'announced or its state or job differs from what the watcher saw. `reason` is the sentence for people, and '
+    '`of_cause` is the cause without names and numbers, by which problems are grouped.';
 GRANT EXECUTE ON FUNCTION announce_problem TO waybill_recovery;
 
 CREATE FUNCTION message_type(event_type text, incident jsonb) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE
-        -- A request for an approval is no fault, so it needs no all-clear.
+        -- A request for an approval is not a failure, so no message is sent when it ends.
         WHEN incident ? 'approvals' THEN CASE event_type WHEN 'incident.opened' THEN 'approval.requested' END
         ELSE event_type
     END
 $$;
 COMMENT ON FUNCTION message_type IS
-    'The type to which a channel of mail or chat must subscribe to get this event. It is null if none gets it.';
+    'Returns the type to which a mail or chat channel must subscribe to get this event of an incident, or null if no '
+    'such channel gets it.';
 
 CREATE FUNCTION announce_incident(what text, incident incidents, told jsonb) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
-    nobody constant uuid := '00000000-0000-0000-0000-000000000000';
-    tenant uuid := coalesce(incident.tenant_id, nobody);
+    nil_id constant uuid := '00000000-0000-0000-0000-000000000000';
+    tenant uuid := coalesce(incident.tenant_id, nil_id);
     event bigint;
 BEGIN
     INSERT INTO events (type, tenant_id, destination_id, job_id, detail)
-    VALUES (what, tenant, coalesce((told #>> '{files,0,destination}')::uuid, nobody), (told #>> '{files,0,job}')::uuid,
+    VALUES (what, tenant, coalesce((told #>> '{files,0,destination}')::uuid, nil_id), (told #>> '{files,0,job}')::uuid,
             jsonb_build_object('why', incident.why, 'incident', told - 'subjects'))
     RETURNING id INTO event;
     PERFORM add_to_channel(event, kind || ':' || name) FROM webhooks
     WHERE coalesce(tenant_id, tenant) = tenant
       AND CASE kind
           WHEN 'notify' THEN message_type(what, told) = ANY (types) AND incident.joint_id IS NULL
-          ELSE what = ANY (types) AND incident.tenant_id IS DISTINCT FROM nobody
+          ELSE what = ANY (types) AND incident.tenant_id IS DISTINCT FROM nil_id
       END;
     RETURN event;
 END $$;
 COMMENT ON FUNCTION announce_incident IS
-    'Writes the event of an incident. Mail and chat get a joint incident in place of its parts, and webhooks get only '
-    'the parts.';
+    'Writes an event of type `what` for an incident, with the summary `told`, queues it for the subscribed channels, '
+    'and returns its id. Mail and chat get a joint incident instead of its parts, and webhooks get only the parts.';
 
 CREATE FUNCTION announce_incidents(quiet interval, longest interval) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    nobody constant uuid := '00000000-0000-0000-0000-000000000000';
+    nil_id constant uuid := '00000000-0000-0000-0000-000000000000';
     incident incidents;
-    told jsonb;
+    summary jsonb;
     due text[];
 BEGIN
     IF NOT EXISTS (SELECT FROM incidents) THEN
         RETURN;
     END IF;
     PERFORM lock_incidents();
+    -- First, close the incidents that have no open problems or findings left.
     FOR incident IN
         DELETE FROM incidents AS ended
         WHERE NOT EXISTS (SELECT FROM problems WHERE incidents @> ARRAY[ended.id] AND closed_at IS NULL)
@@ -277,7 +303,7 @@ BEGIN
         RETURNING *
     LOOP
         CONTINUE WHEN incident.announced IS NULL;
-        told := incident.announced || jsonb_build_object(
+        summary := incident.announced || jsonb_build_object(
             'outcomes', coalesce(
                 (
                     SELECT jsonb_object_agg(closed_as, count)
@@ -299,26 +325,28 @@ BEGIN
             )
         );
         IF incident.tenant_id IS NOT NULL THEN
-            told := told || incident_files(incident.id, true);
+            summary := summary || incident_files(incident.id, true);
         END IF;
-        PERFORM announce_incident('incident.closed', incident, told);
+        PERFORM announce_incident('incident.closed', incident, summary);
     END LOOP;
     due := ARRAY(
         SELECT cause
         FROM incidents
-        -- After a restore, a file that is recorded as failed may have been delivered since.
+        -- Nothing is announced in recovery mode, because a file that is recorded as failed may have been delivered in
+        -- the lost time.
         WHERE announced IS NULL AND tenant_id IS NOT NULL AND NOT installation_in_recovery_mode()
         GROUP BY cause
         HAVING min(opened_at) <= clock_timestamp() - longest OR max(grown_at) <= clock_timestamp() - quiet
     );
+    -- If several tenants have an incident with a cause that is due, combine them into a joint incident.
     WITH joint AS (
         INSERT INTO incidents (tenant_id, cause, state, why)
-        SELECT nobody, cause, min(state), min(why) FROM incidents
-        WHERE announced IS NULL AND tenant_id <> nobody AND cause = ANY (due) GROUP BY cause HAVING count(*) > 1
+        SELECT nil_id, cause, min(state), min(why) FROM incidents
+        WHERE announced IS NULL AND tenant_id <> nil_id AND cause = ANY (due) GROUP BY cause HAVING count(*) > 1
         RETURNING id, cause),
     part AS (
         UPDATE incidents SET joint_id = joint.id FROM joint
-        WHERE announced IS NULL AND tenant_id <> nobody AND incidents.cause = joint.cause
+        WHERE announced IS NULL AND tenant_id <> nil_id AND incidents.cause = joint.cause
         RETURNING incidents.id, joint_id)
     UPDATE problems SET incidents = ARRAY(SELECT joint_id FROM part WHERE part.id = ANY (incidents)) || incidents
     WHERE incidents && ARRAY(SELECT id FROM part) AND EXISTS (SELECT FROM part);
@@ -336,26 +364,27 @@ BEGIN
                 'findings', (array_agg(finding ORDER BY finding))[:10],
                 'subjects', array_agg(subject)
             )
-            INTO told
+            INTO summary
             FROM findings
             WHERE incident_id = incident.id;
             IF incident.cause IN ('approval', 'small_export') THEN
-                told := told || incident_approvals(incident.id);
+                summary := summary || incident_approvals(incident.id);
             END IF;
         ELSE
-            told := incident_files(incident.id, false) || jsonb_build_object('state', incident.state);
+            summary := incident_files(incident.id, false) || jsonb_build_object('state', incident.state);
         END IF;
-        -- Its last problem was dismissed just now, or its last file approved.
-        CONTINUE WHEN told ->> 'count' = '0';
-        told := told || jsonb_build_object('id', incident.id);
+        -- The incident is empty if its last problem was dismissed, or its last file approved, just now.
+        CONTINUE WHEN summary ->> 'count' = '0';
+        summary := summary || jsonb_build_object('id', incident.id);
         UPDATE incidents
-        SET announced = told, event_id = announce_incident('incident.opened', incident, told)
+        SET announced = summary, event_id = announce_incident('incident.opened', incident, summary)
         WHERE id = incident.id;
     END LOOP;
 END $$;
 COMMENT ON FUNCTION announce_incidents IS
-    'Announces the incidents that have ended, those whose problems have not grown for the quiet time, and all that '
-    'are older than the longest time. An event about the installation has the nil id as its tenant and destination.';
+    'Announces the end of each incident that is over, and the beginning of each one that is due. An incident is due '
+    'once it is older than `longest`, or if it is about problems and has gained none for the time `quiet`. An event '
+    'about the installation has the nil UUID as its tenant and destination.';
 GRANT EXECUTE ON FUNCTION announce_incidents TO waybill_recovery;
 
 CREATE FUNCTION announce_open_incidents() RETURNS trigger
@@ -377,8 +406,8 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION announce_open_incidents IS
-    'Tells a new channel of the incidents that are open. Further failures from their causes make no message, so it '
-    'would never hear of them.';
+    'Sends the announcements of open incidents to a mail or chat channel that has just subscribed to them. Further '
+    'failures with the same cause make no new message, so the channel would otherwise never hear of them.';
 
 CREATE TRIGGER tell_open_incidents AFTER INSERT OR UPDATE ON webhooks FOR EACH ROW
 WHEN (NEW.kind = 'notify' AND NEW.types <> '{}') EXECUTE FUNCTION announce_open_incidents();
@@ -386,18 +415,19 @@ WHEN (NEW.kind = 'notify' AND NEW.types <> '{}') EXECUTE FUNCTION announce_open_
 CREATE FUNCTION send_test_message(of_channel text) RETURNS uuid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    nobody constant uuid := '00000000-0000-0000-0000-000000000000';
+    nil_id constant uuid := '00000000-0000-0000-0000-000000000000';
     event bigint;
 BEGIN
     IF NOT EXISTS (SELECT FROM webhooks WHERE kind = 'notify' AND name = of_channel AND types <> '{}') THEN
         RETURN NULL;
     END IF;
     INSERT INTO events (type, tenant_id, destination_id, detail)
-    VALUES ('notify.test', nobody, nobody, '{}')
+    VALUES ('notify.test', nil_id, nil_id, '{}')
     RETURNING id
     INTO event;
     RETURN add_to_channel(event, 'notify:' || of_channel);
 END $$;
 COMMENT ON FUNCTION send_test_message IS
-    'Puts a test message for a channel of mail or chat into the outbox. It returns null if there is no such channel.';
+    'Puts a test message for a mail or chat channel into the outbox, and returns its id. Returns null if there is no '
+    'such channel.';
 GRANT EXECUTE ON FUNCTION send_test_message TO waybill_api;

@@ -1,5 +1,10 @@
--- An overdue answer needs a person until it has come. For its first week the view answer_concerns finds it by its time.
--- Older ones are found by a mark, so that the status does not read a destination's whole history.
+-- Tracks files for which the partner's answer is long overdue.
+--
+-- An overdue answer needs attention until it arrives. During the first week, the view `answer_concerns` finds it by its
+-- due time. Older ones are marked, so that a status request need not read a destination's whole history.
+--
+-- The mark is `quotes.is_overdue`. That table has the identifiers by which an answer can name a job, and the mark is on
+-- the row for the job's delivery key. `answer_folders.overdue_noted_until` says up to which due time the marks are set.
 
 CREATE FUNCTION answer_due_at(destination uuid, of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -7,7 +12,7 @@ BEGIN
             WHERE lacks_answer AND sent_at >= began_at);
 END $$;
 COMMENT ON FUNCTION answer_due_at IS
-    'When the first answer that a job still lacks is due. It is null if it lacks none.';
+    'Returns when the first answer that a job still lacks is due, or null if it lacks none.';
 
 CREATE FUNCTION mark_overdue_answers() RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -27,6 +32,7 @@ BEGIN
         RETURN false;
     END IF;
     until := least(since + interval '7 days', statement_timestamp());
+    -- Once the marks have caught up with the present, clear those of jobs that have been answered since.
     UPDATE quotes SET is_overdue = NULL WHERE kind = 'key' AND job_id = ANY (ARRAY(
         SELECT job_id FROM (SELECT job_id FROM quotes WHERE destination_id = destination AND is_overdue
                             AND until = statement_timestamp() ORDER BY authorized_at DESC LIMIT 5000) AS marked
@@ -37,13 +43,15 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION mark_overdue_answers IS
-    'Brings the marks of one destination forward by up to a week. It returns false if all are less than a day old.';
+    'Marks the overdue answers of the destination whose marks are oldest, covering up to one more week. Returns false '
+    'if the marks of all destinations are less than a day old, and in recovery mode.';
 GRANT EXECUTE ON FUNCTION mark_overdue_answers TO waybill_recovery;
 
 CREATE FUNCTION long_unanswered_files(destination uuid) RETURNS text[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
     week_ago timestamptz := statement_timestamp() - interval '7 days';
-    -- Whoever retires a destination accepts the answers that were already more than a week overdue.
+    -- A person who retires a destination accepts that the answers which were already more than a week overdue will not
+    -- come, so those are not reported.
     due_times tstzrange := tstzrange((
         SELECT max(recorded_at) - interval '7 days' FROM audit
         WHERE is_retired(destination) AND target = destination::text AND action = 'retire_destination'
@@ -59,4 +67,4 @@ BEGIN
         LIMIT 4);
 END $$;
 COMMENT ON FUNCTION long_unanswered_files IS
-    'The keys of the four newest files whose answer is more than a week overdue.';
+    'Returns the delivery keys of a destination''s four newest files whose answer is more than a week overdue.';

@@ -1,4 +1,8 @@
--- A file that needs a person stays a problem until it is settled or dismissed.
+-- Closes and dismisses problems.
+--
+-- A row of `problems` tracks a delivery that needs attention. It stays open until the delivery is no longer owed, or a
+-- person dismisses it. sql/triggers/problems.sql opens problems, and incidents.sql announces them. `why` is null until
+-- a problem has been announced, and `raised_at` is when something last went wrong.
 
 CREATE FUNCTION announce_closed_problem(closed problems) RETURNS void
 LANGUAGE sql AS $$
@@ -16,6 +20,7 @@ DECLARE
     ended record;
     problem problems;
 BEGIN
+    -- A delivery's state depends on its owed rows, so first update the ledgers (`row_records`) that have any.
     PERFORM update_owed_rows(id)
     FROM (
         SELECT id
@@ -24,13 +29,15 @@ BEGIN
         ORDER BY id
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS known;
-    -- An open problem of a dismissed file was about its rows.
+    -- If the file itself was dismissed earlier, this open problem was about its owed rows, and those are settled.
     FOR ended IN
         SELECT id, raised_at, job_id, CASE state WHEN 'dismissed' THEN 'rows_settled' ELSE state END AS state
         FROM open_problems
         WHERE state IN ('delivered', 'nothing_to_send', 'canceled', 'rows_settled', 'dismissed')
         LIMIT 1000
     LOOP
+        -- If `raised_at` has changed, something new has gone wrong since the state was read, and the problem stays
+        -- open.
         SELECT * INTO problem
         FROM problems
         WHERE id = ended.id AND raised_at = ended.raised_at AND closed_at IS NULL
@@ -46,7 +53,8 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION close_problems IS
-    'Closes the problems whose file is no longer owed. One that was never announced leaves no row.';
+    'Closes up to 1,000 problems whose delivery is no longer owed. A problem that was never announced is deleted '
+    'instead.';
 GRANT EXECUTE ON FUNCTION close_problems TO waybill_recovery;
 
 CREATE FUNCTION dismiss_problem(
@@ -72,7 +80,7 @@ BEGIN
     ELSIF found_state = 'rows_owed' THEN
         outcome := 'RowsOwed';
     ELSIF named NOT IN (problem.id, found_job, coalesce(of_set, found_job)) THEN
-        -- The person may not know what has happened since.
+        -- The problem is about another job than the named one, so the person may not know what has happened since.
         outcome := 'AnotherJob';
     ELSIF named = of_set
        AND (SELECT status FROM export_jobs WHERE id = found_job) = 'Completed'
@@ -95,7 +103,8 @@ BEGIN
         );
         PERFORM announce_closed_problem(problem);
         PERFORM wake_set(of_set);
-        -- A dispute about one job hides what has gone wrong with another, and that still needs a person.
+        -- A contradiction of one job hides what has gone wrong with another job of the delivery. If that still needs
+        -- attention, it gets a new problem.
         IF (
             SELECT state FROM delivery_state(tenant, problem.delivery_key)
         ) IN ('unknown', 'failed', 'rejected', 'overdue', 'rows_refused')
@@ -107,6 +116,8 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION dismiss_problem IS
-    'Records a person''s word that nobody needs to act on a problem, which is named by its own id or by that of its '
-    'job. It changes no job.';
+    'Records a person''s decision that nobody needs to act on a problem. It changes no job. `named` is the id of the '
+    'problem or of its job. The outcome is Dismissed, or AnotherIsOpen if the dismissal has uncovered another problem '
+    'of the delivery. The other outcomes change nothing: NothingToDismiss, OutcomeUnknown (the job must be settled), '
+    'RowsOwed (its owed rows need a decision) and AnotherJob (the problem is about `found_job` instead).';
 GRANT EXECUTE ON FUNCTION dismiss_problem TO waybill_api;

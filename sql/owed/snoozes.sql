@@ -1,4 +1,8 @@
--- A snooze silences a finding for a time, but only for the jobs and rows that it affected when the person saw it.
+-- Decides which findings of the doctor are snoozed.
+--
+-- A snooze (`acknowledged_findings`) silences a finding for a time, but only for the jobs and rows that it affected
+-- when the person saw it. It ends early once the finding affects another job or other rows, so that it cannot hide new
+-- harm.
 
 CREATE VIEW snoozes_in_force AS
 SELECT check_name, subject, until, acknowledged_by, reason
@@ -8,6 +12,7 @@ LEFT JOIN destinations AS destination ON destination.id::text = left(subject, 36
 WHERE until > statement_timestamp()
   AND NOT CASE
       WHEN check_name = 'needs_attention' AND attention_since > acknowledged_at THEN true
+      -- These findings block jobs, so the snooze ends when another job becomes due and has to wait.
       WHEN check_name IN (
           'needs_attention', 'disabled_owes', 'retired_owes', 'order_blocked', 'serial_held', 'rows_held',
           'rows_question', 'unknown_file', 'name_taken', 'unserved', 'oldest_queued', 'swept_often', 'query_changed'
@@ -19,7 +24,7 @@ WHERE until > statement_timestamp()
             AND greatest(created_at, not_before) <= statement_timestamp()
                 - CASE WHEN check_name = 'oldest_queued' THEN interval '1 hour' ELSE interval '0' END
       )
-      -- These block no job, but each new one has rows that the finding affects.
+      -- These findings block no job, but they affect the rows of every new one.
       WHEN check_name IN ('query_fails', 'source_behind', 'rows_limited', 'answers_not_fetched') THEN EXISTS (
           SELECT FROM export_jobs WHERE destination_id = destination.id AND created_at > acknowledged_at
       )
@@ -29,6 +34,8 @@ WHERE until > statement_timestamp()
             AND status = 'OutcomeUnknown'
             AND greatest(created_at, publish_intended_at) > acknowledged_at
       )
+      -- The snooze ends when a batch that is unsettled or has owed rows began after it, or when rows of such a batch
+      -- became owed again (`returned_at`).
       WHEN check_name IN ('rows_without_job', 'rows_backlog') THEN EXISTS (
           SELECT FROM row_records AS ledger
           JOIN row_batches AS batch ON record_id = ledger.id
@@ -42,7 +49,8 @@ WHERE until > statement_timestamp()
       ELSE false
   END;
 COMMENT ON VIEW snoozes_in_force IS
-    'The snoozes that have not run out, without those whose findings have since affected another job or other rows.';
+    'The active snoozes: those that have not expired, and whose findings have not affected another job or other rows '
+    'since.';
 GRANT SELECT ON snoozes_in_force TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION store_snoozes_by_identity(snoozed jsonb) RETURNS void
@@ -58,6 +66,6 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     ON CONFLICT DO NOTHING
 $$;
 COMMENT ON FUNCTION store_snoozes_by_identity IS
-    'Converts the snoozes that releases up to 0.5.0 stored under the wording of a finding. A migration cannot do that, '
-    'because only a host knows the wording.';
+    'Converts snoozes that releases up to 0.5.0 stored under the text of a finding, so that they are stored under its '
+    'identity. A migration cannot do that, because only a host knows the text.';
 GRANT EXECUTE ON FUNCTION store_snoozes_by_identity TO waybill_recovery;

@@ -1,12 +1,20 @@
--- A statement counts each delivery key once, and keeps resends and unknown outcomes apart from what was delivered.
+-- Adds up the rows and amounts of deliveries, for a destination's statement and for comparing a file with earlier ones.
+--
+-- A statement lists what was sent to a destination in a span of time, such as a month. It counts each delivery key
+-- once, and keeps resends and unknown outcomes apart from what was delivered.
+--
+-- `delivery_forgotten` marks a job whose delivery was lost in a restore, and that a person then closed as delivered.
+-- `row_records` has the ledgers, which store the amounts of rows until a purge removes them.
 
 CREATE FUNCTION time_of_sending(job export_jobs) RETURNS timestamptz LANGUAGE sql IMMUTABLE
     RETURN coalesce((job).publish_intended_at, (job).delivery_authorized_at, (job).created_at);
 COMMENT ON FUNCTION time_of_sending IS
-    'When a job''s file left. If a restore has forgotten that, it is when the job was created.';
+    'Returns when a job''s file was sent. If it was not sent, or that time was lost in a restore, it returns when the '
+    'job was created.';
 GRANT EXECUTE ON FUNCTION time_of_sending TO PUBLIC;
 
--- PostgreSQL inlines this into its caller, so one plan serves all lines of a statement. See sums_of for its settings.
+-- PostgreSQL inlines this function into its caller, so one plan serves all lines of a statement. The caller must turn
+-- sequential scans off, as `sums_of` explains.
 CREATE FUNCTION totals_of(senders export_jobs[]) RETURNS TABLE (totals jsonb) LANGUAGE sql STABLE AS $$
     SELECT to_jsonb(counted) || jsonb_build_object(
         'job', coalesce((last).member_of, (last).id),
@@ -18,7 +26,8 @@ CREATE FUNCTION totals_of(senders export_jobs[]) RETURNS TABLE (totals jsonb) LA
     )
     FROM (
         SELECT senders[cardinality(senders)] AS last,
-               -- Such a job's row need not describe the file that has arrived.
+               -- If a job's delivery was lost in a restore, its row may describe another file than the one that
+               -- arrived.
                ARRAY(SELECT sender FROM unnest(senders) AS sender WHERE NOT delivery_forgotten) AS known
         OFFSET 0
     ) AS given
@@ -40,21 +49,21 @@ CREATE FUNCTION totals_of(senders export_jobs[]) RETURNS TABLE (totals jsonb) LA
                coalesce(bool_or(result = 'refused'), false) AS is_refused
         FROM (
             SELECT place, coalesce((job).expected_file_name, kept.name) AS name, reference_of(job) AS reference,
-                   coalesce((job).row_count, kept.row_count) AS rows, said.result, said.accepted_rows,
-                   CASE WHEN NOT said.is_disputed THEN said.refused_rows END AS refused,
+                   coalesce((job).row_count, kept.row_count) AS rows, answer.result, answer.accepted_rows,
+                   CASE WHEN NOT answer.is_disputed THEN answer.refused_rows END AS refused,
                    coalesce(
                        kept.approved_by, (SELECT approved_by FROM small_exports WHERE job_id = (job).id)
                    ) AS approver
             FROM (SELECT unnest(known) AS job, generate_series(1, cardinality(known)) AS place) AS sender
             LEFT JOIN LATERAL (SELECT * FROM kept_files WHERE job_id = (job).id LIMIT 1) AS kept ON true
-            LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (job).id LIMIT 1) AS said ON true
+            LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (job).id LIMIT 1) AS answer ON true
             OFFSET 0
         ) AS file
     ) AS counted
 $$;
 COMMENT ON FUNCTION totals_of IS
-    'The names, rows, sums and approvers of some files of one delivery, which are given in their order. Sums of which '
-    'a purge may have removed a part are left out.';
+    'Returns the names, row counts, sums and approvers of some files of one delivery. `senders` are the jobs of those '
+    'files, in order. The sums are left out if a purge may have removed some of the amounts.';
 
 CREATE FUNCTION totals_of_job(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off
 SET plan_cache_mode = force_generic_plan AS $$
@@ -66,7 +75,8 @@ DECLARE
 BEGIN
     RETURN (SELECT totals FROM totals_of(senders));
 END $$;
-COMMENT ON FUNCTION totals_of_job IS 'The totals of a job''s file, or of its whole set if it is the set''s own job.';
+COMMENT ON FUNCTION totals_of_job IS
+    'Returns the totals of a job''s file, or of its whole set if it is the set''s own job and not a member.';
 
 CREATE FUNCTION compare_with_last(named uuid, most integer) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
@@ -95,7 +105,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION compare_with_last IS
-    'The totals of a job''s file or set, and those of the latest deliveries of its destination.';
+    'Returns the totals of the file or set of job `named`, and those of the latest deliveries to its destination, up '
+    'to `most` of them.';
 GRANT EXECUTE ON FUNCTION compare_with_last TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -112,7 +123,8 @@ BEGIN
            key.senders > 1
     FROM export_jobs AS one,
          LATERAL (
-             -- An original and its replacements are one file, which stands as the first of them that has arrived.
+             -- An original and its replacements count as one file. It is represented by the first of them that has
+             -- arrived, or else by the first that may have.
              SELECT (array_agg(other.id ORDER BY other.status <> 'Completed', time_of_sending(other)))[1] AS first,
                     count(*) AS senders
              FROM export_jobs AS other
@@ -130,7 +142,10 @@ BEGIN
       AND time_of_sending(one) < before
       AND key.first = one.id;
 END $$;
-COMMENT ON FUNCTION files_sent_between IS 'The files that have reached a destination in this time, or may have.';
+COMMENT ON FUNCTION files_sent_between IS
+    'Returns the files that were sent to a destination in this span of time, and have arrived or may have. `arrival` '
+    'is delivered, resent or unknown. `may_be_twice` means that more than one job of the delivery key may have reached '
+    'the partner.';
 
 CREATE FUNCTION line_of_run(run uuid, pieces bigint) RETURNS jsonb LANGUAGE plpgsql STABLE STRICT AS $$
 BEGIN
@@ -143,7 +158,9 @@ BEGIN
         WHERE id = run
     );
 END $$;
-COMMENT ON FUNCTION line_of_run IS 'What a statement says of a run in the place of its pieces'' names.';
+COMMENT ON FUNCTION line_of_run IS
+    'Returns the fields that describe a run in a statement, where one line replaces the lines and file names of its '
+    'pieces.';
 
 CREATE FUNCTION statement_of(destination uuid, since timestamptz, before timestamptz, most integer, by_run boolean)
 RETURNS jsonb
@@ -188,26 +205,26 @@ BEGIN
                  LATERAL (SELECT CASE WHEN by_run THEN run_of(job) END AS run) AS piece
             GROUP BY run, CASE WHEN run IS NULL THEN owed_key(job) END, arrival
         ),
-        line AS MATERIALIZED (SELECT arrival, at, files, totals || about AS told FROM gathered, totals_of(senders)),
+        line AS MATERIALIZED (SELECT arrival, at, files, totals || about AS entry FROM gathered, totals_of(senders)),
         summed AS (
             SELECT arrival, query, currency, sum(rows) AS rows, sum(sent)::text AS sent,
                    sum(accepted)::text AS accepted, sum(refused)::text AS refused
             FROM line,
-                 jsonb_to_recordset(told -> 'sums') AS one (
+                 jsonb_to_recordset(entry -> 'sums') AS one (
                      query text, currency text, rows bigint, sent numeric, accepted numeric, refused numeric
                  )
             GROUP BY arrival, query, currency
         )
         SELECT jsonb_build_object(
             'may_lack_files', was_lost_since(since),
-            'deliveries', ARRAY(SELECT told FROM line ORDER BY at, told ->> 'delivery_key'),
+            'deliveries', ARRAY(SELECT entry FROM line ORDER BY at, entry ->> 'delivery_key'),
             'totals', ARRAY(
                 SELECT jsonb_build_object(
                     'arrival', arrival,
                     'files', sum(files),
-                    'rows', sum((told ->> 'rows')::bigint),
-                    'accepted_rows', sum((told ->> 'accepted_rows')::bigint),
-                    'refused_rows', sum((told ->> 'refused_rows')::bigint),
+                    'rows', sum((entry ->> 'rows')::bigint),
+                    'accepted_rows', sum((entry ->> 'accepted_rows')::bigint),
+                    'refused_rows', sum((entry ->> 'refused_rows')::bigint),
                     'sums', ARRAY(
                         SELECT to_jsonb(summed) - 'arrival'
                         FROM summed
@@ -223,6 +240,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION statement_of IS
-    'The deliveries of a destination in this time, with their totals. Null if it has delivered more than the most '
-    'that are asked for.';
+    'Returns the deliveries to a destination in this span of time, with their totals, or null if more than `most` were '
+    'delivered. With `by_run`, the pieces of each run are added up in one line.';
 GRANT EXECUTE ON FUNCTION statement_of TO waybill_api, waybill_reader;
