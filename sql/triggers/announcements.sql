@@ -1,4 +1,4 @@
--- A new job is announced, and so is a replacement that needs an approval.
+-- Writes an event when a job is created, and another if it is a replacement that needs an approval.
 
 CREATE FUNCTION announce_job() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

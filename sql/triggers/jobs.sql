@@ -1,7 +1,11 @@
--- What the other subjects check before a job changes, and what they do afterwards.
+-- Calls the functions of other folders when a job changes: their checks before the change, and their reactions after
+-- it.
 --
--- These two triggers choose among them, because PostgreSQL parses and plans the WHEN of every trigger anew for each
--- statement.
+-- There are two triggers that choose what to call, instead of one trigger for each function, because PostgreSQL parses
+-- and plans the WHEN clause of every trigger again for each statement.
+--
+-- Cutoff 2 is the change from Running to Delivering. Setting `publish_intended_at` is the publish fence, and `version`
+-- rises when a job is edited.
 
 CREATE FUNCTION guard_delivery() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -10,6 +14,8 @@ BEGIN
         PERFORM guard_kept_file(NEW);
         PERFORM guard_rows(NEW);
     END IF;
+    -- Recording a file as failed makes all its rows owed again, and publishing a replacement sends them all again.
+    -- Neither may happen if the partner has accepted some of them.
     IF (NEW.status = 'Failed' AND OLD.status IN ('Completed', 'OutcomeUnknown'))
        OR (NEW.replaces_job_id IS NOT NULL AND OLD.publish_intended_at IS NULL AND NEW.publish_intended_at IS NOT NULL)
     THEN
@@ -20,8 +26,8 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_delivery IS
-    'Refuses cutoff 2 for a file that must not leave, and skips a change by which the partner would get accepted rows '
-    'again.';
+    'Raises an error at cutoff 2 for a file that must not be sent. It also skips, without an error, an update through '
+    'which the partner would get accepted rows again.';
 
 CREATE TRIGGER guard_delivery BEFORE UPDATE OF status, publish_intended_at ON export_jobs
 FOR EACH ROW
@@ -63,7 +69,10 @@ BEGIN
     END IF;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION after_job_change IS 'Does what follows from a job''s new status, or from an edit.';
+COMMENT ON FUNCTION after_job_change IS
+    'Reacts to a job''s new status or to an edit. It announces the status, wakes the jobs that wait for this one, '
+    'discards an outdated kept file, indexes the identifiers that answers can quote, and reviews the rows after a '
+    'correction.';
 
 CREATE TRIGGER follow_job AFTER UPDATE OF status, version, destination_id ON export_jobs
 FOR EACH ROW

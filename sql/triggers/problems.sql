@@ -1,19 +1,25 @@
--- An event that needs a person opens a problem.
+-- Opens a problem when an event shows that a delivery needs attention.
+--
+-- A delivery has at most one open row in `problems`. The members of a set share the problem of their set, whose key
+-- `owed_key` returns. sql/owed/ announces and closes problems.
 
 CREATE FUNCTION open_problem() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = NEW.job_id);
 BEGIN
+    -- A cancellation is not a problem, unless it is an approver's refusal of the file, which leaves the delivery owed.
     IF NEW.type = 'job.ended' AND NEW.detail ->> 'status' = 'Canceled' AND NOT is_refused(own) THEN
         RETURN NULL;
     END IF;
-    -- Neither a deadline that passes nor the end of the rest of a set brings back what a person has dismissed.
+    -- A delivery that was dismissed or has arrived gets no new problem merely because its deadline passes, or because
+    -- the remaining files of its set are rejected.
     IF (NEW.type = 'job.deadline_missed' OR own.rejection ->> 'code' = 'set_incomplete')
        AND state_of_file(file_facts(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
         RETURN NULL;
     END IF;
-    -- The update locks the row, so that the problem is not closed for the state that the delivery had before.
+    -- If a problem is already open, the update locks it and sets `raised_at`. That keeps `close_problems` from closing
+    -- it because of the state that the delivery had before this event.
     INSERT INTO problems (tenant_id, destination_id, delivery_key)
     VALUES (NEW.tenant_id, NEW.destination_id, owed_key(own))
     ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
