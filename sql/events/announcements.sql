@@ -1,4 +1,8 @@
--- An event commits with the change that it reports.
+-- Writes and reads the event log.
+--
+-- To announce something is to insert a row into `events`. That happens in the transaction of the change that it
+-- reports, so the two commit together. The same transaction puts the event into the outbox for each subscribed channel.
+-- A channel is a webhook, mail or chat, and the table `webhooks` lists all of them.
 
 CREATE FUNCTION announce(what text, tenant uuid, destination uuid, job uuid, about jsonb) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -11,7 +15,8 @@ BEGIN
     FROM webhooks
     WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant;
 END $$;
-COMMENT ON FUNCTION announce IS 'Writes an event, and an outbox row for each webhook that gets it.';
+COMMENT ON FUNCTION announce IS
+    'Writes an event of type `what` with the detail `about`, and an outbox row for each channel that subscribes to it.';
 
 CREATE FUNCTION announce_attention() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -33,7 +38,8 @@ SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
            'tenant', event.tenant_id, 'destination', event.destination_id, 'job', event.job_id,
            'destination_name', (SELECT name FROM destinations WHERE id = event.destination_id),
            'file', (
-               -- A job gets its file's name only when it may be sent, but only that name says which order a piece is.
+               -- A job gets `expected_file_name` only at cutoff 2. For a piece, the name of its kept file is used until
+               -- then, because only the name tells a reader which piece it is, such as which purchase order.
                SELECT coalesce(
                    job.expected_file_name,
                    (
@@ -49,7 +55,7 @@ SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
            )) AS data
 FROM events AS event;
 COMMENT ON VIEW event_data IS
-    'The events as their readers get them, with the names that destination and file have now.';
+    'The events as their readers get them. The names of the destination and the file are those at the time of reading.';
 GRANT SELECT ON event_data TO waybill_api, waybill_dispatcher, waybill_reader;
 
 CREATE FUNCTION add_to_channel(event bigint, of_channel text) RETURNS uuid
@@ -68,5 +74,5 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     SELECT detail ->> 'why' FROM events WHERE job_id = job AND type = 'job.contradicted' ORDER BY id DESC LIMIT 1
 $$;
 COMMENT ON FUNCTION latest_contradiction IS
-    'The sentence with which evidence against a job''s outcome was last announced.';
+    'Returns the message of the latest event that contradicted a job''s outcome, or null if there is none.';
 GRANT EXECUTE ON FUNCTION latest_contradiction TO waybill_api, waybill_corrector, waybill_reader, waybill_recovery;

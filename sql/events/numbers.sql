@@ -1,4 +1,7 @@
--- Events are numbered after their commit, so that a reader who follows the numbers misses none.
+-- Gives events their positions in the stream that clients follow.
+--
+-- Transactions do not commit in the order of their events' ids, so a reader that followed the ids could miss an event.
+-- Positions are therefore assigned after the commit, and a reader that follows them misses none.
 
 CREATE FUNCTION number_events(most integer) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -9,7 +12,7 @@ BEGIN
     IF NOT EXISTS (SELECT FROM events WHERE position IS NULL) THEN
         RETURN (SELECT last_position FROM event_stream);
     END IF;
-    -- One host at a time, so that positions become visible in their order.
+    -- This lock lets only one host at a time assign positions, so that they become visible in ascending order.
     SELECT last_position INTO last FROM event_stream FOR UPDATE;
     UPDATE events SET position = last + next.number
     FROM (SELECT id, row_number() OVER (ORDER BY id) AS number
@@ -19,7 +22,8 @@ BEGIN
     UPDATE event_stream SET last_position = last + numbered;
     RETURN last + numbered;
 END $$;
-COMMENT ON FUNCTION number_events IS 'Gives committed events their positions, and answers with the highest.';
+COMMENT ON FUNCTION number_events IS
+    'Gives positions to committed events, up to `most` of them, and returns the highest position so far.';
 
 CREATE FUNCTION advance_events(most integer) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -27,7 +31,8 @@ DECLARE
     here record := database_history();
     last bigint := number_events(most);
 BEGIN
-    -- A poll that finds nothing new writes nothing.
+    -- After a failover, positions may be assigned a second time. `event_timelines` records up to which position the
+    -- cursors of each PostgreSQL timeline are valid. The check keeps a poll that finds nothing new from writing.
     IF NOT EXISTS (SELECT FROM event_timelines
                    WHERE system = here.system AND timeline = here.timeline AND last_position >= last) THEN
         INSERT INTO event_timelines AS known (system, timeline, last_position) VALUES (here.system, here.timeline, last)
@@ -36,5 +41,6 @@ BEGIN
     RETURN last;
 END $$;
 COMMENT ON FUNCTION advance_events IS
-    'Numbers the events that have committed, notes how far this timeline has come, and returns that position.';
+    'Gives positions to committed events, up to `most` of them. It records the highest position for the present '
+    'timeline, and returns it.';
 GRANT EXECUTE ON FUNCTION advance_events TO waybill_api;
