@@ -1,4 +1,8 @@
--- Each request is made in a proven name, and its outcome is recorded once.
+-- Identifies who makes a request, and records the request's outcome in the audit.
+--
+-- `api_tokens` has API tokens, sessions and single-use sign-in links, each stored only as a SHA-256 digest. The last
+-- two functions compare people's names. Where an approval must come from a second person, they keep one person from
+-- passing for two by spelling their name differently.
 
 CREATE FUNCTION use_token(digest bytea)
 RETURNS TABLE (id uuid, name text, grants jsonb, valid boolean, proves_name boolean, provider text)
@@ -22,13 +26,16 @@ BEGIN
     RETURN NEXT;
 END $$;
 COMMENT ON FUNCTION use_token IS
-    'Says whose token this is, and notes its use once a minute. Hosts without the API need it to guard their metrics.';
+    'Looks up a token or session by its digest, and records its use at most once a minute. `valid` is false if it has '
+    'expired or was revoked, and `proves_name` is false if someone merely typed the name. Hosts without the API also '
+    'need this function, to guard their metrics.';
 GRANT EXECUTE ON FUNCTION use_token TO waybill_api, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION issuers_of(token api_tokens) RETURNS text[] LANGUAGE sql IMMUTABLE
 RETURN coalesce(token.issuers, ARRAY[token.created_by]);
 COMMENT ON FUNCTION issuers_of IS
-    'Everyone who may have seen this token, or one with which it was obtained, when it was issued.';
+    'Returns everyone who may have seen this token when it was issued: its issuer, and the issuers of any token with '
+    'which it was obtained.';
 GRANT EXECUTE ON FUNCTION issuers_of TO PUBLIC;
 
 CREATE FUNCTION finish_audit(entry bigint, result text) RETURNS boolean
@@ -38,7 +45,8 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION finish_audit IS
-    'Adds the outcome to a request''s entry, once. No login can change an entry otherwise.';
+    'Adds the outcome to a request''s audit entry, and returns false if it already has one. No database role can '
+    'change an entry in any other way.';
 GRANT EXECUTE ON FUNCTION finish_audit TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE FUNCTION plain_name(spelt text, OUT person text, OUT domain text) LANGUAGE plpgsql STABLE AS $$
@@ -51,12 +59,13 @@ BEGIN
     person := regexp_replace(split_part(spelt, '@', 1), '^.*\\|(?<=.)\+.*$|[[:space:]._-]', '', 'g');
 END $$;
 COMMENT ON FUNCTION plain_name IS
-    'A person''s name without case, blanks, dots, hyphens, underscores, a leading DOMAIN\ and a +tag, and its mail '
-    'domain.';
+    'Normalizes a person''s name or mail address for comparison. `person` is the name in lower case, without spaces, '
+    'dots, hyphens, underscores, a leading DOMAIN\ and a +tag. `domain` is the mail domain, if there is one.';
 GRANT EXECUTE ON FUNCTION plain_name TO PUBLIC;
 
 CREATE FUNCTION is_same_person(one text, other text) RETURNS boolean LANGUAGE sql STABLE
 RETURN (SELECT first.person = second.person AND coalesce(first.domain = second.domain, true)
         FROM plain_name(one) AS first, plain_name(other) AS second);
-COMMENT ON FUNCTION is_same_person IS 'True of two spellings of one name, such as Ada.Byron and ada_byron@example.com.';
+COMMENT ON FUNCTION is_same_person IS
+    'True if two names are spellings of the same one, such as Ada.Byron and ada_byron@example.com.';
 GRANT EXECUTE ON FUNCTION is_same_person TO PUBLIC;
