@@ -1,4 +1,7 @@
-//! A file that we do not know under a reused name, and a person's decision that it is ours to replace.
+//! Unknown files that block a reused file name, and their adoption.
+//!
+//! Where each delivery has the same name, a file that Waybill did not send may occupy that name. A person can adopt it,
+//! which declares that it is ours and may be replaced.
 
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -18,7 +21,7 @@ pub struct BlockingFile {
     pub sha256: Option<String>,
     pub seen_at: OffsetDateTime,
     pub adopted_by: Option<String>,
-    /// A later job has been delivered under the name since.
+    /// This file is superseded: a later job has been delivered under the name since.
     pub overtaken: bool,
     /// The contract lets a delivery replace the last file.
     pub may_overwrite: bool,
@@ -26,7 +29,7 @@ pub struct BlockingFile {
     pub recognizable: bool,
 }
 
-/// The files that the jobs of this job's key have failed on, newest first.
+/// Lists the files that made this job, or another job with its delivery key, fail. The newest come first.
 pub async fn blocking_files(pool: &Pool, job: Uuid) -> Result<Vec<BlockingFile>, StoreError> {
     let query = sqlx::query_as!(
         BlockingFile,
@@ -46,7 +49,7 @@ pub async fn blocking_files(pool: &Pool, job: Uuid) -> Result<Vec<BlockingFile>,
     run!(pool, "blocking_files", query.fetch_all)
 }
 
-/// Records the adoption. False if the job no longer names that file. Repeating it does no harm.
+/// Records the adoption. Returns false if the job no longer has a blocking file. Repeating the call does no harm.
 pub async fn adopt(pool: &Pool, file: &BlockingFile, by: &str, reason: &str) -> Result<bool, StoreError> {
     let last_part = file.name.rsplit_once('/').map_or(file.name.as_str(), |(_, last)| last);
     let query = sqlx::query!(

@@ -1,4 +1,7 @@
-//! The stream of events, and who gets them by webhook. Triggers write the events with the changes that they tell of.
+//! Reads the event stream, and stores which channels subscribe to it.
+//!
+//! Triggers write each event in the transaction of the change that it reports (`sql/events/`). A channel is a webhook,
+//! mail or chat.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +43,8 @@ pub struct EventData {
     pub delivery_key: Option<String>,
     pub status: Option<String>,
     pub failure_reason: Option<String>,
-    /// The number of the standing order that will replace this failed job, or may still do so. Do not create a new job then.
+    /// The id of the automatic retry that will replace this failed job, or may still do so. Do not create a new job
+    /// then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub awaits_standing_order: Option<i64>,
     /// The set's own job, if this job is a member that sends one of its files.
@@ -52,7 +56,7 @@ pub struct EventData {
     /// The job whose file this one sends once more.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resends: Option<Uuid>,
-    /// What contradicts the record, or what needs attention.
+    /// What contradicts the recorded outcome, or what needs attention.
     pub why: Option<String>,
     pub destination_name: Option<String>,
     /// The name of the job's file, if it has one by the time when the event is read.
@@ -63,7 +67,7 @@ pub struct EventData {
     /// The id of the problem that was opened or closed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<Uuid>,
-    /// How the file of that problem stands.
+    /// The state of that problem's file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<FileState>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -81,7 +85,7 @@ pub struct AnswerData {
     /// The name of the answer that needs a person.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer_name: Option<String>,
-    /// `unreadable`, or `read` if that answer has a part that is tied to no job.
+    /// `unreadable`, or `read` if that answer has a part that matches no job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outcome: Option<String>,
     /// What all answers to the job's file add up to.
@@ -98,9 +102,11 @@ pub struct AnswerData {
     pub refused_rows: Option<u64>,
 }
 
+/// The range of positions that the event stream has. A client's cursor is a history and a position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StreamHead {
-    /// Changes with a restore or failover, after which positions may be given again.
+    /// Identifies the database and its timeline. It changes with a restore or failover, after which positions may be
+    /// assigned a second time.
     pub history: String,
     pub last: i64,
     pub purged_through: i64,
@@ -122,7 +128,7 @@ impl StreamHead {
     }
 }
 
-/// Gives the events that have committed their positions, and says where the stream ends now.
+/// Assigns positions to newly committed events, and returns where the stream ends.
 pub async fn advance(pool: &Pool) -> Result<StreamHead, StoreError> {
     let query = sqlx::query!(
         r#"-- store::advance_events
@@ -140,7 +146,7 @@ pub async fn advance(pool: &Pool) -> Result<StreamHead, StoreError> {
     })
 }
 
-/// These tenants' events after one position, up to and with another.
+/// Reads these tenants' events after the position `after`, up to and including `through`.
 pub async fn between(pool: &Pool, tenants: &[Uuid], after: i64, through: i64) -> Result<Vec<Event>, StoreError> {
     let query = sqlx::query_as!(
         Event,
@@ -173,8 +179,10 @@ pub async fn of_message(pool: &Pool, message: Uuid, pieces: PieceContent) -> Res
     Ok(Event { data, ..event })
 }
 
-/// Returns false if nothing was announced. Unless it `is_news`, the same contradiction is announced only once.
-/// Nothing is announced if the job no longer has the status that was `judged`.
+/// Announces evidence against a job's recorded outcome. Returns false if nothing was announced.
+///
+/// Unless `is_news` is set, the same contradiction is announced only once. Nothing is announced if the job's status is
+/// no longer `judged`, the one with which the caller compared the evidence.
 pub async fn announce_contradiction(
     pool: &Pool,
     (job, judged): (Uuid, Status),
@@ -194,15 +202,15 @@ pub async fn announce_contradiction(
     run!(pool, "announce_contradiction", query.fetch_one)
 }
 
-/// Which events are kept for a channel of the outbox.
+/// Says which events are put into the outbox for a channel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Subscription {
-    /// `webhook` or `notify`.
+    /// `webhook`, or `notify` for mail and chat.
     pub kind: &'static str,
     pub name: String,
     pub types: Vec<String>,
     pub tenant: Option<Uuid>,
-    /// Those of a channel of mail.
+    /// The addresses, if it is a mail channel.
     pub recipients: Vec<String>,
 }
 
@@ -213,7 +221,7 @@ impl Subscription {
     }
 }
 
-/// Those of these channels for which events are still kept, or which have entries to send. Dead letters do not count.
+/// Returns those of these channels that still subscribe to events, or have entries to send. Dead letters do not count.
 pub async fn channels_in_use(pool: &Pool, channels: &[String]) -> Result<Vec<String>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::channels_in_use
@@ -226,9 +234,9 @@ pub async fn channels_in_use(pool: &Pool, channels: &[String]) -> Result<Vec<Str
     run!(pool, "channels_in_use", query.fetch_all)
 }
 
-/// From now on, events are kept as these subscriptions say. All of them are written, or none. Their names must differ.
+/// Stores these subscriptions, either all or none. They apply to future events. Their names must be distinct.
 pub async fn subscribe(pool: &Pool, subscriptions: &[Subscription]) -> Result<(), StoreError> {
-    // The order keeps two hosts from locking each other's rows.
+    // The rows are written in the order of their names, so that two hosts cannot deadlock.
     let query = sqlx::query!(
         "-- store::subscribe_webhook
         INSERT INTO webhooks (name, types, tenant_id, kind)

@@ -1,4 +1,6 @@
-//! The size of the last delivery, and exports that were kept from leaving.
+//! Stores what is needed to notice an unusually small export, and the exports that were stopped for that reason.
+//!
+//! Such an export is either skipped, or waits until a person approves it.
 
 use sqlx::types::Json;
 use uuid::Uuid;
@@ -8,6 +10,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
+/// Reads the size of the destination's last delivery, not counting resends.
 pub async fn last_delivered(pool: &Pool, destination: Uuid) -> Result<Option<Size>, StoreError> {
     let query = sqlx::query!(
         r#"-- store::last_delivered
@@ -25,7 +28,8 @@ pub async fn last_delivered(pool: &Pool, destination: Uuid) -> Result<Option<Siz
     Ok(row.map(|row| Size { rows: row.row_count.map(i64::unsigned_abs), bytes: row.bytes.unsigned_abs() }))
 }
 
-/// The sizes of the members in this job's previous build, and in the destination's last delivery.
+/// Reads the sizes of a set's members: first those in this job's previous build, then those in the destination's last
+/// delivery.
 pub async fn of_members(pool: &Pool, job: Uuid, destination: Uuid) -> Result<[MemberSizes; 2], StoreError> {
     let query = sqlx::query!(
         r#"-- store::member_sizes
@@ -55,7 +59,8 @@ pub async fn note_members(pool: &Pool, job: Uuid, attempt: Uuid, sizes: &MemberS
     run!(pool, "note_member_sizes", query.execute).map(drop)
 }
 
-/// Written only while the attempt owns the job. It voids an approval.
+/// Records that a job's export is too small to send, and cancels any earlier approval of it. It writes only while the
+/// attempt owns the job.
 pub async fn hold(pool: &Pool, job: Uuid, attempt: Uuid, small: &SmallExport) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::hold_small_export
@@ -66,7 +71,7 @@ pub async fn hold(pool: &Pool, job: Uuid, attempt: Uuid, small: &SmallExport) ->
     run!(pool, "hold_small_export", query.execute).map(drop)
 }
 
-/// Lets a waiting export leave, and wakes its job. None if it does not wait; otherwise, why it did.
+/// Approves a small export, and wakes its job. Returns why it was waiting, or `None` if it was not.
 pub async fn approve(pool: &Pool, job: Uuid, by: &str) -> Result<Option<String>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::approve_small_export

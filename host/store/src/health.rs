@@ -1,4 +1,4 @@
-//! Counts of what is under way or stuck, for the metrics and for `waybill doctor`.
+//! Reads the installation's health figures and open concerns, for the metrics and for `waybill doctor`.
 
 use serde::Deserialize;
 use sqlx::types::Json;
@@ -10,15 +10,15 @@ use crate::database::statement::run;
 
 #[derive(Debug, Default, Deserialize)]
 pub struct Health {
-    /// Since a restore or failover.
+    /// The installation is in recovery mode, after a restore or failover.
     pub held: bool,
     /// Settings of the server that should be on, and are off.
     pub unsafe_settings: Vec<String>,
     /// The whole database takes no writes.
     pub is_read_only: bool,
-    /// For whom a mail server refused the latest message.
+    /// The recipients for whom a mail server refused the latest message.
     pub refused_recipients: Vec<RefusedRecipient>,
-    /// The used tokens that have ended or end within 14 days, and have no successor.
+    /// The tokens that have been used, have expired or will within 14 days, and have not been replaced by a newer one.
     pub expiring_tokens: Vec<ExpiringToken>,
     pub destinations: Vec<DestinationHealth>,
     pub channels: Vec<ChannelHealth>,
@@ -68,9 +68,9 @@ pub struct ChannelHealth {
     pub name: String,
     pub ready: u32,
     pub retrying: u32,
-    /// Their claim has run out, and nobody has taken them over.
+    /// Entries whose dispatcher's claim has expired, and that no other dispatcher has taken over.
     pub expired: u32,
-    /// Taken over from another claim in the last hour.
+    /// Entries that were taken over from another dispatcher's claim in the last hour.
     pub reclaimed: u32,
     pub dead: u32,
     pub oldest_ready_seconds: u32,
@@ -118,8 +118,8 @@ pub struct Concern {
     pub identity: String,
 }
 
-/// The concerns of some tenants and destinations or of all, the newest first. Some subjects are codes, which
-/// `waybill_operations` puts into words.
+/// Lists the open concerns, newest first. A filter that is `None` allows all. Some subjects are codes, which
+/// `waybill_operations` turns into text.
 pub async fn concerns(
     pool: &Pool,
     tenants: Option<&[Uuid]>,

@@ -1,4 +1,4 @@
-//! The processes of an installation, by their signs of life.
+//! The hosts of an installation, and the heartbeats with which each reports that it is running.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
 
-/// Between two signs of life.
+/// The time between two heartbeats of a host.
 pub const HEARTBEAT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -65,14 +65,14 @@ pub type Refusals = BTreeMap<String, Vec<Uuid>>;
 /// For each destination, the encryption, signing and approval that its refused files ask for.
 pub type RefusedProtection = BTreeMap<Uuid, Vec<String>>;
 
-/// What only the host can know.
+/// What a host reports about itself.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct HostReport {
     /// How far its clock is ahead of the database's.
     pub clock_ahead_seconds: f64,
-    /// In its data directory.
+    /// The free space in its data directory.
     pub free_mib: Option<u32>,
     /// `postgres` or `nats`; null if it needs none.
     pub broker: Option<String>,
@@ -84,7 +84,7 @@ pub struct HostReport {
     pub expiries: Vec<Expiry>,
     /// The destinations that sign their files and take finished ones, each as `NAME of TENANT`.
     pub signs_finished_files: Vec<String>,
-    /// A sentence for each.
+    /// One sentence for each bundle, or part of one, that it has refused.
     pub refused_bundles: Vec<String>,
     /// For each of those sentences, the destinations that keep their earlier settings.
     pub refused_destinations: Refusals,
@@ -97,7 +97,7 @@ pub struct HostReport {
     pub reload_refused: bool,
     /// The keys of its configuration that had changed at its last reload, and take effect only with a restart.
     pub needs_restart: Vec<String>,
-    /// Its logins that the database refuses.
+    /// Its database roles whose login the database refuses.
     pub refused_logins: Vec<String>,
     /// When the database last refused one of its statements for lack of disk space.
     pub database_full_at: Option<Timestamp>,
@@ -125,7 +125,7 @@ pub struct Expiry {
     pub unusable: Option<String>,
 }
 
-/// Records a sign of life, and forgets hosts that have given none for a week.
+/// Records a heartbeat, and deletes the hosts that have sent none for a week.
 pub async fn heartbeat(
     pool: &Pool,
     id: &str,
@@ -158,7 +158,7 @@ pub async fn stopped(pool: &Pool, id: &str) -> Result<(), StoreError> {
     run!(pool, "host_stopped", query.execute).map(drop)
 }
 
-/// Those that were seen last come first.
+/// Lists the hosts, beginning with the one that was seen last.
 pub async fn list(pool: &Pool) -> Result<Vec<Host>, StoreError> {
     let query = sqlx::query_as!(
         Host,

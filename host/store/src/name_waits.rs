@@ -1,4 +1,7 @@
-//! The line of jobs that wait for a reused name. A trigger takes a job out of it.
+//! The queue of jobs that wait for a reused file name to become free.
+//!
+//! A job waits while the partner has not collected the previous file with that name, or while an older job waits for
+//! the same name. A trigger removes a job from the queue when it ends or is edited.
 
 use std::time::Duration;
 
@@ -21,7 +24,8 @@ pub async fn has_job_ahead(pool: &Pool, job: Uuid, name: &str) -> Result<bool, S
     run!(pool, "job_ahead_for_name", query.fetch_one)
 }
 
-/// Puts the job into the line, while the attempt owns it. `file` is looked for again after `delay`.
+/// Adds the job to the queue for `name`, provided that the attempt still owns the job. `file` is the file that occupies
+/// the name, if any. The partner's server is checked for it again after `delay`.
 pub async fn join(
     pool: &Pool,
     job: Uuid,
@@ -42,7 +46,7 @@ pub async fn join(
     run!(pool, "wait_for_name", query.execute).map(drop)
 }
 
-/// Records that the file is still there. It is looked for again after `delay`.
+/// Records that the file is still on the partner's server. The next check is after `delay`.
 pub async fn prolong(pool: &Pool, job: Uuid, delay: Duration) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::prolong_name_wait

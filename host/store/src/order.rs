@@ -1,4 +1,8 @@
-//! What people decide about turns and serial numbers. Claims take both, by a trigger.
+//! Reads serial numbers, and records people's decisions about them and about the delivery order.
+//!
+//! A trigger gives a job its serial number and its position in the delivery order when the job is claimed. The table
+//! `turns` stores both, so a "turn" is such a position. A counter with the setting `reset` starts again in each period,
+//! such as each day.
 
 use sqlx::types::Json;
 use time::{Date, OffsetDateTime};
@@ -9,14 +13,17 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
+/// The outcome of [`release_turn`].
 pub struct TurnRelease {
     pub released: bool,
     pub serial: Option<i64>,
+    /// The serial number is free again, so a later job can get it.
     pub given_back: bool,
     /// The counter has `reset`, so only a job of the same period can get the number.
     pub has_periods: bool,
 }
 
+/// Lets later jobs pass a delivery that has ended without being delivered, and that blocks the delivery order.
 pub async fn release_turn(pool: &Pool, job: Uuid, by: &str) -> Result<TurnRelease, StoreError> {
     let query = sqlx::query_as!(
         TurnRelease,
@@ -31,7 +38,7 @@ pub async fn release_turn(pool: &Pool, job: Uuid, by: &str) -> Result<TurnReleas
     run!(pool, "release_turn", query.fetch_one)
 }
 
-/// What a claim has given a job.
+/// The serial number and the counts that a job got when it was claimed.
 pub struct ClaimedNumber {
     pub serial: Option<i64>,
     /// The job's date, if it got no number because the period of that date has none left.
@@ -53,7 +60,7 @@ pub async fn claimed_number(pool: &Pool, job: Uuid) -> Result<ClaimedNumber, Sto
     run!(pool, "claimed_number", query.fetch_one)
 }
 
-/// A counter as it stands for the jobs of one date.
+/// The state of a serial number counter, for the jobs of one date.
 pub struct Counter {
     pub first: i64,
     pub counting: Json<Counting>,
@@ -64,8 +71,9 @@ pub struct Counter {
     pub next: Option<i64>,
     /// The counts that go with the next number.
     pub counts: Json<Counts>,
+    /// A person must confirm the last number that was used, because the database was restored.
     pub held: bool,
-    /// A date whose period needs a statement of its own after a restore.
+    /// A date for whose period a person must confirm the last number separately after a restore.
     pub day_in_doubt: Option<Date>,
     /// The most digits that the destination's names and headers have room for, if they limit that.
     pub digits: Option<i32>,
@@ -73,8 +81,8 @@ pub struct Counter {
     pub limit: Option<i64>,
 }
 
-/// Reads the counter for jobs of this `day`, or else for a job that is created at this time, or else now. Returns `None`
-/// if the destination has no serial numbers.
+/// Reads the counter that applies to jobs of this `day`. Without a day, it is the one for a job that is created `at`
+/// this time, or now. Returns `None` if the destination has no serial numbers.
 pub async fn counter(
     pool: &Pool,
     destination: Uuid,
@@ -132,7 +140,7 @@ pub struct NumberedDelivery {
     pub can_be_renumbered: bool,
 }
 
-/// What came of stating the last number. Only `Recorded` has written anything.
+/// The outcome of confirming the last serial number. Only `Recorded` has written anything.
 #[must_use]
 pub enum StatedSerial {
     /// These deliveries have lost their numbers, and take new ones with their next claim.
@@ -143,12 +151,12 @@ pub enum StatedSerial {
     Undecided(Vec<NumberedDelivery>),
 }
 
-/// A person's word on the last number that was used.
+/// A person's confirmation of the last serial number that was used.
 pub struct Statement {
     pub last: i64,
     /// A day of the period that is meant, where the counter has `reset`. The default is today.
     pub day: Option<Date>,
-    /// The counter has passed its last number since the latest one on record.
+    /// The counter has passed its highest number and started again since the latest number that the database knows.
     pub started_again: bool,
     /// Original jobs that keep their numbers.
     pub keep: Vec<Uuid>,
@@ -156,6 +164,7 @@ pub struct Statement {
     pub renumber: Vec<Uuid>,
 }
 
+/// Records a person's confirmation of the last serial number, so that the counter continues from there.
 pub async fn state_last(pool: &Pool, destination: Uuid, statement: &Statement) -> Result<StatedSerial, StoreError> {
     let query = sqlx::query!(
         r#"-- store::confirm_last_serial
@@ -186,7 +195,8 @@ pub async fn state_last(pool: &Pool, destination: Uuid, statement: &Statement) -
     })
 }
 
-/// The open deliveries that got their numbers before a restore, so that other files may have had those numbers since.
+/// Lists the open deliveries that got their numbers before a restore. Other files may have used those numbers in the
+/// lost time.
 pub async fn numbers_in_doubt(pool: &Pool, destination: Uuid) -> Result<Vec<NumberedDelivery>, StoreError> {
     let query = sqlx::query_as!(
         NumberedDelivery,

@@ -1,7 +1,11 @@
-//! A piece is often one row, so its value and its amount are content.
+//! Masks the values and amounts of pieces for callers who may not see the content of files.
 //!
-//! The value is in the file's name, which any sentence may quote. So it is masked in the finished answer, event or log entry,
-//! for each piece whose id occurs there. An amount cannot be recognised in a sentence, so it is masked as it is read.
+//! A piece is often a single row. Its value (what its rows share, such as an order number) and its amount therefore
+//! reveal content.
+//!
+//! The value is part of the file's name, which any message may quote. So it is masked in the finished API response,
+//! event or log entry, for each piece whose id occurs there. An amount cannot be recognised in a message, so it is
+//! masked when it is read from the database.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -16,9 +20,11 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 
 pub(crate) const MASK: &str = "***";
-/// A shorter value is masked only within names, because it could be any count or word of a sentence.
+/// A shorter value is masked only as part of a file name. In a sentence, it could not be told from a count or an
+/// ordinary word.
 const SHORTEST_IN_SENTENCES: usize = 4;
-/// These fields can consist of a value alone. Other fields without a blank are codes, dates and keys, which must stay valid.
+/// These fields may consist of nothing but a piece's value. Other fields without a space are codes, dates and keys,
+/// which masking would make invalid.
 const NAMING_FIELDS: [&str; 6] = ["file", "file_name", "name", "quote", "reference", "references"];
 
 /// Whether a receiver of events gets the values of pieces.
@@ -75,7 +81,7 @@ struct Mask {
 }
 
 impl Masks {
-    /// Ids of anything but pieces and their answers are ignored.
+    /// Reads the masks for these ids. Ids that belong neither to a piece nor to an answer about one are ignored.
     pub async fn read(pool: &Pool, ids: &[Uuid]) -> Result<Self, StoreError> {
         if ids.is_empty() {
             return Ok(Self(Vec::new()));
@@ -89,7 +95,7 @@ impl Masks {
             &unmasked
         );
         let mut masks = run!(pool, "piece_masks", query.fetch_all)?;
-        // A sentence quotes a name with its backticks marked.
+        // A message marks the backticks in a name that it quotes, so that spelling needs a mask too.
         let quoted = masks.iter().filter(|mask| mask.clear.contains('`'));
         let quoted: Vec<_> =
             quoted.map(|mask| Mask { clear: literal(&mask.clear), masked: literal(&mask.masked) }).collect();
@@ -126,7 +132,8 @@ impl Mask {
         {
             return text;
         }
-        // A bare value must not be taken out of a date, an id or a key, nor a number out of a log's JSON.
+        // A value that is not part of a file name may also occur within a date, an id or a key, or as a number in a
+        // log's JSON. Masking it there would corrupt them.
         let joins = |letter: char| letter.is_alphanumeric() || (is_bare && letter == '-');
         let (mut result, mut rest) = (String::new(), text.as_str());
         while let Some((before, after)) = rest.split_once(&self.clear) {

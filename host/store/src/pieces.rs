@@ -1,4 +1,7 @@
-//! Creates the pieces of a run, and completes the run. How they stand is part of its job's conditions.
+//! Creates the pieces of a run, and completes the run.
+//!
+//! A run is a job whose rows are split into several deliveries, its pieces. Their status is read with the rest of the
+//! run's facts, by the SQL function `job_conditions`.
 
 use std::ops::Range;
 
@@ -20,30 +23,31 @@ pub struct NewPiece {
     /// Where its rows are in the query's result.
     #[serde(flatten)]
     pub positions: Range<u32>,
-    /// How many rows its builder got, and how many fewer it has reported.
+    /// How many rows its builder received. `dropped` is how many fewer the builder reported.
     pub taken: u64,
     pub dropped: u64,
     #[serde(flatten)]
     pub file: StoredFile,
 }
 
-/// Anything but `Done` has written nothing.
+/// The outcome of [`plan`] or [`add`]. Only `Done` has written anything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub enum PiecesOutcome {
     Done,
     NotOwner,
     StopRecorded,
-    /// The run was canceled after some of its pieces had left.
+    /// The run was canceled after some of its pieces had been sent.
     Canceled,
     NeedsApproval,
     KeyTaken,
     /// Rows were skipped, or have turned out to be delivered, since the build took them.
     RowsMovedOn,
-    /// The counter of serial numbers is no longer where the build found it.
+    /// The serial number counter has changed since the build read it.
     CounterMovedOn,
 }
 
-/// The serial number and the counts from which a build numbers its pieces. They are taken only when [`add`] creates the pieces.
+/// Reads the serial number and the counts from which a build numbers its pieces. This reserves nothing: the numbers are
+/// taken only when [`add`] creates the pieces.
 pub async fn first_number(pool: &Pool, job: Uuid) -> Result<(Option<i64>, Counts), StoreError> {
     let query = sqlx::query!(
         r#"-- store::first_number_of_pieces
@@ -87,7 +91,7 @@ pub async fn add(
     Ok(run!(pool, "add_pieces", query.fetch_one)?.0)
 }
 
-/// Returns false if the run is held, or a piece has not arrived after all.
+/// Marks a run as completed. Returns false if it is in recovery mode, or if a piece has not arrived after all.
 pub async fn complete_run(pool: &Pool, job: Uuid) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::complete_run

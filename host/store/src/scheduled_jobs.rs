@@ -1,4 +1,7 @@
-//! The queries with which a scheduled job must be built, and a person's approval of other ones.
+//! Binds each scheduled job to the queries that were active when it was created.
+//!
+//! If the queries change while the job is queued, it waits for a host that still has the earlier ones, or for a person
+//! to approve the new ones.
 
 use uuid::Uuid;
 
@@ -6,24 +9,24 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// The queries that were in force when a scheduled job was created, or that a person approved for it.
+/// The queries that were active when a scheduled job was created, or that a person approved for it.
 #[derive(Debug, Clone)]
 pub struct BoundQueries {
-    /// None after an upgrade, until a host with the newest revision has started.
+    /// The digest of those queries. It is `None` after an upgrade, until a host with the newest revision has started.
     pub digest: Option<String>,
-    /// The name of its schedule, if that is in force.
+    /// The name of the job's schedule, unless that was removed.
     pub schedule: Option<String>,
     /// The parameters that the schedule gave it.
     pub scope_keys: Vec<String>,
     /// A running host has them in its bundle.
     pub are_served: bool,
-    /// The job is queued, and other queries are in force.
+    /// The job is queued, and the active version has other queries.
     pub awaits_approval: bool,
-    /// The queries in force take a bound of the period.
+    /// The active queries use `:period_start` or `:period_end`.
     pub current_use_period: bool,
 }
 
-/// None for a job that no schedule created.
+/// Reads the queries to which a job is bound. `None` for a job that no schedule created.
 pub async fn bound_queries(pool: &Pool, job: Uuid) -> Result<Option<BoundQueries>, StoreError> {
     let query = sqlx::query_as!(
         BoundQueries,
@@ -43,7 +46,7 @@ pub async fn bound_queries(pool: &Pool, job: Uuid) -> Result<Option<BoundQueries
     run!(pool, "bound_queries", query.fetch_optional)
 }
 
-/// A queued job that was created for other queries than those in force.
+/// A queued job that was created for other queries than the active ones.
 #[derive(Debug)]
 pub struct OutdatedJob {
     pub job: Uuid,
@@ -52,7 +55,7 @@ pub struct OutdatedJob {
     pub destination_name: String,
 }
 
-/// Those of all tenants, or of one; oldest first.
+/// Lists the outdated jobs of one tenant or of all, oldest first.
 pub async fn outdated(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<OutdatedJob>, StoreError> {
     let query = sqlx::query_as!(
         OutdatedJob,
@@ -68,7 +71,7 @@ pub async fn outdated(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<OutdatedJ
     run!(pool, "outdated_jobs", query.fetch_all)
 }
 
-/// Lets these jobs run with the queries in force, and returns those that waited for it.
+/// Lets these jobs run with the active queries, and returns those that were waiting for this approval.
 pub async fn approve_queries(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::approve_queries

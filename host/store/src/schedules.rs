@@ -1,4 +1,7 @@
-//! How far each schedule has come, the jobs of its occurrences, its open periods, and deadlines.
+//! Stores the progress of schedules, creates the jobs of their runs, and reports missed deadlines.
+//!
+//! Each run of a schedule, also called an occurrence, exports the period since the previous run. A schedule's periods
+//! thus form a chain without gaps. A period whose run got no job stays open until a person sends or skips it.
 
 use std::collections::BTreeMap;
 
@@ -27,21 +30,21 @@ pub struct ScheduleState {
     pub last: Option<OffsetDateTime>,
     pub began_at: OffsetDateTime,
     pub earliest_start: Option<OffsetDateTime>,
-    /// It is no longer in force.
+    /// The destination's active version does not have this schedule any more.
     pub removed: bool,
     /// It was removed, and a person has stated that the time since its last period needs no file.
     pub closed: bool,
-    /// The names that the queries in force use.
+    /// The names of the parameters that the active queries use.
     pub parameters: Vec<String>,
-    /// The queries in force that have a `row_key`.
+    /// The active queries that have a `row_key`.
     pub rows: Json<waybill_rules::rows::RowRules>,
     /// The runs that got no job, oldest first.
     pub runs_without_job: Json<Vec<RunWithoutJob>>,
-    /// Says which run since the last one is left out, and why.
+    /// A message that says which run was skipped since the last one, and why.
     pub left_out: Option<String>,
-    /// Says that its own times give several runs one name.
+    /// A message that says that the schedule's own times give several runs the same file name.
     pub repeated_clash: Option<String>,
-    /// After a restore, until a person states the last occurrence.
+    /// The schedule is paused after a restore, until a person confirms its last run.
     pub held: bool,
     pub now: OffsetDateTime,
 }
@@ -62,7 +65,7 @@ pub struct RunWithoutJob {
     pub why: String,
 }
 
-/// The schedules in force and the removed ones, of all tenants or of one, with those of a destination side by side.
+/// Lists the active and the removed schedules of one tenant or of all, grouped by destination.
 pub async fn list(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<ScheduleState>, StoreError> {
     list_among(pool, tenant.as_ref().map(std::slice::from_ref), None).await
 }
@@ -102,17 +105,18 @@ pub async fn list_among(
     run!(pool, "list_schedules", query.fetch_all)
 }
 
-/// What came of a run.
+/// The outcome of [`create_occurrence`].
 #[derive(Debug)]
 pub enum Run {
     JobCreated,
     /// The schedule has moved on without a job, for this reason.
     PeriodLeftOpen(String),
-    /// Another host was faster, or this host's queries are not those in force.
+    /// Another host was faster, or this host's queries are not the active ones.
     NotThisHosts,
 }
 
-/// Moves a schedule on by one run. With `unusable_key`, which says what is wrong with the run's key, it gets no job.
+/// Advances a schedule by one run, and creates that run's job. If `unusable_key` is given, it says what is wrong with
+/// the run's delivery key, and the run gets no job.
 pub async fn create_occurrence(
     pool: &Pool,
     state: &ScheduleState,
@@ -150,7 +154,7 @@ pub struct LastDelivery {
     pub is_owed: bool,
 }
 
-/// `None` if the last run has no job on record.
+/// Reads the delivery of a schedule's last run. `None` if the database has no job for that run.
 pub async fn last_delivery(pool: &Pool, state: &ScheduleState) -> Result<Option<LastDelivery>, StoreError> {
     let query = sqlx::query_as!(
         LastDelivery,
@@ -168,8 +172,8 @@ pub async fn last_delivery(pool: &Pool, state: &ScheduleState) -> Result<Option<
     run!(pool, "last_delivery", query.fetch_optional)
 }
 
-/// Leaves out the run at this time, so that the next one covers its period. False if the schedule has moved, or if the
-/// destination's `version` is not in force.
+/// Skips the run at this time, so that the next one also covers its period. Returns false if the schedule has changed
+/// since `state` was read, or if `version` is not the destination's active version.
 pub async fn skip_run(
     pool: &Pool,
     state: &ScheduleState,
@@ -199,12 +203,12 @@ pub struct PeriodJob<'a> {
     pub scope: serde_json::Value,
 }
 
-/// What came of a person's decision about an open period.
+/// The outcome of a person's decision about an open period.
 #[derive(Debug, PartialEq, Eq, Deserialize)]
 pub enum Closing {
     Closed,
     NotOpen,
-    /// After a restore, no job is created until a person has stated the schedule's last run.
+    /// After a restore, no job is created until a person has confirmed the schedule's last run.
     Held,
     KeyTaken,
 }
@@ -228,13 +232,13 @@ pub async fn close_period(
     Ok(run!(pool, "close_period", query.fetch_one)?.0)
 }
 
-/// What came of a run that a person started.
+/// The outcome of a run that a person started before its scheduled time.
 #[derive(Debug, PartialEq, Eq, Deserialize)]
 pub enum EarlyRun {
     Created,
     /// The schedule has had another run, or was changed, since it was read.
     Moved,
-    /// After a restore, no job is created until a person has stated the schedule's last run.
+    /// After a restore, no job is created until a person has confirmed the schedule's last run.
     Held,
     KeyTaken,
 }
@@ -262,7 +266,8 @@ pub async fn run_now(
     Ok(run!(pool, "run_schedule_now", query.fetch_one)?.0)
 }
 
-/// Records that the time since a removed schedule's last period needs no file. False if it has returned meanwhile.
+/// Records that the time since a removed schedule's last period needs no file. Returns false if the schedule has been
+/// added again meanwhile.
 pub async fn close_removed(pool: &Pool, chain: Uuid) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::close_removed_schedule
@@ -272,7 +277,7 @@ pub async fn close_removed(pool: &Pool, chain: Uuid) -> Result<bool, StoreError>
     run!(pool, "close_removed_schedule", query.fetch_one)
 }
 
-/// A person's word on the last occurrence that had its job. False if a later one is on record.
+/// Records a person's confirmation of the last run that got its job. Returns false if the database knows a later one.
 pub async fn state_last(pool: &Pool, state: &ScheduleState, last: OffsetDateTime) -> Result<bool, StoreError> {
     let query = sqlx::query!(
         "-- store::state_last_occurrence
@@ -285,7 +290,7 @@ pub async fn state_last(pool: &Pool, state: &ScheduleState, last: OffsetDateTime
     Ok(run!(pool, "state_last_occurrence", query.execute)?.rows_affected() == 1)
 }
 
-/// The jobs that have newly missed their deadline.
+/// Announces the deadlines that were missed since the last call, and returns their jobs.
 pub async fn report_missed_deadlines(pool: &Pool) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::report_missed_deadlines

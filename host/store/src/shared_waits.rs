@@ -1,4 +1,7 @@
-//! Destinations that wait for one cause: a refused login, or a question about their common source.
+//! Finds destinations that wait for the same reason, so that a person can resume all of them at once.
+//!
+//! They may share a credential that was refused, or their ledgers may have the same question about a common source
+//! database.
 
 use uuid::Uuid;
 
@@ -13,12 +16,13 @@ pub struct Waiting {
     pub name: String,
     pub is_enabled: bool,
     pub queued_jobs: i64,
-    /// It waits for the same refused login. The value is true if that is the login of a source.
+    /// Set if it waits because of the same refused credential. The value is true if a source database refused it, and
+    /// false if the partner's server did.
     pub refusal_at_source: Option<bool>,
     pub has_same_question: bool,
 }
 
-/// This destination, and those of all tenants that share a wait with it.
+/// Lists this destination, and those of any tenant that wait for the same reason.
 pub async fn around(pool: &Pool, destination: Uuid) -> Result<Vec<Waiting>, StoreError> {
     let query = sqlx::query_as!(
         Waiting,
@@ -35,7 +39,7 @@ pub async fn around(pool: &Pool, destination: Uuid) -> Result<Vec<Waiting>, Stor
     run!(pool, "shared_waits", query.fetch_all)
 }
 
-/// Lets the other destination ask this one's question now.
+/// Opens this destination's ledger question at the `other` destination too, so that it can be answered there now.
 pub async fn share_ledger_question(pool: &Pool, destination: Uuid, other: Uuid) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::share_ledger_question
@@ -46,7 +50,9 @@ pub async fn share_ledger_question(pool: &Pool, destination: Uuid, other: Uuid) 
     run!(pool, "share_ledger_question", query.execute).map(drop)
 }
 
-/// Stops all destinations that read the database of this query with the same login. `version` is the digest of the caller's.
+/// Records that the database of the query `name` has refused a login. It stops all destinations that read that database
+/// with the same credential, so that none tries it again. `version` is the digest of the caller's version of the
+/// destination, and nothing happens unless that is the active one.
 pub async fn note_refused_source(
     pool: &Pool,
     destination: Uuid,

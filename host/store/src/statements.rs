@@ -1,4 +1,4 @@
-//! The rows and sums of deliveries: those of a month, and those of one file beside the last ones.
+//! Reads the row counts and sums of deliveries: for a monthly statement, and to compare a file with the previous ones.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -15,10 +15,11 @@ use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
 use crate::rows::of_job::{AmountSum, mask_sums};
 
-/// Adding up a month reads the amount of every row in it. A client of the API waits a little longer than this.
+/// The time limit for a statement. It is long because adding up a month may read the amount of every row in it. A
+/// client of the API waits a little longer than this.
 const LONGEST_STATEMENT: Duration = Duration::from_mins(2);
 
-/// What some files add up to. A count is null if it is known of none of them.
+/// The totals of some files. A count is null if it is unknown for all of them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Figures {
     pub rows: Option<u64>,
@@ -33,20 +34,21 @@ pub struct Figures {
 pub struct DeliveryTotals {
     pub job: Uuid,
     pub delivery_key: String,
-    /// When the last of these files left. If it has not, or a restore has forgotten that, it is when its job was created.
+    /// When the last of these files was sent. If it was not, or that time was lost in a restore, this is when its job
+    /// was created.
     pub at: Timestamp,
     /// Their names.
     pub files: Vec<String>,
-    /// The words by which the partner quotes them, such as a message id.
+    /// The identifiers by which the partner quotes them, such as a message id.
     pub references: Vec<String>,
     #[serde(flatten)]
     pub figures: Figures,
     pub approved_by: Vec<String>,
     /// The partner has refused a whole file.
     pub is_refused: bool,
-    /// A purge under `keep_rows` has removed its rows from the record, so it has no sums.
+    /// A purge under `keep_rows` has removed its rows from the ledger, so it has no sums.
     pub has_purged_sums: bool,
-    /// A person has recorded it after a restore, and nothing is known of its file.
+    /// A person has recorded it as delivered after a restore, and nothing is known of its file.
     pub is_forgotten: bool,
 }
 
@@ -83,7 +85,7 @@ pub enum StatedArrival {
     Unknown,
 }
 
-/// The files of one delivery that left in the month, and have the same kind of arrival.
+/// The files of one delivery that were sent in the month, and have the same kind of arrival.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct StatedDelivery {
     #[serde(flatten)]
@@ -96,7 +98,7 @@ pub struct StatedDelivery {
     pub files_in_set: Option<u64>,
     /// Both an original and its replacement may have arrived. They are counted once.
     pub may_be_twice: bool,
-    /// Evidence speaks against its recorded outcome, and no person has decided on that.
+    /// Evidence contradicts its recorded outcome, and no person has decided on that.
     pub is_disputed: bool,
 }
 
@@ -117,7 +119,8 @@ pub struct StatedFiles {
     pub may_lack_files: bool,
 }
 
-/// The files that left for a destination in this time. `None` if it has more than `most` deliveries.
+/// Reads the files that were sent to a destination in this time. `None` if there are more than `most` deliveries. With
+/// `by_run`, the pieces of each run are added up in one line.
 pub async fn files_between(
     pool: &Pool,
     destination: Uuid,

@@ -1,4 +1,7 @@
-//! A tenant's jobs, counted. Completed ones are counted in an index, and their durations are sampled.
+//! Counts a tenant's jobs for each interval of time.
+//!
+//! Completed jobs are numerous, so they are counted from an index without reading their rows, and the percentiles of
+//! their durations come from a sample.
 
 use std::collections::BTreeMap;
 
@@ -50,17 +53,17 @@ pub struct DeliveredInInterval {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct OldestQueued {
     pub job: Uuid,
-    /// Since it was due.
+    /// The seconds since it was due.
     pub seconds: f64,
 }
 
-/// The jobs that were created in it.
+/// An interval of time, with the jobs that were created in it.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Interval {
     pub start: Timestamp,
-    /// By their present state.
+    /// The number of jobs in each present state.
     pub jobs: BTreeMap<String, u32>,
-    /// From due to published, of the completed among its last 200.
+    /// The median time from due to published, for the completed jobs among the interval's last 200.
     pub median_seconds: Option<f64>,
     pub p95_seconds: Option<f64>,
 }

@@ -1,7 +1,10 @@
-//! Stored content, which is a file that came with a job or a kept file: its row, and its chunks if the database has them.
+//! Stores the content of finished files that came with a job, and of kept files.
 //!
-//! While a file is stored in the database, only [`complete`] waits for the disk, which makes all earlier commits durable
-//! too. It counts the chunks, because a crash of the database may have lost some whose commit was confirmed.
+//! Each has a row in `uploads`. Its content is split into chunks, which are either in the database or in a bucket.
+//!
+//! For content in the database, only [`complete`] waits until its commit is on disk, which makes all earlier commits
+//! durable too. It also counts the chunks, because a crash of the database may have lost some whose commit was already
+//! confirmed.
 
 use std::time::Duration;
 
@@ -48,8 +51,8 @@ pub async fn add_chunk(pool: &Pool, id: Uuid, number: i32, chunk: &StoredChunk) 
     Ok(run!(pool, "add_chunk", query.fetch_optional)?.is_some())
 }
 
-/// Records durably that a chunk is about to be written to the bucket, so that the sweep finds it in any case. False if
-/// the upload was given up meanwhile.
+/// Records durably that a chunk is about to be written to the bucket, so that the cleanup finds it even after a crash.
+/// False if the upload was given up meanwhile.
 pub async fn announce_chunk(pool: &Pool, id: Uuid, number: i32) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::announce_chunk
@@ -96,7 +99,8 @@ pub async fn name(pool: &Pool, id: Uuid, name: &str) -> Result<(), StoreError> {
     run!(pool, "name_upload", query.execute).map(drop)
 }
 
-/// Their request or attempt is done with them. From now on they are kept only if a job needs them.
+/// Records that the request or attempt that stored these uploads is done with them. From now on, they are kept only if
+/// a job needs them.
 pub async fn hand_over(pool: &Pool, ids: &[Uuid]) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::hand_over_upload
@@ -122,6 +126,7 @@ pub struct RetiredUpload {
     pub chunks_in_bucket: i32,
 }
 
+/// Marks the uploads that nothing can need any more, and returns them so that the caller can remove their content.
 pub async fn retire(pool: &Pool, keep: Duration, with_bucket: bool) -> Result<Vec<RetiredUpload>, StoreError> {
     let query = sqlx::query_as!(
         RetiredUpload,
@@ -133,6 +138,7 @@ pub async fn retire(pool: &Pool, keep: Duration, with_bucket: bool) -> Result<Ve
     run!(pool, "retire_uploads", query.fetch_all)
 }
 
+/// Removes the content of a retired upload from the database.
 pub async fn erase(pool: &Pool, id: Uuid) -> Result<(), StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::erase_upload

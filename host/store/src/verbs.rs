@@ -1,4 +1,7 @@
-//! The facts from which the plan of a verb is made, apart from those that a job's explanation has.
+//! Reads the facts that are needed to plan a verb, beyond those that a job's explanation already has.
+//!
+//! A verb is a person's command about a delivery: retry, resend, settle, give up or resume. `waybill_rules::verbs`
+//! makes its plan, which says what the command would do and which rows it affects.
 
 use uuid::Uuid;
 use waybill_rules::verbs::{Rows, Sum};
@@ -7,6 +10,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
+/// The count and the total of the rows of one kind, query and currency.
 struct Tally {
     kind: String,
     query: String,
@@ -27,7 +31,10 @@ fn of_kind(tallies: &[Tally], kind: &str) -> Rows {
     tallies.iter().filter(|one| one.kind == kind).map(rows).sum()
 }
 
-/// `is_refused_whole` is `None` unless the partner has refused the file or rows of it. With a selection, only those rows count.
+/// Counts and sums the rows that a decision about this job would affect.
+///
+/// `is_refused_whole` is `None` unless the partner has refused the file or some of its rows. If `selected` is given,
+/// only the rows with those key digests count.
 pub async fn stakes(
     pool: &Pool,
     job: Uuid,
@@ -55,7 +62,8 @@ pub async fn stakes(
     Ok(waybill_rules::verbs::Stakes { refused, due, held, stuck, carried, unconfirmed })
 }
 
-/// What a destination would forget if its question were answered with no: the sent rows, and those that are written off or on hold.
+/// Counts the rows that a destination's ledgers would drop if their open question were answered with no: first the sent
+/// rows, then those that are written off or on hold.
 pub async fn ledgers(pool: &Pool, destination: Uuid) -> Result<[Rows; 2], StoreError> {
     let query = sqlx::query_as!(
         Tally,
@@ -67,7 +75,8 @@ pub async fn ledgers(pool: &Pool, destination: Uuid) -> Result<[Rows; 2], StoreE
     Ok(["sent", "written_off"].map(|kind| of_kind(&all, kind)))
 }
 
-/// What a decision after a balance covers: the rows that it sends or writes off, and those that are sent if they come back.
+/// Counts the rows that a decision after a balance covers: first those that it sends or writes off, then those that the
+/// query does not return now and that are sent if they come back.
 pub async fn missed_rows(pool: &Pool, destination: Uuid, sends: bool) -> Result<[Rows; 2], StoreError> {
     let query = sqlx::query_as!(
         Tally,
@@ -80,7 +89,8 @@ pub async fn missed_rows(pool: &Pool, destination: Uuid, sends: bool) -> Result<
     Ok(["present", "absent"].map(|kind| of_kind(&all, kind)))
 }
 
-/// The pieces of a run that need a person, and then, if asked for, those that have not been sent yet or whose rows are to follow.
+/// Lists the pieces of a run that need a person. With `with_unsent`, they are followed by those that have not been sent
+/// yet, or that still owe rows.
 pub async fn pieces(pool: &Pool, run: Uuid, with_unsent: bool, most: u16) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::pieces_to_decide
@@ -98,7 +108,7 @@ pub async fn pieces(pool: &Pool, run: Uuid, with_unsent: bool, most: u16) -> Res
     run!(pool, "pieces_to_decide", query.fetch_all)
 }
 
-/// Those of these jobs against whose files the partner has said something.
+/// Returns those of these jobs whose file the partner has refused wholly or in part, or whose outcome was contradicted.
 pub async fn objected_to(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::objected_files

@@ -1,4 +1,5 @@
-//! The audit of requests. An entry is written before the work, so that a crash cannot hide an action.
+//! The audit log of requests. An entry is written before the request's work begins, so that a crash cannot hide an
+//! action.
 
 use std::collections::BTreeMap;
 
@@ -44,9 +45,9 @@ pub struct AuditEntry {
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, String>")]
     pub stated: Json<BTreeMap<String, String>>,
-    /// The client's address and token, or the database login and its address.
+    /// The client's address and token, or the database role and its address.
     pub origin: String,
-    /// `Done`, or the answer's code. Null while the request is under way, or if it was interrupted.
+    /// `Done`, or the code of the response. Null while the request is under way, or if it was interrupted.
     pub outcome: Option<String>,
     pub request_id: Option<String>,
 }
@@ -82,6 +83,7 @@ pub async fn record_with_statements(
     run!(pool, "record_audit", query.fetch_one)
 }
 
+/// Adds the outcome to an entry that has none yet.
 pub async fn finish(pool: &Pool, entry: i64, outcome: &str) -> Result<(), StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::finish_audit
@@ -92,7 +94,8 @@ pub async fn finish(pool: &Pool, entry: i64, outcome: &str) -> Result<(), StoreE
     run!(pool, "finish_audit", query.fetch_one).map(drop)
 }
 
-/// The origin of a request that is made at the database itself.
+/// Describes this database connection by its address and role. That is the origin of a request that is made directly at
+/// the database, and not over HTTP.
 pub async fn own_origin(pool: &Pool) -> Result<String, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::own_origin
@@ -101,12 +104,12 @@ pub async fn own_origin(pool: &Pool) -> Result<String, StoreError> {
     run!(pool, "own_origin", query.fetch_one)
 }
 
-/// Which entries to list. What is absent does not restrict.
+/// Selects the entries to list. A field that is `None` allows all.
 #[derive(Debug, Default)]
 pub struct AuditFilter {
     pub tenants: Option<Vec<Uuid>>,
-    /// What an entry is about as it was recorded, or the delivery key that belongs to it. The name of a partner or a
-    /// destination also covers its jobs and answers.
+    /// An entry's target as it was recorded, or the delivery key of a job that is the target. The name of a partner or
+    /// a destination also selects the entries about its jobs and answers.
     pub target: Option<String>,
     pub actor: Option<String>,
     pub action: Option<String>,

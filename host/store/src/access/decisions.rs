@@ -1,4 +1,4 @@
-//! What people have decided about jobs, as the audit has recorded it.
+//! Reads from the audit log what people have decided about jobs.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -38,7 +38,8 @@ pub enum DecisionKind {
     Checked,
 }
 
-/// The decisions about these jobs, and the approvals and give-ups of their sets. The oldest come first.
+/// Lists the decisions about these jobs, oldest first. For a member of a set, it includes who approved the set or gave
+/// it up.
 pub async fn about(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Decision>, StoreError> {
     let query = sqlx::query_file_scalar!("src/access/decisions.sql", jobs);
     Ok(run!(pool, "decisions_about_jobs", query.fetch_all)?.into_iter().map(|Json(decision)| decision).collect())

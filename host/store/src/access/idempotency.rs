@@ -1,4 +1,7 @@
-//! Requests by their client's key. The key's row is written before the work, so a request is never done twice.
+//! Idempotency keys, with which a client can safely repeat a request.
+//!
+//! A key's row is written before the request's work begins, so the work is never done twice. The response is stored
+//! afterwards, and a repeated request gets that response. "Answer" in this file means such a response.
 
 use serde_json::Value;
 use uuid::Uuid;
@@ -14,16 +17,21 @@ pub struct Key {
     pub key: String,
 }
 
+/// What a request found when it tried to take its key.
 pub enum KeyState {
     /// This request has taken the key, and does the work.
     Taken,
+    /// An earlier request with this key has finished, with this response.
     Answered(Value),
+    /// An earlier request with this key is still running.
     InFlight,
-    /// Its host never recorded an answer.
+    /// An earlier request took the key more than ten minutes ago, and its host never stored a response.
     Abandoned,
+    /// The key was already used for a different request.
     OtherContent,
 }
 
+/// Takes the key, unless an earlier request has it. `fingerprint` identifies the request's content.
 pub async fn take(
     pool: &Pool,
     key: &Key,
@@ -57,6 +65,7 @@ pub async fn take(
     })
 }
 
+/// Stores the response for later requests with the same key.
 pub async fn answer(pool: &Pool, key: &Key, answer: Value) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::answer_key

@@ -1,4 +1,4 @@
-//! Who may ask, and what was asked: tokens, the audit, and requests that are repeated or passed on.
+//! Stores who may make requests, and which were made: tokens, the audit log, idempotency keys and requests to workers.
 
 pub mod audit;
 pub mod decisions;

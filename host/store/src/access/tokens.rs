@@ -1,4 +1,4 @@
-//! Tokens, known by their digests alone.
+//! API tokens, sessions and sign-in links. The database stores only their digests.
 
 use std::time::Duration;
 
@@ -45,13 +45,13 @@ pub struct NewToken<'a> {
     /// The token or link with which this one is obtained.
     pub obtained_with: Option<Uuid>,
     pub lasts: Duration,
-    /// False if somebody merely typed the name.
+    /// False if nothing has verified the name, because someone merely typed it.
     pub proves_name: bool,
-    /// The issuer of OpenID Connect that has confirmed this session.
+    /// The OpenID Connect issuer that confirmed this session.
     pub provider: Option<&'a str>,
 }
 
-/// Who has shown a token.
+/// The caller who has presented a token.
 pub struct Bearer {
     pub id: Uuid,
     pub name: String,
@@ -59,11 +59,11 @@ pub struct Bearer {
     /// False if it has expired or was revoked.
     pub valid: bool,
     pub proves_name: bool,
-    /// The issuer of OpenID Connect that has confirmed this session.
+    /// The OpenID Connect issuer that confirmed this session.
     pub provider: Option<String>,
 }
 
-/// Answers with its id and its end.
+/// Stores a token, and returns its id and expiry time.
 pub async fn create(pool: &Pool, token: &NewToken<'_>, digest: &[u8]) -> Result<(Uuid, Timestamp), StoreError> {
     let query = sqlx::query!(
         r#"-- store::create_token
@@ -84,7 +84,7 @@ pub async fn create(pool: &Pool, token: &NewToken<'_>, digest: &[u8]) -> Result<
     run!(pool, "create_token", query.fetch_one).map(|row| (row.id, row.expires_at.into()))
 }
 
-/// Also notes that it was used.
+/// Looks up a token or session by its digest, and records that it was used.
 pub async fn bearer(pool: &Pool, digest: &[u8]) -> Result<Option<Bearer>, StoreError> {
     let query = sqlx::query_as!(
         Bearer,
@@ -110,7 +110,7 @@ pub async fn redeem_link(pool: &Pool, digest: &[u8]) -> Result<Option<Bearer>, S
     run!(pool, "redeem_link", query.fetch_optional)
 }
 
-/// All tokens, and the sessions and links that still count.
+/// Lists all API tokens, and the sessions and sign-in links that are still valid.
 pub async fn list(pool: &Pool) -> Result<Vec<Token>, StoreError> {
     let query = sqlx::query_as!(
         Token,
@@ -145,7 +145,7 @@ pub async fn revoke(pool: &Pool, id: Uuid) -> Result<(), StoreError> {
     run!(pool, "revoke_token", query.execute).map(drop)
 }
 
-/// Revokes it only if a sign-in made it.
+/// Revokes a session. It does nothing if the id is that of an API token or a link.
 pub async fn end_session(pool: &Pool, id: Uuid) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::end_session

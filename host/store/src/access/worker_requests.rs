@@ -1,4 +1,6 @@
-//! Requests that a host without bundles and secrets passes on to a worker.
+//! Passes requests from a host that has no bundles or credentials to a worker that has them, through a table.
+//!
+//! The host calls [`ask`], and then polls with [`collect`]. A worker calls [`take`], and then [`answer`].
 
 use serde_json::Value;
 use uuid::Uuid;
@@ -19,7 +21,8 @@ pub async fn ask(pool: &Pool, id: Uuid, request: Value, subject: Option<&str>) -
     run!(pool, "ask_worker", query.execute).map(drop)
 }
 
-/// Takes a request about one of these names or ids, or one that nobody else wanted. Forgotten ones are deleted.
+/// Takes the oldest request whose subject is among the names and ids that this worker serves, that has no subject, or
+/// that no other worker has taken within three seconds. It also deletes requests that are older than five minutes.
 pub async fn take(pool: &Pool, served: &[String]) -> Result<Option<(Uuid, Value)>, StoreError> {
     let query = sqlx::query!(
         "-- store::take_worker_request
@@ -45,7 +48,8 @@ pub async fn answer(pool: &Pool, id: Uuid, answer: Value) -> Result<(), StoreErr
     run!(pool, "answer_worker_request", query.execute).map(drop)
 }
 
-/// Takes the answer, if it is there. `give_up` withdraws the request in any case.
+/// Returns the worker's response and deletes the request, if there is a response. With `give_up`, it deletes the
+/// request in any case.
 pub async fn collect(pool: &Pool, id: Uuid, give_up: bool) -> Result<Option<Value>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::collect_worker_answer

@@ -1,4 +1,7 @@
-//! The facts about a destination's conditions.
+//! Reads the facts that show whether a destination needs attention although no file has failed.
+//!
+//! A condition is something that should be true of a healthy destination, for example that its owed rows are sent soon.
+//! `waybill_rules::status` decides from these facts whether one is violated.
 
 use std::collections::BTreeMap;
 
@@ -33,6 +36,7 @@ pub struct StoredFacts {
     pub unanswered: Vec<String>,
 }
 
+/// The owed rows of one query and scope that the next file should take. See the SQL function `rows_awaiting_file`.
 #[derive(Debug, Deserialize)]
 pub struct WaitingRows {
     pub query: String,
@@ -48,12 +52,13 @@ pub struct WaitingRows {
 pub struct LastBalance {
     pub why_incomplete: Option<String>,
     pub rows_changed_at: Option<Timestamp>,
-    /// A worker is running, and neither a restore nor a question about the ledger holds the next one back.
+    /// The next balance can start: a worker is running, and neither recovery mode nor a question about the ledger
+    /// prevents it.
     pub can_start: bool,
     pub awaited_since: Timestamp,
 }
 
-/// Lists those destinations at which a condition can be violated, among some tenants and destinations or among all.
+/// Lists the destinations at which a condition can be violated. A filter that is `None` allows all.
 pub async fn destinations_to_check(
     pool: &Pool,
     tenants: Option<&[Uuid]>,
@@ -68,7 +73,7 @@ pub async fn destinations_to_check(
     run!(pool, "destinations_with_conditions", query.fetch_one)
 }
 
-/// Reads the facts of some tenants and destinations, or of all.
+/// Reads the facts about each destination. A filter that is `None` allows all.
 pub async fn read(
     pool: &Pool,
     tenants: Option<&[Uuid]>,

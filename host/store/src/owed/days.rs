@@ -1,4 +1,4 @@
-//! The files that were due on a day, and what is needed to work out those that will be.
+//! Lists and counts the files that were due on a day, and reads the schedules from which future ones are predicted.
 
 use std::ops::Range;
 
@@ -36,7 +36,7 @@ pub struct DueFile {
     pub created_at: Option<Timestamp>,
     /// Null while it has no job.
     pub delivery_key: Option<String>,
-    /// The job that shows how the delivery stands.
+    /// The job that the state is about.
     pub job: Option<Uuid>,
     /// The id by which an expected file without a job can be dismissed.
     pub problem: Option<Uuid>,
@@ -51,14 +51,14 @@ pub struct DueFile {
     pub pieces: Option<Box<Pieces>>,
     pub rows: Option<u64>,
     pub deadline: Option<Timestamp>,
-    /// When the file got its final name, if it is recorded as delivered and that time is on record.
+    /// When the file got its final name, if it is recorded as delivered and that time is known.
     pub delivered_at: Option<Timestamp>,
     /// The time zone of its destination, if it has a job and that is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<String>,
     /// Why it is not delivered, in a sentence.
     pub why: Option<String>,
-    /// What the partner's answers say of it. Present if a reader reads them.
+    /// What the partner's answers say about it. Present if the destination has a reader for answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standing: Option<Standing>,
 }
@@ -84,7 +84,7 @@ pub enum Cause {
 
 #[derive(Debug, Deserialize)]
 pub struct DueFiles {
-    /// Those that went wrong come first, and the others by their time.
+    /// The files that need attention come first. Within each group, they are ordered by due time.
     pub listed: Vec<ListedFile>,
     pub counts: Vec<StateCount>,
 }
@@ -128,7 +128,7 @@ pub async fn due_files(
 }
 
 impl DueFile {
-    /// What a list calls it, if that is more than its key.
+    /// The name under which a list shows this file. `None` if only its delivery key is known.
     pub fn label(&self) -> Option<String> {
         if let Some((pieces, key)) = self.pieces.as_ref().zip(self.delivery_key.as_ref()) {
             return Some(format!("{key} ({})", pieces.in_short()));
@@ -149,7 +149,8 @@ pub struct DayCount {
     pub day: i32,
     pub state: StoredState,
     pub count: i64,
-    /// How many of them arrived by their deadline, or without one on their day. Counted only if one destination was asked for.
+    /// How many of them arrived by their deadline, or on their day if they had no deadline. It is counted only if the
+    /// caller asked for a single destination.
     pub on_time: i64,
     /// How many of them ended because a person canceled their job or did not approve it. Counted like `on_time`.
     pub canceled: i64,
@@ -188,10 +189,10 @@ pub struct Plan {
     pub tenant: Uuid,
     pub destination: Uuid,
     pub destination_name: String,
-    /// Null for expected files.
+    /// The schedule's name. `None` for expected files.
     pub schedule: Option<String>,
     pub times: Json<ExpectedFiles>,
-    /// The files that were due up to this time have a job, or are on record as missing.
+    /// Each file that was due up to this time has a job, or is recorded as missing.
     pub done_through: OffsetDateTime,
 }
 
@@ -247,10 +248,10 @@ pub async fn last_and_next(pool: &Pool, tenant: Uuid, destinations: &[Uuid]) -> 
     run!(pool, "last_and_next", query.fetch_all)
 }
 
-/// The database's time, and whether its record is up to date.
+/// The database's present time, and whether it is in recovery mode.
 #[derive(Debug)]
 pub struct Present {
-    /// The database was restored, and no person has accepted that yet.
+    /// The installation is in recovery mode, so the database may lack recent deliveries.
     pub is_held: bool,
     pub now: OffsetDateTime,
 }

@@ -1,4 +1,7 @@
-//! Moves each destination on from one expected file to the next, and ties jobs to those files.
+//! Tracks the files that a destination expects at certain times (`[destination.expected]`), and matches jobs to them.
+//!
+//! The database stores only the next expected file of each destination. When its due time has passed, the caller
+//! computes the following one and stores it with [`advance`].
 
 use sqlx::types::Json;
 use time::OffsetDateTime;
@@ -9,7 +12,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// A destination whose expected file has become due, or whose first one is not worked out yet.
+/// A destination whose expected file has become due, or whose first due time has not been computed yet.
 #[derive(Debug)]
 pub struct Passed {
     pub destination: Uuid,
@@ -18,7 +21,8 @@ pub struct Passed {
     pub due_at: Option<OffsetDateTime>,
 }
 
-/// During a hold none has passed, because its job may be among those that the database has lost.
+/// Lists the destinations that must move on to their next expected file. In recovery mode it lists none, because the
+/// job for an expected file may have been lost in the restore.
 pub async fn passed(pool: &Pool) -> Result<Vec<Passed>, StoreError> {
     let query = sqlx::query_as!(
         Passed,
@@ -29,6 +33,8 @@ pub async fn passed(pool: &Pool) -> Result<Vec<Passed>, StoreError> {
     run!(pool, "passed_expected_files", query.fetch_all)
 }
 
+/// Stores the next expected file, and opens a problem if the one that was due has no job. Does nothing if another host
+/// has already done so.
 pub async fn advance(pool: &Pool, passed: &Passed, next: ExpectedFile) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::advance_expected_file
@@ -51,7 +57,7 @@ pub async fn match_jobs(pool: &Pool) -> Result<(), StoreError> {
     run!(pool, "match_expected_files", query.execute).map(drop)
 }
 
-/// What a destination expects.
+/// Reads when a destination expects files. `None` if it expects none.
 pub async fn of_destination(pool: &Pool, destination: Uuid) -> Result<Option<ExpectedFiles>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::expected_files_of

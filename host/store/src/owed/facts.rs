@@ -11,11 +11,13 @@ use crate::database::statement::run;
 #[derive(Debug)]
 pub struct StoredFacts {
     pub file: Json<FileFacts>,
-    /// The key's failed jobs whose files have turned out to be at the partner. A dismissal does not change that.
+    /// The delivery's failed jobs whose files have turned out to be at the partner, even if a person has dismissed that
+    /// problem.
     pub contradicted: Vec<Uuid>,
-    /// The key's jobs that are older than a restore or failover which nobody has accepted yet.
+    /// The delivery's jobs from before a restore or failover whose possible loss of data nobody has accepted yet.
     pub before_loss: Vec<Uuid>,
-    /// Present only for a job that has ended without a delivery. See the SQL function `later_delivery_like`.
+    /// The key of a later delivery that may have sent the same data, if this job failed or was canceled. See the SQL
+    /// function `later_delivery_like`.
     pub later_delivery: Option<String>,
 }
 

@@ -1,4 +1,7 @@
-//! What the doctor's checks found when the watcher last ran them, and which findings people have acknowledged.
+//! Stores what the doctor's checks found when the watcher last ran them, and which findings people have snoozed.
+//!
+//! A snooze is called an acknowledgment here, after the table `acknowledged_findings`. It has nothing to do with a
+//! partner's acknowledgment of a file.
 
 use std::time::Duration;
 
@@ -26,7 +29,7 @@ pub struct RecordedFinding {
     pub destinations: Vec<Uuid>,
 }
 
-/// Makes these the findings on record.
+/// Replaces the stored findings with these.
 pub async fn record(pool: &Pool, all: &[RecordedFinding]) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::record_findings
@@ -36,7 +39,7 @@ pub async fn record(pool: &Pool, all: &[RecordedFinding]) -> Result<(), StoreErr
     run!(pool, "record_findings", query.execute).map(drop)
 }
 
-/// The findings on record that nobody has acknowledged since.
+/// Lists the stored findings that are not snoozed.
 pub async fn recorded(pool: &Pool) -> Result<Vec<RecordedFinding>, StoreError> {
     let query = sqlx::query_as!(
         RecordedFinding,
@@ -49,6 +52,7 @@ pub async fn recorded(pool: &Pool) -> Result<Vec<RecordedFinding>, StoreError> {
     run!(pool, "recorded_findings", query.fetch_all)
 }
 
+/// A person's snooze of a finding.
 #[derive(Debug, Clone)]
 pub struct Acknowledgment {
     pub check: String,
@@ -58,7 +62,7 @@ pub struct Acknowledgment {
     pub reason: String,
 }
 
-/// The acknowledgments that have not run out, and still cover all that their findings affect.
+/// Lists the active snoozes: those that have not expired, and whose findings have not affected more jobs or rows since.
 pub async fn acknowledgments(pool: &Pool) -> Result<Vec<Acknowledgment>, StoreError> {
     let query = sqlx::query_as!(
         Acknowledgment,
@@ -69,7 +73,7 @@ pub async fn acknowledgments(pool: &Pool) -> Result<Vec<Acknowledgment>, StoreEr
     run!(pool, "acknowledged_findings", query.fetch_all)
 }
 
-/// Acknowledges findings of a check for a time. No time at all withdraws an earlier acknowledgment.
+/// Snoozes findings of a check for `time`. A time of zero ends an earlier snooze.
 pub async fn acknowledge(
     pool: &Pool,
     check: &str,
@@ -94,7 +98,7 @@ pub async fn acknowledge(
     run!(pool, "acknowledge_findings", query.execute).map(drop)
 }
 
-/// A finding whose snooze is stored under its wording.
+/// A finding whose snooze is stored under its text, as releases up to 0.5.0 did.
 #[derive(Debug, Serialize)]
 pub struct Snoozed {
     pub check: String,
@@ -102,6 +106,7 @@ pub struct Snoozed {
     pub identity: String,
 }
 
+/// Converts these snoozes, so that they are stored under the identity of their finding.
 pub async fn store_by_identity(pool: &Pool, all: &[Snoozed]) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::store_snoozes_by_identity

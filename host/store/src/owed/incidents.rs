@@ -1,4 +1,7 @@
-//! Announces incidents and their ends, and lists the channels of mail and chat that tell of them.
+//! Announces when incidents begin and end, and tracks the mail and chat messages about them.
+//!
+//! An incident groups problems with a common cause, or the findings of one check, so that a channel gets one message
+//! for all of them. See `sql/owed/incidents.sql`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,10 +70,10 @@ pub struct AwaitedApproval {
     pub waits_because: Option<String>,
 }
 
-/// Closes the problems whose file is no longer owed. Then announces the incidents that have ended, those whose problems
-/// have not grown for `quiet`, and all that have lasted for `longest`.
+/// Closes the problems whose delivery is no longer owed, and then announces incidents. It announces those that have
+/// ended, those that have gained no problem for `quiet`, and all that have lasted for `longest`.
 pub async fn announce(pool: &Pool, quiet: Duration, longest: Duration) -> Result<(), StoreError> {
-    // Two transactions, so that no host holds problems while it waits for the lock on incidents.
+    // These are two transactions, so that no host keeps problems locked while it waits for the lock on incidents.
     let query = sqlx::query!(
         "-- store::close_problems
          SELECT FROM close_problems()"
@@ -85,7 +88,7 @@ pub async fn announce(pool: &Pool, quiet: Duration, longest: Duration) -> Result
     run!(pool, "announce_incidents", query.execute).map(drop)
 }
 
-/// The names of the channels of mail and chat that hosts have registered.
+/// Lists the names of the mail and chat channels that hosts have registered.
 pub async fn channels(pool: &Pool) -> Result<Vec<String>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::notify_channels
@@ -104,12 +107,12 @@ pub async fn send_test(pool: &Pool, channel: &str) -> Result<Option<Uuid>, Store
     run!(pool, "send_test_message", query.fetch_one)
 }
 
-/// How far an entry of the outbox has come.
+/// The sending status of a message in the outbox.
 #[derive(Debug)]
 pub struct Progress {
     pub is_sent: bool,
     pub last_error_code: Option<String>,
-    /// For whom the server of its channel refused the latest mail.
+    /// The recipients for whom the channel's mail server refused the latest message.
     pub refused_recipients: Vec<String>,
 }
 
@@ -125,7 +128,7 @@ pub async fn progress(pool: &Pool, message: Uuid) -> Result<Progress, StoreError
     run!(pool, "message_progress", query.fetch_one)
 }
 
-/// True if the channel of this message has still to send the beginning of an incident.
+/// True if this message's channel has yet to send the `incident.opened` message of an incident.
 pub async fn has_unsent_beginning(pool: &Pool, message: Uuid, incident: i64) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::has_unsent_beginning
@@ -139,7 +142,7 @@ pub async fn has_unsent_beginning(pool: &Pool, message: Uuid, incident: i64) -> 
     run!(pool, "has_unsent_beginning", query.fetch_one)
 }
 
-/// Records for whom the server of a channel refused the latest mail, and with which replies.
+/// Records the recipients for whom a channel's mail server refused the latest message, each with the server's reply.
 pub async fn record_refused_recipients(
     pool: &Pool,
     channel: &str,

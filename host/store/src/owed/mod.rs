@@ -1,4 +1,7 @@
-//! What is owed and was not delivered, and how people learn of it.
+//! Deliveries that are due and have not arrived, and how people learn of them.
+//!
+//! A problem is one delivery that needs attention, and a finding is a result of one of the doctor's checks. An incident
+//! groups problems or findings with one cause for notifications. The SQL functions are in `sql/owed/`.
 
 pub mod conditions;
 pub mod days;

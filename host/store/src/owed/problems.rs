@@ -1,4 +1,7 @@
-//! The files that are owed and were not delivered. The SQL function `delivery_state` is their one definition.
+//! Lists, announces and dismisses problems.
+//!
+//! A problem is a delivery that needs attention, or an expected file for which no job was created. Only the SQL
+//! function `delivery_state` decides which state a delivery has.
 
 use std::time::Duration;
 
@@ -38,7 +41,7 @@ pub struct Problem {
     pub destination_name: String,
     /// Null for an expected file that has no job.
     pub delivery_key: Option<String>,
-    /// The job that shows how the delivery stands.
+    /// The job that the state is about.
     pub job: Option<Uuid>,
     /// The file's name, once it has one.
     pub file: Option<String>,
@@ -73,7 +76,8 @@ pub struct ProblemCount {
     pub count: u32,
 }
 
-/// Lists at most `most` problems of each state, of some tenants or of all. Each has the cause that was announced, if any.
+/// Lists at most `most` problems of each state. A filter that is `None` allows all. `why` is set only for a problem
+/// that was announced in its present state.
 pub async fn list(
     pool: &Pool,
     tenants: Option<&[Uuid]>,
@@ -105,12 +109,12 @@ pub struct Unannounced {
     pub due_at: Option<Timestamp>,
     /// The time zone in which the destination's files are expected.
     pub time_zone: Option<String>,
-    /// What the latest contradiction of the job says.
+    /// The message of the latest event that contradicted the job's recorded outcome.
     pub contradiction: Option<String>,
 }
 
-/// Lists the problems to announce. An unknown outcome is listed only once it has lasted for `unknown_for`, because most
-/// settle by themselves. During a hold none is listed, because the record may be out of date.
+/// Lists the problems to announce. An unknown outcome is listed only once it has lasted for `unknown_for` or is late,
+/// because most are settled automatically. In recovery mode nothing is listed, because the database may be out of date.
 pub async fn unannounced(pool: &Pool, unknown_for: Duration, most: u16) -> Result<Vec<Unannounced>, StoreError> {
     let query = sqlx::query_as!(
         Unannounced,
@@ -142,7 +146,7 @@ pub async fn announce(pool: &Pool, problem: &Unannounced, why: &str, cause: &str
     run!(pool, "announce_problem", query.fetch_one)
 }
 
-/// What came of a dismissal.
+/// The outcome of a dismissal, with the state and the job that the problem had at that moment.
 #[derive(Debug, Deserialize)]
 pub struct Dismissal {
     pub outcome: DismissalOutcome,
@@ -156,9 +160,11 @@ pub enum DismissalOutcome {
     /// It is dismissed, and another job of the delivery now needs a person.
     AnotherIsOpen,
     NothingToDismiss,
+    /// An unknown outcome cannot be dismissed. The job must be settled.
     OutcomeUnknown,
+    /// The problem is about owed rows, which must be sent or written off.
     RowsOwed,
-    /// Another job of the delivery shows how it stands.
+    /// Nothing was dismissed, because the problem is about another job of the delivery.
     AnotherJob,
 }
 
