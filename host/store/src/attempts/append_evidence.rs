@@ -1,5 +1,5 @@
-//! Evidence of what was done and seen at the partner. It never touches the job's state, and it may be appended by an
-//! attempt that has lost the job.
+//! Records evidence of what an attempt did and saw on the partner's server. This never changes the job's status, so
+//! even an attempt that has lost its job may record evidence.
 
 use std::future::ready;
 
@@ -15,8 +15,8 @@ use crate::database::write::Write;
 
 const ACT: &str = "append_evidence";
 
-/// Appends evidence to an attempt that was claimed. `Written` with the event's id; `Refused` if this job never had such
-/// an attempt. Appended again after a lost reply it may stand there twice, which changes no verdict.
+/// Appends evidence to an attempt. Returns `Written` with the event's id, or `Refused` if the job never had this
+/// attempt. Repeating the call after a lost reply may store the evidence twice, which does not affect any verdict.
 pub async fn append_evidence(
     pool: &Pool,
     job: Uuid,
@@ -32,7 +32,7 @@ pub async fn append_evidence(
         job,
         tenant: None,
         ask: AskTheRow::AfterALostAnswer,
-        // The job's row cannot tell whether evidence was appended, so a lost reply stays one.
+        // The job's row does not show whether evidence was appended, so after a lost reply the result stays unknown.
         landed: Box::new(|_, _| {
             let source = "the job's row does not tell".into();
             Box::pin(ready(Err(StoreError::MaybeCommitted { act: ACT, source })))

@@ -1,7 +1,8 @@
-//! Cutoff 2: Running → Delivering, with the expected file, the final name's holder and the event, in one statement.
+//! Cutoff 2, the authorization to send. One statement moves the job from Running to Delivering, records the expected
+//! file, reserves its final name and writes the event.
 //!
-//! A stop request that commits first makes it refuse; one that commits later is too late. It is the one write that also
-//! asks for a current lease.
+//! If a stop request commits first, the authorization is refused. One that commits later is too late. Unlike the
+//! attempt's other writes, this one also requires an unexpired lease.
 
 use uuid::Uuid;
 use waybill_rules::job::facts::FileFacts;
@@ -29,12 +30,12 @@ pub struct FileToAuthorize {
     pub directory: String,
     /// The last part of the final name.
     pub last_part: String,
-    /// The contract that this attempt works with lets a settled holder hand the name on. The destination's row must
-    /// still say so too.
+    /// True if this attempt's contract lets another delivery reuse the name once this one is settled. It takes effect
+    /// only if the contract in the destination's row says so too.
     pub reused: bool,
 }
 
-/// What came of cutoff 2.
+/// The result of cutoff 2.
 #[must_use = "only `Authorized` lets anything leave for the partner"]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Authorization {
@@ -44,15 +45,15 @@ pub enum Authorization {
     StopRecorded,
     /// The attempt owns the job, but its lease has expired. Renew, and try once more.
     LeaseLapsed,
-    /// Another attempt, or a state that this attempt did not write, holds the row. Write nothing to it.
+    /// The job belongs to another attempt, or has a status that this attempt did not write. Do not write to it.
     NotOwner(JobSnapshot),
     /// A replacement whose original was corrected or reconciled to Completed. End it `Failed/OriginalDelivered`.
     OriginalCompleted,
-    /// Another delivery key holds the final name: which one, if it is the same tenant's. End the job
-    /// `Failed/FinalNameOccupied`.
+    /// Another delivery has reserved the final name. `holder` is its key, unless it belongs to another tenant. End the
+    /// job as `Failed/FinalNameOccupied`.
     NameTaken { holder: Option<String> },
-    /// A replacement whose destination or final name differs from what an earlier attempt of its key recorded, or which would go
-    /// to another server or folder than one whose outcome is unknown. End it `Failed/BuildFailed`.
+    /// This replacement has another destination or final name than an earlier job of the delivery, or would go to
+    /// another server or folder than an earlier job whose outcome is unknown. End it as `Failed/BuildFailed`.
     DiffersFromEarlier { destination: Uuid, name: Option<String> },
     /// There is no such job.
     Absent,
@@ -130,6 +131,7 @@ impl Place {
     }
 }
 
+/// Finds out why the statement refused the authorization.
 async fn refusal(pool: &Pool, delivery: &FileToAuthorize, found: JobSnapshot) -> Result<Authorization, StoreError> {
     if !found.is(Status::Running, delivery.attempt) || !found.history_known {
         return Ok(Authorization::NotOwner(found));
@@ -149,7 +151,7 @@ async fn refusal(pool: &Pool, delivery: &FileToAuthorize, found: JobSnapshot) ->
     Ok(Authorization::LeaseLapsed)
 }
 
-/// Destination and final name of an earlier job of the key that this one differs from.
+/// Returns the destination and final name of an earlier job of the delivery that this job conflicts with.
 async fn differing(pool: &Pool, delivery: &FileToAuthorize) -> Result<Option<(Uuid, Option<String>)>, StoreError> {
     let place = Place::of(delivery);
     let mut connection = pool.acquire(ACT).await?;
@@ -176,7 +178,7 @@ async fn differing(pool: &Pool, delivery: &FileToAuthorize) -> Result<Option<(Uu
     Ok(row.map(|row| (row.destination_id, row.expected_file_name)))
 }
 
-/// The delivery key that holds the name. Another tenant's is not told.
+/// Returns the key of the delivery that holds the name, unless it belongs to another tenant.
 async fn holder(pool: &Pool, job: Uuid, place: &Place) -> Result<Option<String>, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
     sqlx::query_scalar!(

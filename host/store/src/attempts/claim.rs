@@ -1,7 +1,7 @@
-//! Cutoff 1: Queued → Running, with the lease and the event, in one statement.
+//! Cutoff 1, the claim. One statement moves the job from Queued to Running, starts the lease and writes the event.
 //!
-//! Refused: another worker was faster, the job was canceled or edited, it is scheduled for later, its destination is
-//! switched off or at a limit, or the database lost commits and nobody accepted that.
+//! The claim is refused if another worker was faster, if the job was canceled, edited or is scheduled for later, if its
+//! destination is disabled or at a limit, or if the database has lost commits and nobody has accepted that loss.
 
 use std::time::Duration;
 
@@ -17,17 +17,18 @@ use crate::database::write::Write;
 
 const ACT: &str = "claim";
 
-/// What a worker claims with.
+/// A worker's request to claim a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
     pub job: Uuid,
-    /// The version of the terms that policy evaluated.
+    /// The version of the job that policy evaluated. An edit raises it, and so makes the claim fail.
     pub version: i32,
-    /// Minted before the claim, so that the worker recognises it after a lost reply. Never reused.
+    /// The new attempt's id. It is generated before the claim, so that the worker can recognize its own claim after a
+    /// lost reply, and is never reused.
     pub attempt: Uuid,
     pub worker: String,
     pub lease: Duration,
-    /// What the attempt will work with.
+    /// The digests of the bundle that the attempt will use.
     pub digests: Digests,
 }
 
@@ -37,7 +38,8 @@ pub async fn claim(pool: &Pool, claim: Claim, wakeup: Option<Uuid>) -> Result<Wr
     claim_with_builder(pool, claim, wakeup, None).await
 }
 
-/// Like [`claim`], and records what builds the file. A job that sends a kept file keeps what has built that.
+/// Like [`claim`], and also records which revision and builder build the file. A job that sends a kept file keeps the
+/// value from the build of that file.
 pub async fn claim_with_builder(
     pool: &Pool,
     claim: Claim,
@@ -52,7 +54,7 @@ pub async fn claim_with_builder(
         tenant: None,
         // A statement that was thought lost may commit just before this one is sent again.
         ask: AskTheRow::Always,
-        // State, ownership and terms together, by one statement.
+        // After a lost reply, read the job's status, owner and contents in one statement, so that they are consistent.
         landed: Box::new(move |connection, _| {
             Box::pin(async move {
                 let row = sqlx::query_file_as!(Row, "src/attempts/claimed.sql", job, attempt)

@@ -1,5 +1,5 @@
-//! The terminal write of a delivery: Delivering → Completed, Failed or `OutcomeUnknown`, with its event and with the row
-//! that makes the reconciler look again, in one statement.
+//! The last write of a delivery. One statement moves the job from Delivering to Completed, Failed or `OutcomeUnknown`,
+//! writes the event, and schedules the reconciler's later checks of the partner's server (a row in `looks`).
 
 use std::time::Duration;
 
@@ -15,19 +15,19 @@ use crate::database::storable;
 use crate::database::write::Write;
 use crate::restores::journal_entries::journal_outcome;
 
-/// How a delivery ended, by the verdict.
+/// How a delivery ended, according to the verdict on its evidence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeliveryOutcome {
-    /// Evidence met the condition agreed with the partner. The statement demands the publish fence.
+    /// The evidence meets the condition agreed with the partner. Refused unless the attempt passed the publish fence.
     Completed,
     /// It is proven that this attempt did not write the final name.
     Failed(FailureReason),
-    /// Evidence has to settle it.
+    /// The file may or may not have arrived. Later evidence or a person must settle that.
     OutcomeUnknown,
 }
 
 impl DeliveryOutcome {
-    /// The state that the row gets.
+    /// The job's new status.
     pub const fn status(self) -> Status {
         match self {
             Self::Completed => Status::Completed,
@@ -36,7 +36,7 @@ impl DeliveryOutcome {
         }
     }
 
-    /// The code that goes with it.
+    /// The failure reason, if the job has failed.
     pub const fn failure_reason(self) -> Option<FailureReason> {
         match self {
             Self::Failed(reason) => Some(reason),
@@ -51,11 +51,11 @@ pub struct Finish {
     pub job: Uuid,
     pub attempt: Uuid,
     pub outcome: DeliveryOutcome,
-    /// What the verdict rests on, for the event.
+    /// The grounds for the verdict, which are stored in the event.
     pub proof: serde_json::Value,
-    /// When the reconciler looks for the first time.
+    /// The delay before the reconciler first checks the partner's server.
     pub look_after: Duration,
-    /// How long an acknowledgment may still come, if the contract has one. Looks for it are scheduled whatever the
+    /// How long an acknowledgment may still arrive, if the contract has one. Checks for it are scheduled whatever the
     /// outcome is.
     pub acknowledgment_within: Option<Duration>,
 }

@@ -8,8 +8,8 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::write::Write;
 
-/// Ends an attempt as Stopped. The statement itself demands the recorded request, so a lost lease, a shutdown or a
-/// builder's error can never become an operator's stop.
+/// Ends an attempt as Stopped. The statement requires a recorded stop request, so a lost lease, a shutdown or a
+/// builder's error can never be reported as an operator's stop.
 pub async fn finish_stopped(pool: &Pool, job: Uuid, attempt: Uuid, during: &str) -> Result<Write<()>, StoreError> {
     let detail = serde_json::json!({ "during": during });
     let boundary = Boundary {

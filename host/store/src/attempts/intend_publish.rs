@@ -1,12 +1,11 @@
 //! The publish fence: the last write before the first request that could create the final name.
 //!
-//! The fence updates the job's row, so that a takeover that waited for the row evaluates its conditions again. A mere
-//! lock would let both commit.
+//! The fence updates the job's row, so that a takeover that was waiting for the row evaluates its conditions again. If
+//! the fence only locked the row, both could commit.
 //!
-//! `Written` permits one publish, and comes only once the host's journal is flushed.
-//! Nothing may be sent if the write is refused, which happens if a takeover came first,
-//! the job is held after a restore, its key is known to be delivered, a newer file has its name, or the fence was
-//! passed already.
+//! `Written` permits one publish, and is returned only after the host's journal has been flushed. If the write is
+//! refused, nothing may be sent. That happens if a takeover came first, the job is in recovery mode, its delivery is
+//! known to have arrived, a newer file has its name, its `not_after` time has passed, or the fence was already passed.
 
 use uuid::Uuid;
 use waybill_rules::api::KeptFields;
@@ -22,8 +21,8 @@ use crate::database::write::Write;
 use crate::restores::journal_entries::journal_publish;
 use crate::restores::witness::CommittedFence;
 
-/// Commits that this attempt is about to publish in this form. After a lost reply the row tells: only this attempt could
-/// have set it, and only once.
+/// Records that this attempt is about to publish in this form. After a lost reply, the job's row shows whether the
+/// write committed, because only this attempt can set the fence, and only once.
 pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: PublishForm) -> Result<Write<()>, StoreError> {
     intend_publish_with(pool, job, attempt, form, &KeptFields::default()).await
 }

@@ -1,4 +1,4 @@
-//! Everything that policy decides on, in one read.
+//! Reads all facts that policy needs to decide whether a job may run, in one statement.
 
 use std::time::Duration;
 
@@ -16,12 +16,12 @@ use crate::destinations::destination_state::{DestinationPause, pause, seconds};
 
 const ACT: &str = "policy_facts";
 
-/// A queued job's terms and the circumstances of its destination, as they were at one moment of the database's clock.
+/// A queued job and the state of its destination, read at one moment of the database's clock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PolicyFacts {
-    /// Only a queued job is decided on.
+    /// Policy applies only if this is Queued.
     pub status: Status,
-    /// The version of the terms; the claim and the rejection ask for it.
+    /// The job's version. A claim or rejection succeeds only if it is unchanged.
     pub version: i32,
     pub tenant: Uuid,
     pub destination: Uuid,
@@ -34,21 +34,21 @@ pub struct PolicyFacts {
     pub destination_tenant: Uuid,
     pub destination_name: String,
     pub enabled: bool,
-    /// What a person has to mend there.
+    /// The problem that a person has to fix at the destination, if any.
     pub attention: Option<String>,
-    /// `probing` names a job other than this one.
+    /// Set while the destination is unreachable. Its `probing` never names this job.
     pub pause: Option<DestinationPause>,
     /// Day of the week in UTC, from 0 for Monday to 6.
     pub weekday: u8,
     /// Second of the day in UTC.
     pub second_of_day: u32,
-    /// Claims for this destination in the rate's period, whatever became of them.
+    /// The number of claims at this destination within the rate limit's period, whatever their outcome.
     pub started: u32,
     /// How long ago the oldest of them was; zero if there is none.
     pub oldest_start: Duration,
-    /// The destination's rules, as the newest host has them.
+    /// The destination's rules as stored in the database, which may be newer than this host's.
     pub rules: serde_json::Value,
-    /// A claim takes a slot for its session.
+    /// True if sessions are limited, so that a claim takes a session slot.
     pub sessions_limited: bool,
     /// The trace of the request that created the job.
     pub trace_parent: Option<String>,
@@ -90,8 +90,8 @@ impl PolicyFacts {
     }
 }
 
-/// Reads the facts; `None` if there is no such job. `rate_period`: that of the destination's rules; without one, starts
-/// are not counted.
+/// Reads the facts, or returns `None` if there is no such job. `rate_period` is the period of the destination's rate
+/// limit. Without one, claims are not counted.
 pub async fn policy_facts(
     pool: &Pool,
     job: Uuid,

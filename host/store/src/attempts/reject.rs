@@ -1,4 +1,5 @@
-//! Queued → Rejected: policy said no, for the version of the terms that it evaluated.
+//! Queued → Rejected: policy has refused the job. The write applies only to the version of the job that policy
+//! evaluated.
 
 use uuid::Uuid;
 use waybill_rules::job::status::Status;
@@ -8,8 +9,8 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::write::Write;
 
-/// Rejects a queued job. Refused: it was claimed, canceled or edited meanwhile; an edit wakes it for a new evaluation.
-/// It is also refused while the job is held after a restore.
+/// Rejects a queued job. It is refused if the job was claimed, canceled or edited meanwhile, or is in recovery mode. An
+/// edit wakes the job, so policy evaluates it again.
 pub async fn reject(
     pool: &Pool,
     job: Uuid,

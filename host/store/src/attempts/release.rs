@@ -1,7 +1,8 @@
-//! A worker hands work back before cutoff 2: the partner cannot be reached, or the process shuts down.
+//! A worker gives a job back before cutoff 2, for example because the partner is unreachable or the host is shutting
+//! down.
 //!
-//! One statement decides by the row where the job goes: back to the queue with a wake-up that is ready after the
-//! backoff, to Stopped if a stop request is recorded, to Failed at the cap of attempts.
+//! One statement chooses the job's next status. It becomes Stopped if a stop request is recorded, and Failed if it has
+//! used up its attempts. Otherwise it goes back to the queue, with a wake-up that is ready after the backoff.
 
 use std::time::Duration;
 
@@ -26,9 +27,9 @@ pub struct Release {
     pub worker: String,
     /// For operators, without personal data.
     pub why: String,
-    /// When the job is woken again, from now on.
+    /// The delay until the job is woken again.
     pub backoff: Duration,
-    /// The cap: a job claimed this often is not queued again.
+    /// A job that has had this many attempts is not queued again.
     pub max_attempts: i32,
 }
 
@@ -94,7 +95,8 @@ pub async fn release(pool: &Pool, release: Release, counts: bool) -> Result<Writ
     })
 }
 
-/// A queued row no longer names the attempt, so its event proves the release.
+/// Finds out after a lost reply whether the release committed, and returns the job's status if so. A requeued job's row
+/// does not name the attempt, so in that case the event is the proof.
 async fn released_before(
     connection: &mut Connection,
     job: Uuid,

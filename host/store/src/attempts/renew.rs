@@ -1,4 +1,5 @@
-//! Renewal of a lease. Expiry is not asked about: a slow worker keeps its job until a takeover commits.
+//! Renews an attempt's lease. An expired lease can be renewed too, because a slow worker keeps its job until a takeover
+//! commits.
 
 use std::time::Duration;
 
@@ -13,8 +14,8 @@ const ACT: &str = "renew";
 
 /// Renews the lease of an attempt that still owns its job, from now on by the database's clock.
 ///
-/// `Refused` or `Absent`: ownership is lost, or the attempt has ended. An error means neither; try again at the next
-/// interval. A lost reply needs no settling, since renewing twice does no harm.
+/// `Refused` or `Absent` means that the attempt has lost the job or has ended. An error says nothing about ownership,
+/// so try again at the next interval. A lost reply needs no special handling, because renewing twice is harmless.
 pub async fn renew(pool: &Pool, job: Uuid, attempt: Uuid, lease: Duration) -> Result<Write<()>, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
     let renewed = sqlx::query!(

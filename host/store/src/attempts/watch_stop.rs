@@ -1,4 +1,5 @@
-//! The stop watcher's poll for attempts that were asked to stop. It only makes a stop fast. Cutoff 2 makes it certain.
+//! Polls for attempts that were asked to stop. This only makes a stop faster. The guarantee comes from cutoff 2, which
+//! refuses a job that has a stop request.
 
 use uuid::Uuid;
 
