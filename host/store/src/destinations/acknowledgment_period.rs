@@ -1,6 +1,6 @@
-//! How long a destination's partner may still acknowledge a delivery, by the contract in force.
+//! How long a destination's partner may still acknowledge a delivery, according to the active contract.
 //!
-//! For a person's reconciliation, which has no bundle at hand: a host keeps the contract with its destination.
+//! It is read from the destination's row, because a person who settles an outcome does not have the bundle loaded.
 
 use std::time::Duration;
 

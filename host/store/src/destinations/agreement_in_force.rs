@@ -1,4 +1,4 @@
-//! What was agreed for a destination, as it is in force in the database.
+//! Reads the manifest, contract and naming rules of a destination's active version from the database.
 
 use uuid::Uuid;
 
@@ -6,7 +6,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// The joined manifest, and its contract as decisions compare it.
+/// A destination's manifest and contract, as stored in its row.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AgreementInForce {
     pub manifest: serde_json::Value,
@@ -36,7 +36,7 @@ pub async fn agreement_in_force(
     .map_err(|error| StoreError::sort(ACT, error))
 }
 
-/// What a new job's key, file and parameters must fit.
+/// The requirements that a new job's key, file and parameters must meet.
 #[derive(Debug)]
 pub struct NamingTerms {
     pub destination: Uuid,
@@ -71,7 +71,7 @@ pub async fn naming_terms(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Opti
     run!(pool, "naming_terms", query.fetch_optional)
 }
 
-/// What its bundle said when it was registered.
+/// The settings that a destination's bundle had when it was registered.
 pub struct RegisteredTerms {
     pub revision: i32,
     pub endpoint: String,
@@ -79,11 +79,11 @@ pub struct RegisteredTerms {
     pub contract: serde_json::Value,
     pub rules: serde_json::Value,
     pub checked: Option<String>,
-    /// The parameters that the queries in force use.
+    /// The parameters that the queries of the active version use.
     pub parameters: Vec<String>,
     /// The parameters that a job without a file needs. `None` if the builder may supply them itself.
     pub required_parameters: Option<Vec<String>>,
-    /// Who has signed the version in force.
+    /// Who has signed the active version.
     pub signed_by: Vec<String>,
     /// The manifest's option `name`, if that is known to make the files' names.
     pub name_setting: Option<String>,

@@ -5,8 +5,8 @@ use uuid::Uuid;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Ends the backoff and forgets its failures. Returns false, and writes nothing, if the destination was not
-/// unreachable.
+/// Ends the backoff and resets the count of failures. Returns false, and writes nothing, if the destination was not
+/// unreachable, or if its server has asked us to wait and that time has not passed.
 pub async fn clear_pause(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
     const ACT: &str = "clear_pause";
     let mut connection = pool.acquire(ACT).await?;

@@ -17,19 +17,19 @@ pub struct DestinationState {
     pub tenant: Uuid,
     pub name: String,
     pub partner: String,
-    /// Revision of the manifest in force.
+    /// The revision of the active manifest.
     pub revision: i32,
-    /// Of what is in force: manifest, components, settings, contract.
+    /// Digests of the active manifest, components, settings and contract.
     pub digests: serde_json::Value,
     /// False if a person has disabled the destination.
     pub enabled: bool,
-    /// Set while a person has to mend something.
+    /// Set while a person has to fix something.
     pub attention: Option<Attention>,
     /// Set while the partner could not be reached.
     pub pause: Option<DestinationPause>,
 }
 
-/// What a person has to mend.
+/// A problem that a person has to fix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Attention {
     pub since: OffsetDateTime,
@@ -39,13 +39,13 @@ pub struct Attention {
 /// The backoff of an unreachable destination. It lasts until a job reaches the partner again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DestinationPause {
-    /// Failures to reach it in a row.
+    /// The number of consecutive failures to reach it.
     pub failures: u32,
-    /// Since the latest of them.
+    /// The time since the latest failure.
     pub since: Duration,
     /// What is left until a job may try again; zero once one may.
     pub left: Duration,
-    /// The job that is trying now.
+    /// The job that is testing whether the partner can be reached again.
     pub probing: Option<Uuid>,
 }
 

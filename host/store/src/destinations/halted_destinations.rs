@@ -5,7 +5,8 @@ use uuid::Uuid;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Those that are disabled or need attention. A retired one is still looked at, because its partner may yet answer.
+/// Returns the destinations that are disabled or need attention. Retirement alone does not halt a destination, because
+/// its partner may still answer.
 pub async fn halted_destinations(pool: &Pool) -> Result<Vec<Uuid>, StoreError> {
     const ACT: &str = "halted_destinations";
     let mut connection = pool.acquire(ACT).await?;

@@ -1,4 +1,5 @@
-//! What a plan reads about destinations, before and after it has tried a change.
+//! Reads destinations with their active versions. The plan for a configuration change reads them before and after it
+//! tries the change, and compares the two.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::rows::change::LedgerChange;
 
-/// A destination with its version in force. The columns of `destinations` and `destination_versions` explain the fields.
+/// A destination with its active version. The columns of `destinations` and `destination_versions` explain the fields.
 #[derive(Debug)]
 pub struct InForce {
     pub id: Uuid,
@@ -32,13 +33,13 @@ pub struct InForce {
     /// Whether a host that has its bundle is running. `None` if every host has dropped the bundle.
     pub is_served: Option<bool>,
     pub rows_wait: Option<Json<RowsWait>>,
-    /// The facts behind that wait.
+    /// What has changed about the ledger's source, key or receiver, if that is the reason for `rows_wait`.
     pub what_has_changed: Option<Json<LedgerChange>>,
     pub queued_jobs: i64,
     pub unknown_outcomes: i64,
 }
 
-/// These destinations or all, by partner and name.
+/// Lists the destinations in `only`, or all of them, by partner and name.
 pub async fn list(pool: &Pool, only: Option<&[Uuid]>) -> Result<Vec<InForce>, StoreError> {
     let query = sqlx::query_as!(
         InForce,
@@ -57,7 +58,7 @@ pub async fn list(pool: &Pool, only: Option<&[Uuid]>) -> Result<Vec<InForce>, St
     run!(pool, "list_in_force", query.fetch_all)
 }
 
-/// The oldest queued jobs of these destinations, which take turns if there are more than `most`.
+/// Returns up to `most` of the oldest queued jobs of these destinations, taking one from each destination in rotation.
 pub async fn queued_jobs(pool: &Pool, destinations: &[Uuid], most: u16) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::oldest_queued_jobs

@@ -10,7 +10,8 @@ use crate::database::storable;
 #[derive(Debug, Clone, PartialEq)]
 pub struct FinishedCheck {
     pub destination: Uuid,
-    /// Digest of what was checked: the check counts as long as the destination has the same.
+    /// A digest of the settings that were checked. The check is valid for as long as the destination has the same
+    /// digest.
     pub checked: String,
     /// The person or host that asked for it.
     pub requested_by: String,
@@ -23,13 +24,13 @@ pub struct FinishedCheck {
 /// What a successful check found out about a server.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ServerFindings {
-    /// How it publishes.
+    /// The ways of publishing a file that the server was shown to support.
     pub proof: serde_json::Value,
-    /// What it lets us see.
+    /// What we can observe about files on the server.
     pub seen: serde_json::Value,
 }
 
-/// The server that a check met.
+/// The server that was checked.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CheckedServer {
     pub facts: serde_json::Value,
@@ -47,7 +48,7 @@ pub async fn keep_check(pool: &Pool, check: FinishedCheck) -> Result<bool, Store
     };
     let mut connection = pool.acquire(ACT).await?;
     let sort = |error| StoreError::sort(ACT, error);
-    // The row is inserted first and finished afterwards, because the login may not insert a finished check.
+    // The row is inserted first and finished afterwards, because the database role may not insert a finished check.
     connection.begin().await.map_err(sort)?;
     let id = Uuid::new_v4();
     let asked = sqlx::query!(

@@ -6,7 +6,7 @@ use uuid::Uuid;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// A finished check, as it stands on record.
+/// A finished server check, as it is stored.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RecordedCheck {
     pub id: Uuid,

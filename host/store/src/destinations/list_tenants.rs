@@ -24,8 +24,8 @@ pub async fn tenants_among(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<
     run!(pool, "list_tenants", query.fetch_all)
 }
 
-/// A tenant, and those that share a name with it. Only the case of ASCII letters is sure to be ignored. The list is empty
-/// if the installation has no other tenant.
+/// Returns a tenant and the tenants that have the same name, ignoring case (reliably only for ASCII letters). The list
+/// is empty if the installation has no other tenant.
 pub async fn tenant_with_namesakes(pool: &Pool, tenant: Uuid) -> Result<Vec<Tenant>, StoreError> {
     let query = sqlx::query_file_as!(Tenant, "src/destinations/tenant_with_namesakes.sql", tenant);
     run!(pool, "tenant_with_namesakes", query.fetch_all)

@@ -1,4 +1,5 @@
-//! Turns to log in. All hosts together make one login at a time to an account, and none after a refusal.
+//! The login lock, which keeps Waybill from locking an account at the partner. All hosts together try one login at a
+//! time for each account, and none with a credential that the server has refused.
 
 use std::time::Duration;
 
@@ -15,19 +16,19 @@ use crate::database::storable;
 const LEASE: Duration = Duration::from_secs(6);
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
-/// The right to try one login. It is renewed while this lives, and given back when this is dropped.
+/// The login lock, which permits one login. It is renewed while this value lives, and released when it is dropped.
 pub struct LoginTurn {
     ticket: Ticket,
     renewals: Option<AbortOnDropHandle<()>>,
 }
 
-/// What waiting for a turn ended with.
+/// The result of waiting for the login lock.
 pub enum LoginAdmission {
     Admitted(LoginTurn),
-    /// The server has refused this login, and nobody has resumed a destination that has it. This holds the document
-    /// that [`LoginTurn::end`] was given.
+    /// The server has refused this credential, and nobody has since resumed a destination that uses it. The value is
+    /// the refusal that was passed to [`LoginTurn::end`].
     Refused(serde_json::Value),
-    /// Other logins took all the time.
+    /// Other logins held the lock for the whole wait.
     TimedOut,
 }
 
@@ -45,7 +46,8 @@ struct TurnAnswer {
 }
 
 impl LoginTurn {
-    /// Waits for the turn. `credentials` is equal for logins that present the same secret, and does not contain that secret.
+    /// Waits for the lock. `credentials` identifies the credential: it is equal for logins that use the same one, and
+    /// contains no secret.
     pub async fn wait(
         pool: &Pool,
         destination: Uuid,
@@ -55,7 +57,8 @@ impl LoginTurn {
         let (ticket, began) =
             (Ticket { pool: pool.clone(), destination, holder: Uuid::new_v4(), credentials }, Instant::now());
         loop {
-            // It exists before the statement, so that a caller who stops waiting leaves no turn behind.
+            // The guard is created before the statement is sent, so that the lock is released even if this future is
+            // dropped.
             let renewals = Some(AbortOnDropHandle::new(tokio::spawn(ticket.clone().keep())));
             let mut turn = Self { ticket: ticket.clone(), renewals };
             let answer = ticket.take().await?;
@@ -71,13 +74,14 @@ impl LoginTurn {
         }
     }
 
-    /// Gives the turn back. After a `refusal`, others get that document in place of a turn.
+    /// Releases the lock. If there is a `refusal`, later callers get it instead of the lock.
     pub async fn end(mut self, refusal: Option<serde_json::Value>) {
         self.renewals = None;
         self.ticket.clone().give_back(refusal, false).await;
     }
 
-    /// Gives the turn back because the credential cannot be read. Destinations that wait for it are resumed together.
+    /// Releases the lock because the credential cannot be read. All destinations stopped by it are later resumed
+    /// together.
     pub async fn end_without_credential(mut self) {
         self.renewals = None;
         self.ticket.clone().give_back(None, true).await;

@@ -1,5 +1,5 @@
-//! A person has to mend something at a destination, such as a key that the partner refuses. Its jobs wait, and spend no
-//! attempts, until someone says that it is mended.
+//! Marks a destination as needing attention: a person has to fix something, such as a key that the partner refuses. Its
+//! jobs wait, without using up attempts, until the destination is resumed.
 
 use uuid::Uuid;
 
@@ -7,7 +7,8 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::storable;
 
-/// Marks a destination. The first mark's time stays; the sentence is the latest. False: there is no such destination.
+/// Marks a destination. Marking it again replaces the reason and keeps the original time. Returns false if there is no
+/// such destination.
 pub async fn mark_attention(pool: &Pool, destination: Uuid, why: &str) -> Result<bool, StoreError> {
     const ACT: &str = "mark_attention";
     let mut connection = pool.acquire(ACT).await?;

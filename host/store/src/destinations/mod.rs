@@ -1,4 +1,5 @@
-//! Where jobs go: registration, switches, pauses and checks of servers.
+//! Destinations: their registration and versions, enabling and disabling them, backoff, limits on logins and sessions,
+//! and server checks.
 
 pub mod acknowledgment_period;
 pub mod agreement_in_force;

@@ -1,4 +1,4 @@
-//! Whether the queries of the version in force can run.
+//! Records whether the queries of a destination's active version can run.
 
 use uuid::Uuid;
 
@@ -15,7 +15,7 @@ pub struct QueryFault {
     pub is_certain: bool,
 }
 
-/// The version in force of an enabled destination, whose queries have not passed yet.
+/// The active version of an enabled destination whose queries have not passed their check yet.
 #[derive(Debug)]
 pub struct OpenCheck {
     pub destination: Uuid,
@@ -23,7 +23,7 @@ pub struct OpenCheck {
     pub has_failed: bool,
 }
 
-/// Those that were never tried come first.
+/// Returns the checks that are still to be made. Those that were never tried come first.
 pub async fn open(pool: &Pool) -> Result<Vec<OpenCheck>, StoreError> {
     let query = sqlx::query_as!(
         OpenCheck,
@@ -36,7 +36,8 @@ pub async fn open(pool: &Pool) -> Result<Vec<OpenCheck>, StoreError> {
     run!(pool, "open_query_checks", query.fetch_all)
 }
 
-/// Records the result for the version with this digest. Once that version has passed, later faults are those of its jobs.
+/// Records the result for the version with this digest. Once a version has passed, later errors are reported only by
+/// the jobs that run into them.
 pub async fn note(pool: &Pool, destination: Uuid, digest: &str, fault: Option<&QueryFault>) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::note_query_check

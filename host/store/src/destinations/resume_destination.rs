@@ -1,4 +1,5 @@
-//! A person says that a destination is mended: its jobs may run again. Recorded with what was found, in one statement.
+//! Resumes a destination after a person has fixed it, so that its jobs run again. The same statement records in the
+//! audit what had been wrong.
 
 use uuid::Uuid;
 
@@ -14,7 +15,8 @@ pub struct Resumed {
     pub was_paused: bool,
 }
 
-/// Ends attention and pause of a tenant's destination. `None`: the tenant has no such destination, and nothing was written.
+/// Clears a destination's need for attention and its backoff. Returns `None`, and writes nothing, if the tenant has no
+/// such destination.
 pub async fn resume_destination(
     pool: &Pool,
     tenant: Uuid,

@@ -1,5 +1,5 @@
-//! Slots at a server that limits its sessions. A claim takes the slot for its attempt. Looks and server checks queue
-//! for one.
+//! Session slots, for a server that limits its concurrent sessions. An attempt gets its slot with its claim. Server
+//! checks and later checks of a delivery wait in a queue for one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ struct Ticket {
     pool: Pool,
     destination: Uuid,
     holder: Uuid,
-    /// Lets the statements about one slot run one after the other. Otherwise a late one could take the slot again.
+    /// Serializes the statements about one slot. Otherwise a late renewal could take the slot again after its release.
     turn: Arc<Mutex<()>>,
 }
 
@@ -43,10 +43,10 @@ impl SessionSlot {
         Self { renewals: Some(ticket.renew(lease)), ticket: Some(ticket) }
     }
 
-    /// Waits for a turn, ahead of all later claims. `None`: it did not come in time.
+    /// Waits for a slot, ahead of all later claims. Returns `None` if none became free in time.
     pub async fn wait(pool: &Pool, destination: Uuid, within: Duration) -> Result<Option<Self>, StoreError> {
         let ticket = Ticket { pool: pool.clone(), destination, holder: Uuid::new_v4(), turn: Arc::default() };
-        // It exists before the first statement, so that a caller who stops waiting leaves no slot behind.
+        // The guard is created before the first statement, so that the slot is released even if this future is dropped.
         let mut slot = Self { renewals: Some(ticket.renew(LEASE)), ticket: Some(ticket.clone()) };
         let began = Instant::now();
         let Some(mut admitted) = ticket.take(LEASE).await? else {
@@ -103,9 +103,9 @@ impl Drop for SessionSlot {
 /// A login that the partner's server has just refused.
 pub struct RefusedLogin<'a> {
     pub destination: Uuid,
-    /// The job and its worker, unless it was a look.
+    /// The job and its worker. `None` if the login was not for an attempt.
     pub attempt: Option<(Uuid, &'a str)>,
-    /// No later than the login.
+    /// When the login began, or any earlier time.
     pub began: Instant,
     /// How long workers keep an unused session.
     pub idle: Duration,

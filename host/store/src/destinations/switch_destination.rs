@@ -28,8 +28,8 @@ pub enum SwitchOutcome {
     Absent,
 }
 
-/// Switches a destination on, if this is the contract in force and this the latest check of its server. The nil id
-/// stands for a destination that has never had a check.
+/// Enables a destination, provided that `contract` is still its active contract and `check` its latest server check.
+/// The nil id means that the destination has never had a check.
 pub async fn enable_destination(
     pool: &Pool,
     switch: &Switch,
@@ -65,7 +65,7 @@ pub async fn enable_destination(
     Ok(if exists { SwitchOutcome::Changed } else { SwitchOutcome::Absent })
 }
 
-/// Switches a destination off: its jobs wait in the queue, and what is under way is finished.
+/// Disables a destination. Its queued jobs wait, and jobs that are in progress finish.
 pub async fn disable_destination(pool: &Pool, switch: &Switch) -> Result<SwitchOutcome, StoreError> {
     const ACT: &str = "disable_destination";
     let mut connection = pool.acquire(ACT).await?;

@@ -1,14 +1,14 @@
-//! Writes the row of a destination, which is joined from its bundle's `partner.toml` and `destinations.toml`.
+//! Writes a destination's row, which combines ("joins") its bundle's `partner.toml` and `destinations.toml`.
 //!
 //! Every host that serves a destination does this when it loads the bundle. The higher revision of the manifest wins.
-//! Under an equal revision, the operator's part (address, settings, queries, rules) is replaced if `versions` lets it
-//! take effect. The partner's part (manifest, components, contract) must then be unchanged, or one revision would mean
-//! two things. Whether the destination is disabled, is unreachable or needs attention is not touched. If either
-//! manifest has no revision, `versions` alone decides.
+//! If the revisions are equal, the operator's settings (address, queries, rules) are replaced if the module `versions`
+//! lets the new version become active. The partner's part (manifest, components, contract) must then be unchanged, or
+//! one revision would have two meanings. If either manifest has no revision, `versions` alone decides. The write never
+//! changes whether the destination is disabled, is unreachable or needs attention.
 //!
-//! Destinations that are written together may swap names. Another destination gives its name up if it is disabled and
-//! has no open job, and is then called by its old name and its id. So a removed bundle does not block its successor's
-//! name, and no waiting job becomes hard to find.
+//! Destinations that are written together may swap names. A new destination can also take the name of one that is
+//! disabled and has no open job, which is then renamed to its old name followed by its id. So a removed bundle does not
+//! block its successor's name, and a destination with waiting jobs is never renamed.
 //!
 //! The destinations of a bundle are written together or not at all, so that no row has a revision that no host serves.
 
@@ -21,7 +21,7 @@ use crate::database::connection::Connection;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// A destination as a host joined it from its files.
+/// A destination as a host has assembled it from the bundle's files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinedDestination {
     pub id: Uuid,
@@ -33,16 +33,16 @@ pub struct JoinedDestination {
     pub revision: i32,
     pub manifest: serde_json::Value,
     pub contract: serde_json::Value,
-    /// What policy asks of its jobs.
+    /// The rules that policy applies to its jobs.
     pub rules: serde_json::Value,
     pub digests: serde_json::Value,
     /// Host and port; stored in lower case.
     pub endpoint: String,
 }
 
-/// Digests that may differ under one revision: the operator's part, and what follows from the manifest and from this
-/// program, which reads it.
-const FREE: [&str; 4] = ["settings", "contract", "checked", SPELLINGS];
+/// The digests that may change without a new revision: those of the operator's settings, and those that depend on how
+/// this release of Waybill reads the manifest.
+const MAY_DIFFER: [&str; 4] = ["settings", "contract", "checked", SPELLINGS];
 const SPELLINGS: &str = "manifest_spellings";
 
 /// The result of writing one destination's row.
@@ -50,15 +50,15 @@ const SPELLINGS: &str = "manifest_spellings";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JoinOutcome {
     Joined,
-    /// Another host joined it from a newer manifest, which stays in force.
+    /// Another host has written it from a newer manifest, which stays active.
     Older {
         in_force: i32,
     },
-    /// This revision is in force with another manifest or other components: these of its digests differ.
+    /// The same revision is active with another manifest or other components. `differ` names the digests that differ.
     SameRevision {
         differ: Vec<String>,
     },
-    /// The id belongs to another tenant or another partner. It never changes hands.
+    /// The id belongs to another tenant or another partner, which can never change.
     Foreign,
     /// The tenant has another destination of this name, which keeps it.
     NameTaken {
@@ -79,7 +79,7 @@ impl JoinOutcome {
 
 const ACT: &str = "upsert_destinations";
 
-/// What a host says about a destination besides its row.
+/// The version of a destination that a host serves, and wants to make active.
 pub struct PresentedVersion<'a> {
     pub host: &'a ServingHost,
     pub tenant_name: Option<&'a String>,
@@ -89,8 +89,8 @@ pub struct PresentedVersion<'a> {
 /// Writes destinations to their rows, in the order of their ids and one host at a time. Returns the result for each
 /// destination, and the changes that took effect.
 ///
-/// The first refusal is the last result, and then nothing is written. A presented version that may not take effect is
-/// checked and recorded as served, and leaves the row as it is.
+/// At the first refusal, the results end and nothing is written. A presented version that may not become active is
+/// still checked and recorded as served, but leaves the destination's row unchanged.
 pub async fn upsert_destinations(
     pool: &Pool,
     joined: &[JoinedDestination],
@@ -101,8 +101,8 @@ pub async fn upsert_destinations(
     in_order.sort_by_key(|joined| joined.id);
     let mut connection = pool.acquire(ACT).await?;
     connection.begin().await.map_err(sort)?;
-    // A new row has no lock to wait for, and `ON CONFLICT` guards only its id. Two hosts that wrote one at the same instant
-    // would meet in the index of names, with a unique violation or a deadlock.
+    // A new row has no lock to wait for, and `ON CONFLICT` covers only its id. Without this lock, two hosts that insert
+    // it at the same moment would collide in the index on names, with a unique violation or a deadlock.
     sqlx::query!(
         "-- store::upsert_destinations, one host at a time
          SELECT FROM pg_advisory_xact_lock(hashtextextended('destinations', 0))"
@@ -229,7 +229,7 @@ async fn upsert_destination(
         joined.rules,
         joined.digests,
         joined.endpoint.to_lowercase(),
-        &FREE.map(str::to_owned)[..],
+        &MAY_DIFFER.map(str::to_owned)[..],
         tenant_name
     )
     .execute(&mut *connection)
@@ -240,7 +240,7 @@ async fn upsert_destination(
         Ok(_) => {}
         Err(error) => {
             return match error.code() {
-                Some(code) if is_of_the_values(code) => Ok(JoinOutcome::Unfit { why: in_words(&error, code) }),
+                Some(code) if is_caused_by_values(code) => Ok(JoinOutcome::Unfit { why: describe_error(&error, code) }),
                 _ => Err(error),
             };
         }
@@ -276,13 +276,13 @@ async fn compare_with_row(connection: &mut Connection, joined: &JoinedDestinatio
     })
 }
 
-/// Classes 22 (data exception), 23 (a constraint) and 54 (a limit of the program) are about what was to be written. Others
-/// tell of the moment: a lock, a shortage, or a server that goes down.
-fn is_of_the_values(code: &str) -> bool {
+/// True if a SQLSTATE means that the values cannot be stored: classes 22 (data exception), 23 (constraint violation)
+/// and 54 (program limit). Other errors are temporary, such as a lock, a lack of resources or a server shutdown.
+fn is_caused_by_values(code: &str) -> bool {
     ["22", "23", "54"].iter().any(|class| code.starts_with(class))
 }
 
-fn in_words(error: &StoreError, code: &str) -> String {
+fn describe_error(error: &StoreError, code: &str) -> String {
     let cause = std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string);
     format!("{}, SQLSTATE {code}", cause.lines().next().unwrap_or_default())
 }
@@ -291,7 +291,8 @@ fn in_words(error: &StoreError, code: &str) -> String {
 pub fn differing_digests(one: &serde_json::Value, other: &serde_json::Value) -> Vec<String> {
     let names: BTreeSet<&String> =
         [one, other].into_iter().filter_map(|digests| digests.as_object()).flat_map(|digests| digests.keys()).collect();
-    let differs = |name: &&String| !FREE.contains(&name.as_str()) && one.get(name.as_str()) != other.get(name.as_str());
+    let differs =
+        |name: &&String| !MAY_DIFFER.contains(&name.as_str()) && one.get(name.as_str()) != other.get(name.as_str());
     let spellings = |digests: &serde_json::Value| -> Vec<serde_json::Value> {
         digests
             .get(SPELLINGS)

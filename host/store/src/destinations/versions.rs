@@ -1,4 +1,4 @@
-//! Which version of a destination each host serves, and which one is in force.
+//! Which version of a destination each host serves, and which version is active ("in force" in names and columns).
 //!
 //! The SQL function `may_take_effect` decides between two versions.
 
@@ -32,7 +32,7 @@ pub enum Occasion {
     Start,
     /// The destination's files changed while the host ran.
     Edit,
-    /// The host compares what it has been serving.
+    /// The host's periodic comparison of its versions with the database.
     Comparison,
     /// The host compares so soon after a start or an outage that other hosts may not have reported yet.
     Reconnected,
@@ -71,11 +71,11 @@ pub struct ServedVersion<'a> {
     pub occasion: Occasion,
 }
 
-/// What changed when a version came into force.
+/// What changed when a version became active.
 #[derive(Debug)]
 pub struct Change {
     pub destination: Uuid,
-    /// In words, as the audit has it.
+    /// The description of the changes that is stored in the audit.
     pub changes: Option<String>,
     pub removed_schedules: Vec<String>,
 }
@@ -136,7 +136,7 @@ pub(super) async fn record_served_in(
     .map(drop)
 }
 
-/// Records what a host serves, without putting it in force.
+/// Records the version that a host serves, without making it active.
 pub async fn record_served(pool: &Pool, host: &ServingHost, version: &ServedVersion<'_>) -> Result<(), StoreError> {
     const ACT: &str = "record_served_version";
     let mut connection = pool.acquire(ACT).await?;
@@ -155,7 +155,7 @@ pub async fn withdraw(pool: &Pool, host: &ServingHost, destinations: &[Uuid]) ->
     run!(pool, "withdraw_served_versions", query.execute).map(drop)
 }
 
-/// The newest signed bundle of a partner that has been in force.
+/// The newest signed bundle of a partner that has been active.
 #[derive(Debug)]
 pub struct LastSigned {
     pub partner: String,
@@ -177,7 +177,7 @@ pub async fn last_signed(pool: &Pool, partners: &[String]) -> Result<Vec<LastSig
     run!(pool, "last_signed", query.fetch_all)
 }
 
-/// A destination of which the database has something else than a host's bundle.
+/// A destination whose version on this host is not the active one, or not the one recorded for this host.
 #[derive(Debug)]
 pub struct Mismatch {
     pub destination: Uuid,
@@ -185,7 +185,7 @@ pub struct Mismatch {
     pub is_recorded: bool,
     pub is_in_force: bool,
     pub may_take_effect: bool,
-    /// How the host's version differs from the one in force, if both are on record.
+    /// How the host's version differs from the active one, if both are stored.
     pub difference: Option<String>,
 }
 
@@ -222,7 +222,7 @@ pub async fn compare(
     run!(pool, "compare_versions", query.fetch_all)
 }
 
-/// A running host whose bundle is not the one in force, or not of the highest revision.
+/// A running host whose version of a destination is not the active one, or does not have the highest revision.
 #[derive(Debug)]
 pub struct Disagreement {
     pub host: String,
@@ -230,13 +230,15 @@ pub struct Disagreement {
     pub destination_name: String,
     pub revision: i32,
     pub highest_revision: i32,
-    /// How the host's version differs from the one in force.
+    /// How the host's version differs from the active one.
     pub difference: Option<String>,
-    /// The two differ only in the files and variables that hold secrets and addresses, which may be meant.
+    /// The two differ only in the names of files and variables that hold credentials and addresses, which may be
+    /// intended.
     pub only_references: bool,
 }
 
-/// Leaves out hosts that have had less than ten seconds to follow a change.
+/// Lists the hosts that disagree with the active version. A host gets ten seconds to pick up a change before it is
+/// listed.
 pub async fn disagreements(pool: &Pool) -> Result<Vec<Disagreement>, StoreError> {
     let query = sqlx::query_as!(
         Disagreement,
