@@ -1,5 +1,5 @@
-//! Reads everything that is recorded about one attempt, for a look by recovery before a takeover or by the reconciler
-//! after it.
+//! Reads everything that is recorded about one attempt. Recovery needs this to check the partner's server before a
+//! takeover, and the reconciler for its checks afterwards.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const ACT: &str = "attempt_on_record";
 
 /// Returns `None` unless this is the job's current or last attempt.
 pub async fn attempt_on_record(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<Option<AttemptOnRecord>, StoreError> {
-    // The times are read first, so that they never outlast what the events show.
+    // The elapsed times are read before the events, so that the events cover at least the whole of those times.
     let Some(row) = read(pool, job, attempt).await? else { return Ok(None) };
     let (mut evidence, mut weighed) = (Vec::new(), 0);
     let (mut folder, mut publish_intended, mut digests) = (None, None, None);

@@ -1,8 +1,8 @@
 //! What is recorded about the other attempts that could have written the same final name.
 //!
-//! A job crosses cutoff 2 at most once. An attempt that went back to the queue was never authorized, and the expected
-//! file of every authorized attempt is in its job's row. A job whose history a restore may have lost counts as one that
-//! may have been authorized and may have passed the publish fence.
+//! Reading jobs is enough for that. A job passes cutoff 2 at most once, and an attempt that went back to the queue was
+//! never authorized, so the file of every authorized attempt is in its job's row. If a restore may have lost part of a
+//! job's history, the job is assumed to have possibly passed cutoff 2 and the publish fence.
 
 use uuid::Uuid;
 use waybill_rules::job::names::fold_name;
@@ -54,7 +54,7 @@ async fn read(pool: &Pool, job: Uuid, attempt: Uuid, place: Option<FinalPlace<'_
     .await
     .map_err(|error| StoreError::sort(ACT, error))?;
     let mut history = KeyHistory::default();
-    // Newest authorization first, so the first one that delivered was the last to do so.
+    // The rows are sorted newest first, so the first one that was published is the last file delivered under the name.
     for row in rows {
         let file = file_facts(ACT, row.expected_file_name, row.expected_file_bytes, row.expected_file_sha256)?;
         if row.same_key {

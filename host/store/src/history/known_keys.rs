@@ -1,4 +1,4 @@
-//! Finds out which words in a partner's acknowledgments are delivery keys.
+//! Finds out which identifiers in a partner's acknowledgments are delivery keys.
 
 use std::collections::BTreeSet;
 

@@ -8,7 +8,8 @@ use super::key_history::FinalPlace;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Returns `None` if no delivery held the name, this job's own key holds it, or the name `is_reused` and its holder does not allow that.
+/// Returns `None` if no other delivery holds the name. With `is_reused`, a holder whose contract does not allow reuse
+/// is ignored too.
 pub async fn name_holder(
     pool: &Pool,
     job: Uuid,

@@ -1,5 +1,5 @@
-//! Proves a transition after a lost reply by the event that it wrote, for cases in which the row does not show who made
-//! it.
+//! After a lost reply, finds out whether a transition committed by looking for the event that it writes. This is needed
+//! where the job's row does not show who made the transition.
 
 use uuid::Uuid;
 use waybill_rules::job::status::EventKind;
@@ -7,7 +7,7 @@ use waybill_rules::job::status::EventKind;
 use crate::database::boundary::Landed;
 use crate::database::error::StoreError;
 
-/// The event that a transition of this very caller would have written.
+/// The event that exists if the caller's own transition has committed.
 pub(crate) struct OwnEvent {
     pub act: &'static str,
     pub job: Uuid,
