@@ -20,7 +20,8 @@ pub struct Circumstances {
     /// This and `obstacles` are read only for a queued job.
     pub conditions: Option<Json<Conditions>>,
     pub obstacles: Option<Json<ClaimObstacles>>,
-    /// How its delivery stands, if this job is the one that shows that and its own state does not tell.
+    /// The state of its delivery, if this job represents the delivery and the job's own status does not already show
+    /// that state.
     pub file_state: Option<FileState>,
     /// Present if an approver has refused this job's file.
     pub refusal: Option<Json<ApproverRefusal>>,

@@ -1,4 +1,4 @@
-//! Creation: the job, its delivery key and its first wake-up, in one statement.
+//! Creates a job, its delivery key and its first wake-up, in one statement.
 
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -9,7 +9,7 @@ use crate::database::error::{StoreError, sqlstate};
 use crate::database::pools::Pool;
 use crate::database::write::Write;
 
-/// An original job. A replacement has its own creation.
+/// A new original job. Replacements are created by `create_replacement`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewJob {
     pub id: Uuid,
@@ -20,16 +20,16 @@ pub struct NewJob {
     pub not_before: Option<OffsetDateTime>,
     /// Higher is woken earlier.
     pub priority: i16,
-    /// Minted by the caller; it never changes, and the final name is built from it.
+    /// Chosen by the caller. It never changes, and the file's final name is built from it.
     pub delivery_key: String,
     pub created_by: String,
 }
 
-/// What came of a creation.
+/// The result of creating a job.
 #[must_use = "a refused creation made no job"]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Creation {
-    /// Job, key, outbox row and its claims row are there.
+    /// The job, its delivery key and its wake-up were written.
     Created,
     /// The tenant has a delivery of this key already. Nothing was written.
     KeyTaken,
@@ -37,7 +37,7 @@ pub enum Creation {
     NoSuchDestination,
 }
 
-/// Where a request came from, and what holds for all jobs of its key.
+/// Where a request came from, and the settings that apply to all jobs of the delivery.
 #[derive(Debug, Clone, Default)]
 pub struct CreationDetails {
     pub origin: Option<String>,
@@ -81,8 +81,8 @@ pub(crate) async fn write(
         .await;
     match answer {
         Ok(Write::Written(())) => Ok(Creation::Created),
-        // The statement inserts or fails, so it is only after a lost reply that the row can be missing; the insert
-        // may still be on its way.
+        // The statement either inserts or fails, so the row can be missing only after a lost reply. The insert may then
+        // still commit.
         Ok(Write::Refused(_) | Write::Absent) => {
             Err(StoreError::MaybeCommitted { act: "create", source: "the row is not there (yet)".into() })
         }
@@ -90,7 +90,7 @@ pub(crate) async fn write(
     }
 }
 
-/// The statement itself: job, key and first wake-up are there, or it failed.
+/// Runs the statement, which writes everything or fails.
 async fn insert(
     connection: &mut Connection,
     job: &NewJob,
@@ -123,7 +123,7 @@ async fn insert(
     .map(drop)
 }
 
-/// What an error of the statement says about the request, if it is the request that was at fault.
+/// Converts a constraint violation that the request has caused into a result. Other errors are passed on.
 fn refusal(error: StoreError) -> Result<Creation, StoreError> {
     match (error.code(), error.constraint()) {
         (Some(sqlstate::UNIQUE_VIOLATION), Some("pk_deliveries" | "uq_export_jobs_original_key")) => {

@@ -1,13 +1,15 @@
-//! Creation under an idempotency key: a request that is sent twice makes one job and is answered the same.
+//! Creates a job under an idempotency key, so that a request that is sent twice creates one job and gets the same
+//! response.
 //!
-//! One statement writes the key's row, the job and the recorded answer, so that they appear together or not at
-//! all: a creation that is refused leaves its key free, and a process that dies leaves nothing half done. A second
-//! request waits at the key's row for the first, for a bounded time; then it says that the first is in flight.
+//! One statement writes the idempotency key, the job and the stored response, so they commit together or not at all. A
+//! refused request therefore leaves its key free, and a crash leaves nothing half done. A concurrent request with the
+//! same key waits for the first one for a limited time, and then reports that it is in flight.
 //!
-//! Keys belong to a tenant. What makes two requests the same is a digest of what their client asked for, who asked
-//! included; what the host mints for each of them (the job's id, a delivery key that nobody named) is not part of it.
+//! Idempotency keys belong to a tenant. Two requests are the same if they have the same fingerprint, which is a digest
+//! of what the client asked for and of who asked. It leaves out values that the host generates for each request: the
+//! job's id, and the delivery key if the client named none.
 //!
-//! Not promised: that a refusal is given again. A request that was refused may succeed when it is sent later.
+//! Refusals are not stored, so a request that was refused may succeed when it is sent again.
 
 use std::time::Duration;
 
@@ -24,7 +26,7 @@ use crate::jobs::create::{self, Creation, CreationDetails, NewJob, RequestKey};
 
 const ACT: &str = "create_once";
 
-/// What the key's row calls this kind of request.
+/// The value of `idempotency_keys.operation` for this kind of request.
 const OPERATION: &str = "create";
 
 /// A creation that its client may send again.
@@ -33,7 +35,8 @@ pub struct KeyedCreation {
     /// The idempotency key, which the client chooses anew for each job that it wants.
     pub idempotency_key: String,
     pub job: NewJob,
-    /// True if the client named the delivery key. One that was minted for this call differs from call to call.
+    /// True if the client named the delivery key. A generated key differs on each call, so it is left out of the
+    /// fingerprint.
     pub names_delivery_key: bool,
     /// Longest wait for another request that holds the same idempotency key or the same delivery key.
     pub lock_timeout: Duration,
@@ -69,7 +72,8 @@ pub enum CreatedOnce {
 
 /// Creates a job unless this request has made it already.
 ///
-/// A lost reply is settled by the key: the answer that stands there is this request's, whichever submission wrote it.
+/// After a lost reply, the response stored under the idempotency key is returned, whichever submission of this request
+/// wrote it.
 pub async fn create_once(
     pool: &Pool,
     request: KeyedCreation,
@@ -86,7 +90,8 @@ pub async fn create_once(
         Err(error) if matches!(error.code(), Some(sqlstate::LOCK_NOT_AVAILABLE | sqlstate::UNIQUE_VIOLATION)) => {
             Ok(CreatedOnce::InFlight)
         }
-        // That it may have committed counts for more than a failure to read the key.
+        // If the key cannot be read either, report the original error, because the caller must know that the job may
+        // exist.
         Err(lost @ StoreError::MaybeCommitted { .. }) => {
             return answered(pool, &asked).await.ok().flatten().ok_or(lost);
         }
@@ -145,7 +150,7 @@ async fn answered(pool: &Pool, asked: &Asked) -> Result<Option<CreatedOnce>, Sto
     kept(&mut connection, asked).await.map_err(|error| StoreError::sort(ACT, error))
 }
 
-/// A request as its key's row knows it.
+/// The values by which a request is compared with a row of `idempotency_keys`.
 #[derive(Clone)]
 struct Asked {
     tenant: Uuid,
@@ -160,7 +165,7 @@ impl Asked {
             key: request.idempotency_key.clone(),
             fingerprint: fingerprint(request),
         };
-        // Only if there are any, so that the keys of earlier releases still match.
+        // These fields change the fingerprint only if one is set, so that keys stored by earlier releases still match.
         if file.is_some() || from.deadline.or(from.not_after).is_some() {
             let more = json!([
                 asked.fingerprint,
@@ -174,7 +179,7 @@ impl Asked {
     }
 }
 
-/// What the key's row answers to this request; `None` without a row.
+/// Returns the response that the stored idempotency key gives to this request, or `None` if the key is not stored.
 async fn kept(connection: &mut Connection, asked: &Asked) -> Result<Option<CreatedOnce>, sqlx::Error> {
     let row = sqlx::query!(
         "-- store::create_once, an earlier submission
@@ -199,7 +204,7 @@ fn read(answer: &Value) -> Option<RecordedCreation> {
     Some(RecordedCreation { job: text("job")?.parse().ok()?, delivery_key: text("delivery_key")?.to_owned() })
 }
 
-/// SHA-256 of what the client asked for. The tenant is the key's own.
+/// The SHA-256 of what the client asked for. The tenant is left out, because each tenant has its own keys.
 fn fingerprint(request: &KeyedCreation) -> [u8; 32] {
     let NewJob { id: _, tenant: _, destination, scope, not_before, priority, delivery_key, created_by } = &request.job;
     let content = json!({
@@ -215,7 +220,8 @@ fn fingerprint(request: &KeyedCreation) -> [u8; 32] {
     Sha256::digest(text.as_bytes()).into()
 }
 
-/// JSON with the members of every object in order, whatever order the library keeps them in.
+/// Writes a canonical form of the JSON value, with object members sorted by name, whatever order `serde_json` keeps
+/// them in.
 fn write_sorted(value: &Value, text: &mut String) {
     match value {
         Value::Object(members) => {

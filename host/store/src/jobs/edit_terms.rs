@@ -1,7 +1,8 @@
-//! An edit of a queued job's terms: the version rises, and a new wake-up brings the job back to policy.
+//! Edits a queued job's "terms": its destination, scope and `not_before`. The job's version increases, and a new
+//! wake-up makes policy evaluate it again. A worker that has evaluated the old version then fails its claim.
 //!
-//! A worker that evaluated the old terms fails its claim. Refused: the job was claimed, ended, or edited by somebody
-//! else since it was read, or it is a replacement and was to go elsewhere than its original.
+//! The edit is refused if the job was claimed, has ended or was edited since it was read, or if it would move a
+//! replacement to another destination than that of its original.
 
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -12,7 +13,7 @@ use crate::database::error::{StoreError, sqlstate};
 use crate::database::pools::Pool;
 use crate::database::write::Write;
 
-/// The terms as they shall be.
+/// The job's new terms.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TermsEdit {
     pub tenant: Uuid,
@@ -25,7 +26,7 @@ pub struct TermsEdit {
     pub edited_by: String,
 }
 
-/// What came of an edit.
+/// The result of an edit.
 #[must_use = "a refused edit changed nothing"]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Edit {
@@ -43,7 +44,8 @@ pub async fn edit_terms(pool: &Pool, edit: TermsEdit) -> Result<Edit, StoreError
         job: edit.job,
         tenant: Some(edit.tenant),
         ask: AskTheRow::OnlyForSuccess,
-        // Another editor may have raised the version instead; then this one's answer stays unknown.
+        // After a lost reply, a higher version may come from somebody else's edit, so the result is reported as
+        // unknown.
         landed: landed_if(move |found| {
             (found.status == Status::Queued && found.version == expected + 1).then_some(None)
         }),

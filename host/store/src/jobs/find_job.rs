@@ -1,4 +1,4 @@
-//! One job, as its row tells it.
+//! Reads one job's row, and finds the jobs that match an id or key that a person has typed.
 
 use std::ops::RangeInclusive;
 
@@ -12,7 +12,8 @@ use crate::database::statement::run;
 
 const ACT: &str = "find_job";
 
-/// The job of a wake-up, whatever tenant it belongs to. For actors; a tenant's request uses [`find_tenant_job`].
+/// Finds a job of any tenant. This is for workers and other background tasks. A tenant's request uses
+/// [`find_tenant_job`].
 pub async fn find_job(pool: &Pool, job: Uuid) -> Result<Option<Job>, StoreError> {
     read(pool, job, None).await
 }

@@ -1,4 +1,5 @@
-//! A tenant's jobs, newest first, paged by key: a page neither skips nor repeats a job while others are created.
+//! Lists a tenant's jobs, newest first. It uses keyset pagination, so no job is skipped or repeated while others are
+//! created.
 
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -41,15 +42,15 @@ pub struct JobPage {
     pub next: Option<JobCursor>,
 }
 
-/// A filter, with what else people search by.
+/// A filter, with the further criteria that people can search by.
 #[derive(Debug, Default)]
 pub struct JobSearch {
     pub filter: JobFilter,
-    /// Any of these; the filter's destination goes first.
+    /// Matches any of these destinations. Ignored if the filter has a destination.
     pub destinations: Vec<Uuid>,
     pub since: Option<OffsetDateTime>,
     pub before: Option<OffsetDateTime>,
-    /// A key, a file's name or an upload's own name; in the newest jobs, also a part of one.
+    /// A delivery key, a file name or an upload's original name. Among the newest jobs, a part of one also matches.
     pub text: Option<String>,
     /// The ids that begin with the text.
     pub ids: Option<std::ops::RangeInclusive<Uuid>>,
@@ -79,7 +80,7 @@ pub async fn list_jobs(
     let statuses: Vec<String> = filter.statuses.iter().map(|status| status.as_str().to_owned()).collect();
     let built_by = search.revision.as_ref().or(search.builder.as_ref()).map(|_| {
         let (revision, builder) = (search.revision.as_deref(), search.builder.as_deref());
-        // A derived revision is a digest, of which people type the beginning.
+        // A manifest without a revision number has a digest as its revision, of which people type only the beginning.
         let rest = if revision.is_some_and(|revision| revision.parse::<u64>().is_err()) { "%" } else { "" };
         format!("revision:{}{rest} %builder:{:.12}%", revision.unwrap_or("%"), builder.unwrap_or_default())
     });
@@ -141,7 +142,8 @@ pub async fn list_jobs_of_tenants(
     Ok(JobPage { jobs, next })
 }
 
-/// Those of the jobs about which a list may have more to say than their state.
+/// Returns those of the jobs for which a list may need to show more than the status, because of a restore or of
+/// something that was seen on the partner's server.
 pub async fn noteworthy_jobs(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::noteworthy_jobs

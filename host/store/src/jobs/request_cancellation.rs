@@ -1,8 +1,8 @@
-//! A cancellation: what was found under the lock of the job's row, what was done, and the record of both, in one short
-//! transaction.
+//! Cancels a job. One short transaction locks the job's row, acts on the status that it finds, and records both the
+//! status and the action.
 //!
-//! The lock makes the classification true; the conditions of the updates are defence in depth. Nothing else belongs
-//! between the locking read and the commit, since every claim of the job waits that long.
+//! The lock guarantees that the recorded outcome is true. The conditions in the updates are only a second line of
+//! defense. Add nothing slow between taking the lock and the commit, because a claim of the job waits for that long.
 
 use std::time::Duration;
 
@@ -42,10 +42,11 @@ pub enum Cancellation {
     RequestIdReused,
     /// There is no such job in this tenant. Nothing was recorded.
     NotFound,
-    /// The job shows as unsent in a database that may have lost its delivery, so no outcome would be true. Nothing was recorded; a
-    /// person has to say first what was lost.
+    /// The job appears unsent, but the database may have lost its delivery in a restore, so no outcome can be promised.
+    /// Nothing was recorded. A person must first confirm what was lost.
     HistoryUnknown,
-    /// It could not be told in time. This submission recorded nothing that is known of; try again with the same id.
+    /// The outcome could not be determined in time, and nothing is known to have been recorded. Try again with the same
+    /// id.
     Busy,
 }
 
@@ -80,7 +81,8 @@ pub async fn request_cancellation(pool: &Pool, request: CancellationRequest) -> 
         Ok(Write::Written(Decided::Row(row))) => bound(row, &asked),
         Ok(Write::Written(Decided::Nothing) | Write::Absent) => Ok(Cancellation::NotFound),
         Ok(Write::Written(Decided::HistoryUnknown)) => Ok(Cancellation::HistoryUnknown),
-        // After a lost reply there is no record (yet), or the row changed under its lock.
+        // The reply was lost and the request is not stored, at least not yet. Or the row changed although it was
+        // locked.
         Ok(Write::Written(Decided::Impossible) | Write::Refused(_)) => Ok(Cancellation::Busy),
         Err(error) => match (error.code(), error.constraint()) {
             (Some(sqlstate::LOCK_NOT_AVAILABLE), _) => Ok(Cancellation::Busy),
@@ -95,19 +97,19 @@ pub async fn request_cancellation(pool: &Pool, request: CancellationRequest) -> 
     }
 }
 
-/// What a transaction came to.
+/// The result of the transaction.
 enum Decided {
-    /// The record, new or old.
+    /// The stored request, from this submission or an earlier one.
     Row(CancellationRow),
     /// No such job in this tenant.
     Nothing,
-    /// Queued or running, as far as this database knows.
+    /// The job is queued or running, but a restore may have lost what happened to it since.
     HistoryUnknown,
     /// The row changed although it was locked. Nothing is recorded, since no outcome would be true.
     Impossible,
 }
 
-/// A recorded request answers only for the job and the operator that it is bound to.
+/// Returns the stored request, provided that it is for the same job and operator. Otherwise its id has been reused.
 fn bound(row: CancellationRow, asked: &CancellationRequest) -> Result<Cancellation, StoreError> {
     if row.job_id != asked.job || row.requested_by != asked.requested_by {
         return Ok(Cancellation::RequestIdReused);
@@ -146,8 +148,8 @@ async fn decide(connection: &mut Connection, request: &CancellationRequest) -> R
     )
     .fetch_one(&mut *connection)
     .await?;
-    // The lock that every update of the row takes too. A plain FOR UPDATE would also keep attempts from appending events,
-    // whose foreign key only needs the row to stay.
+    // FOR NO KEY UPDATE is the lock that every update of the row takes. FOR UPDATE would also block attempts from
+    // appending events, because their foreign key takes a key-share lock on the row.
     let found = sqlx::query_as!(
         Locked,
         r#"-- store::request_cancellation
@@ -172,7 +174,7 @@ async fn decide(connection: &mut Connection, request: &CancellationRequest) -> R
             _ => {}
         }
     }
-    // Both promise that nothing was sent, which the lost commits may belie.
+    // Both outcomes promise that nothing was sent, which may be false if the database has lost commits.
     if matches!(outcome, CancellationOutcome::CanceledWhileQueued | CancellationOutcome::StopRequested)
         && !found.history_known
     {
@@ -214,7 +216,7 @@ async fn decide(connection: &mut Connection, request: &CancellationRequest) -> R
     Ok(Decided::Row(row))
 }
 
-/// What a cancellation comes to, by what was found under the lock.
+/// Returns the outcome of a cancellation for the status that was found under the lock.
 const fn outcome(found: Status, stop_requested: bool) -> CancellationOutcome {
     match found {
         Status::Queued => CancellationOutcome::CanceledWhileQueued,
@@ -226,8 +228,8 @@ const fn outcome(found: Status, stop_requested: bool) -> CancellationOutcome {
     }
 }
 
-/// Cancels the members if the job is that of a set, unless one of them may have reached the partner. It is a statement of
-/// its own, so that it sees the members that were created while the job's lock was awaited.
+/// Cancels the members of the job's set, unless one of them may have reached the partner, or the unsent pieces of its
+/// run. This is a separate statement, so that it sees members that were created while we waited for the job's lock.
 async fn cancel_members(connection: &mut Connection, request: &CancellationRequest) -> Result<String, sqlx::Error> {
     sqlx::query_scalar!(
         r#"-- store::request_cancellation, the members of a set
