@@ -1,4 +1,4 @@
-//! A person lets a kept file leave.
+//! Approves a kept file, so that it can be sent.
 
 use serde::Deserialize;
 use uuid::Uuid;
@@ -9,17 +9,17 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// What came of an approval. Only `Approved` has changed anything.
+/// The result of an approval. Only `Approved` has changed anything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub enum Approval {
     Approved,
-    /// The job has no kept file that waits. A member is approved with its set.
+    /// The job has no kept file that awaits approval. A member of a set is approved through the set's own job.
     NotWaiting,
     /// A second person is needed, and nothing proves the caller's name.
     NotIdentified,
     /// The caller has created or edited a job of this delivery.
     SamePerson,
-    /// Such a person has issued the caller's token, which the destination does not allow.
+    /// Someone who created or edited the job has issued the caller's token, which the destination does not allow.
     TokenFromAuthor,
     /// A second person must name the checksum.
     ChecksumMissing,

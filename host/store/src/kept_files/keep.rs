@@ -23,7 +23,7 @@ pub struct StoredFile {
     pub is_encrypted: bool,
 }
 
-/// The files of one attempt, in the order in which they leave.
+/// The files of one attempt, in the order in which they are sent.
 #[derive(Debug, Clone)]
 pub struct Keeping {
     pub job: Uuid,
@@ -44,7 +44,7 @@ pub enum KeptOutcome {
     NotOwner,
 }
 
-/// Ties stored files to their job, and creates the members of a set. It can be repeated.
+/// Records the stored files as their job's kept files, and creates the members of a set. It is safe to repeat.
 pub async fn keep(pool: &Pool, keeping: &Keeping) -> Result<KeptOutcome, StoreError> {
     let files = serde_json::to_value(&keeping.files).map_err(|error| StoreError::unreadable("keep_files", error))?;
     let query = sqlx::query_scalar!(

@@ -1,7 +1,7 @@
-//! Reads the word with which a function of the schema answers.
+//! Parses the result code that a SQL function returns into the enum variant of the same name.
 
 use crate::database::error::StoreError;
 
-pub(super) fn outcome<T: serde::de::DeserializeOwned>(act: &'static str, word: String) -> Result<T, StoreError> {
-    serde_json::from_value(word.into()).map_err(|error| StoreError::unreadable(act, error))
+pub(super) fn outcome<T: serde::de::DeserializeOwned>(act: &'static str, code: String) -> Result<T, StoreError> {
+    serde_json::from_value(code.into()).map_err(|error| StoreError::unreadable(act, error))
 }

@@ -1,4 +1,4 @@
-//! A person gives up kept files before their time.
+//! Removes kept files at a person's request, before their retention period ends.
 
 use serde::Deserialize;
 use uuid::Uuid;
@@ -8,7 +8,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// What came of a removal. Only `Removed` has changed anything.
+/// The result of a removal. Only `Removed` has changed anything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub enum Removal {
     /// Nobody can read the files any more, and the next sweep erases their content.
@@ -16,7 +16,7 @@ pub enum Removal {
     NotKept,
     /// The delivery, or a resend of it, is under way or needs a person.
     StillNeeded,
-    /// Nothing is removed during a hold.
+    /// Nothing is removed in recovery mode.
     Held,
 }
 

@@ -1,4 +1,4 @@
-//! A named person's new delivery of a file that was delivered before.
+//! Creates a resend: a new delivery, requested by a person, of a file that was delivered before.
 
 use serde::Deserialize;
 use uuid::Uuid;
@@ -26,7 +26,7 @@ pub enum ResendOutcome {
     Created,
     NotDelivered,
     NotKept,
-    /// A newer version of one of its rows has left.
+    /// A newer version of one of its rows has been sent.
     Outdated,
     /// An earlier resend has not been settled.
     ResendOpen,
