@@ -1,4 +1,5 @@
-//! Takes reconciliation leases, so that one reconciler at a time works on an attempt.
+//! Claims a due check of the partner's server (a "look"). The claim is a lease, so that only one reconciler at a time
+//! works on an attempt.
 
 use std::time::Duration;
 
@@ -7,10 +8,10 @@ use uuid::Uuid;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// What a look is for.
+/// Why the partner's server is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Purpose {
-    /// Until the outcome is settled.
+    /// To settle an unknown outcome. The checks go on until it is settled.
     Outcome,
     /// For an acknowledgment that may still come, until the contract's period ends.
     Acknowledgment,
@@ -20,28 +21,30 @@ pub enum Purpose {
 #[error("a look is for an outcome or for an acknowledgment")]
 struct NoPurpose;
 
-/// A look that is due, and this reconciler's until its lease ends.
+/// A due check, which this reconciler holds until its lease ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DueLook {
     pub job: Uuid,
     pub attempt: Uuid,
     pub destination: Uuid,
     pub purpose: Purpose,
-    /// Looks before this one.
+    /// The number of earlier checks.
     pub looks: u32,
-    /// What the last look found.
+    /// What the previous check found.
     pub last_found: Option<serde_json::Value>,
-    /// The time until which an acknowledgment is looked for has passed: this look is the last for it.
+    /// True if the period for an acknowledgment has ended, so that this is the last check for one.
     pub last: bool,
     /// The token of this reconciliation lease. Every write under the lease must present it.
     pub token: Uuid,
 }
 
-/// How long a look waits for a host that can do it, where the outcome may be settled without one.
+/// How long a check is reserved for hosts that serve its destination. After that, any host may take it if the outcome
+/// can be settled without contacting the partner.
 const LONG_OVERDUE: Duration = Duration::from_mins(10);
 
-/// Takes the look that is due longest at one of these destinations, or, at any other, one that is long overdue for an attempt
-/// without a publish fence; `None` if there is none.
+/// Claims the check that has been due longest at one of these destinations, with unknown outcomes first. At other
+/// destinations, it takes only a long overdue check of an attempt that never passed the publish fence. Returns `None`
+/// if there is none.
 pub async fn claim_look(
     pool: &Pool,
     owner: &str,

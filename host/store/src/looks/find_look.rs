@@ -1,4 +1,4 @@
-//! When a host looks at the partner again for an attempt, and until when, as people are told.
+//! Reads when the partner's server is next checked for an attempt, and until when, for display to people.
 
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -6,30 +6,30 @@ use uuid::Uuid;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// The later looks at an attempt.
+/// The schedule of later checks for an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LaterLooks {
     pub next: ComingLook,
-    /// Looks so far.
+    /// The number of checks so far.
     pub looks: u32,
-    /// When looking for an acknowledgment ends; none while the outcome is looked for.
+    /// When the checks for an acknowledgment end. `None` while the outcome is still unknown.
     pub until: Option<OffsetDateTime>,
 }
 
-/// The next look at an attempt.
+/// The next check for an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ComingLook {
-    /// It comes due then.
+    /// It is due at this time.
     At(OffsetDateTime),
-    /// It waits for a host that can do it.
+    /// It is due, and waits for a host that can make it.
     Due,
-    /// A host is doing the look now.
+    /// A host is making the check.
     UnderWay,
-    /// No further look is planned.
+    /// No further check is planned.
     Never,
 }
 
-/// Reads the looks of an attempt. The caller must have checked that the job belongs to its tenant.
+/// Reads the schedule of checks for an attempt. The caller must have verified that the job belongs to its tenant.
 pub async fn find_look(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<LaterLooks, StoreError> {
     const ACT: &str = "find_look";
     let mut connection = pool.acquire(ACT).await?;

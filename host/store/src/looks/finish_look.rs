@@ -1,4 +1,4 @@
-//! The end of one look: what it found, and when to look again.
+//! Ends one check of the partner's server (a "look"): records what it found, and schedules the next.
 
 use std::time::Duration;
 
@@ -6,15 +6,16 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::looks::claim_look::DueLook;
 
-/// What comes after a look.
+/// When to check again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NextLook {
     After(Duration),
-    /// No look any more.
+    /// There are no more checks.
     Never,
 }
 
-/// Ends a look and its lease. False if the lease was another's by then, or the outcome was settled meanwhile.
+/// Ends a check and releases its lease. Returns false if somebody else had the lease by then, or the outcome was
+/// settled meanwhile.
 pub async fn finish_look(
     pool: &Pool,
     look: &DueLook,

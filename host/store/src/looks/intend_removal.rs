@@ -32,7 +32,8 @@ pub async fn intend_removal(
         job,
         tenant: None,
         ask: AskTheRow::AfterALostAnswer,
-        // The row does not tell. Not removing after a lost reply is the safe side: the next look starts anew.
+        // The job's row does not show whether this committed. After a lost reply it is safe not to remove the file,
+        // because the next check starts again.
         landed: Box::new(|_, _| Box::pin(ready(Ok(None)))),
     };
     boundary

@@ -1,4 +1,6 @@
-//! Later looks at a partner's server.
+//! Later checks of a partner's server, which the code calls "looks". The reconciler makes them after an attempt has
+//! ended, to settle an unknown outcome or to find an acknowledgment. The table `looks` schedules them, with one row for
+//! each attempt.
 
 pub mod claim_look;
 pub mod find_look;

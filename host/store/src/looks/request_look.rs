@@ -1,15 +1,16 @@
-//! Records a person's request for a look. It only makes the look due, and a reconciler then does it.
+//! Records a person's request to check the partner's server (a "look"). This only makes the check due. A reconciler
+//! carries it out.
 
 use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Makes a look at an attempt due now, even if its looks had ended, and records who asked. The pool must log in as
-/// `waybill_corrector`.
+/// Makes a check for an attempt due at once, even if its checks had ended, and records who asked. The pool must use the
+/// database role `waybill_corrector`.
 ///
-/// Returns false, and writes nothing, if nothing was sent, the job has not ended, or a look is under way. Repeating the
-/// call after a lost reply is safe.
+/// Returns false, and writes nothing, if nothing was sent, the job has not ended, or a check is in progress. Repeating
+/// the call after a lost reply is safe.
 pub async fn request_look(
     pool: &Pool,
     tenant: Uuid,
