@@ -1,7 +1,7 @@
 //! A dispatcher claims a page of the outbox under one lease.
 //!
-//! Entries that another dispatcher is claiming at this moment are passed over; entries whose lease ran out are taken
-//! over. Ended entries cost nothing, since the index does not hold them.
+//! Entries that another dispatcher is claiming at this moment are skipped, and entries whose lease has expired are
+//! taken over. Finished entries are not in the index, so they do not slow the claim down.
 
 use std::time::Duration;
 

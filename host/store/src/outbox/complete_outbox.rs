@@ -1,4 +1,5 @@
-//! Entries are done: their messages were acknowledged. Outbox rows and claims say so in one statement.
+//! Marks outbox entries as published once their messages were acknowledged. One statement updates `outbox` and
+//! `outbox_claims`.
 
 use uuid::Uuid;
 

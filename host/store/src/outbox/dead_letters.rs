@@ -81,7 +81,7 @@ pub async fn read(pool: &Pool, messages: &[Uuid]) -> Result<Vec<OutboxEntry>, St
     run!(pool, "read_outbox", query.fetch_all)
 }
 
-/// Makes those of these entries ready again that are dead, and answers with them.
+/// Makes the dead letters among these entries ready to be sent again, and returns their ids.
 pub async fn replay(pool: &Pool, messages: &[Uuid], by: &str, reason: &str) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::replay_dead_letters

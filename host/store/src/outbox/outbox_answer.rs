@@ -12,11 +12,13 @@ use crate::database::statement::run;
 pub enum OutboxAnswer {
     /// It committed.
     Applied,
-    /// The lease ran out, and another dispatcher holds the entry, held it since, or may claim it.
+    /// The lease has expired, and another dispatcher has claimed the entry since, or may claim it.
     StaleClaim,
-    /// The entry had ended: published, or dead-lettered. Also what a caller is told that asks again after a lost reply.
+    /// The entry was already published or dead-lettered. A caller that repeats its write after a lost reply also gets
+    /// this.
     Terminal,
-    /// The write matched nothing, and yet the row then showed this claim: it was being written at that moment.
+    /// The write matched nothing, although the row showed this claim afterwards. The row was being changed
+    /// concurrently.
     ConcurrencyLost,
     /// There is no such entry.
     Missing,

@@ -14,7 +14,7 @@ use crate::outbox::outbox_answer::{OutboxAnswer, refused};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setback {
     pub error_code: Option<String>,
-    /// It counts as a failed publish. Otherwise nothing counts, not even this claim.
+    /// True if this counts as a failed publish. If false, the claim is not counted either.
     pub failed: bool,
     /// When it is ready again.
     pub after: Duration,
