@@ -1,5 +1,5 @@
-//! Changes Completed to Failed or back, at most once for an attempt, by a named person's decision. It corrects a record
-//! that later evidence contradicts. It moves no file and starts no work.
+//! Changes Completed to Failed or the reverse, by a named person's decision, when later evidence contradicts the
+//! recorded outcome. An attempt can be corrected only once. A correction moves no file and starts no work.
 //!
 //! The creation of a replacement and its cutoff 2 lock the original's row, which a correction updates. So one waits for
 //! the other, and the second evaluates its conditions again.
@@ -27,7 +27,7 @@ pub enum CorrectedOutcome {
 }
 
 impl CorrectedOutcome {
-    /// The state that the row must have.
+    /// The status that the job must have before the correction.
     pub const fn recorded(self) -> Status {
         match self {
             Self::ToCompleted => Status::Failed,
@@ -35,7 +35,7 @@ impl CorrectedOutcome {
         }
     }
 
-    /// The state that it gets.
+    /// The job's new status.
     pub const fn status(self) -> Status {
         match self {
             Self::ToCompleted => Status::Completed,
@@ -51,12 +51,12 @@ impl CorrectedOutcome {
     }
 }
 
-/// A correction. The pool logs in as `waybill_corrector`; the database refuses every other login.
+/// A correction. The pool must use the database role `waybill_corrector`, because the database refuses all others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Correction {
     pub tenant: Uuid,
     pub job: Uuid,
-    /// The attempt whose record is wrong.
+    /// The attempt whose recorded outcome is wrong.
     pub attempt: Uuid,
     pub corrected: CorrectedOutcome,
     pub decision: OutcomeDecision,
@@ -67,7 +67,7 @@ pub struct Correction {
 pub enum CorrectionRefused {
     #[error("there is no such job")]
     Absent,
-    /// Another state, or another attempt.
+    /// The job has another status or another attempt than the person saw.
     #[error(
         "the job is now {}, or belongs to another attempt, so there is nothing to correct as stated; read the job again",
         .0.status

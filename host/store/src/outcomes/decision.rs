@@ -1,4 +1,4 @@
-//! What a named person answers for: who, why, and where the evidence is.
+//! A person's decision about an outcome: who made it, why, and where the evidence is.
 
 /// A person's decision about a job's outcome. None of its fields is empty.
 #[derive(Debug, Clone, PartialEq, Eq)]

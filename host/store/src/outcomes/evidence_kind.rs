@@ -2,16 +2,18 @@
 
 /// A kind of evidence, by how easily it could be about another job of the same delivery key.
 ///
-/// The statement that records Completed rules that out itself, with the SQL function `evidence_is_unambiguous`. A job that
-/// passes the publish fence after that statement began does not matter, because the evidence is older than its publish.
-/// A reused name cannot have gone to another key either, because it is handed on only once its holder is settled.
+/// The statement that records Completed itself checks that the evidence is not about another job, with the SQL function
+/// `evidence_is_unambiguous`. A job that passes the publish fence after that statement began does not matter, because
+/// the evidence is older than its publish. Nor can a reused name have gone to another delivery, because a name passes
+/// on only once its holder is settled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum EvidenceKind {
-    /// It names this attempt: an acknowledgment tied to it.
+    /// Evidence that identifies this attempt, such as an acknowledgment that was matched to it.
     Attempt,
-    /// A checksum: no other attempt of the key may have arrived with the same content.
+    /// A checksum. It counts only if no other attempt of the delivery may have arrived with the same content.
     Content,
-    /// A listing, or an acknowledgment that names only the key: no other attempt of the key may have arrived.
+    /// A directory listing, or an acknowledgment that names only the delivery key. It counts only if no other attempt
+    /// of the delivery may have arrived.
     Listing,
 }
 

@@ -1,10 +1,12 @@
-//! `OutcomeUnknown` → Completed or `Failed/NotDelivered` by the reconciler, once an attempt, from evidence.
+//! The reconciler settles an unknown outcome from evidence: `OutcomeUnknown` → Completed or `Failed/NotDelivered`. This
+//! happens at most once for an attempt.
 //!
-//! The statement is conditional on status and attempt, and asks by itself for what its conclusion rests on. An absent
-//! publish fence proves `NotDelivered` only in the database in which the attempt was claimed, or where a person said
-//! that no fence was lost; as long as it is such a proof, nothing is recorded as Completed against it.
+//! The statement applies only if the status and attempt are unchanged, and checks the grounds for the conclusion
+//! itself. A missing publish fence proves `NotDelivered` only if the database was not restored since the claim, or a
+//! person has confirmed that no fence was lost. While that proof holds, the job cannot be recorded as Completed.
 //!
-//! The look for the outcome ends in the statement, or becomes the look for a late acknowledgment.
+//! The same statement ends the checks of the partner's server (`looks`), or turns them into checks for a late
+//! acknowledgment.
 
 use std::time::Duration;
 
@@ -26,16 +28,16 @@ const ACT: &str = "reconcile";
 pub enum ReconciledOutcome {
     /// The evidence met the condition agreed with the partner.
     Completed(EvidenceKind),
-    /// The evidence proves that nothing was published and nothing will be: this attempt's temporary file was removed,
-    /// or never left its place, with all that the verdict asks beside it.
+    /// The evidence proves that nothing was published and nothing will be. This attempt's temporary file was removed or
+    /// was never renamed, and the verdict's other conditions hold.
     NotDelivered,
-    /// The attempt lost the job without the publish fence, so it never published and never will. The statement reads
-    /// that by itself.
+    /// The attempt lost the job before the publish fence, so it never published and never will. The statement verifies
+    /// this itself.
     NeverFenced,
 }
 
 impl ReconciledOutcome {
-    /// The state that the row gets.
+    /// The job's new status.
     pub const fn status(self) -> Status {
         match self {
             Self::Completed(_) => Status::Completed,
@@ -50,7 +52,7 @@ impl ReconciledOutcome {
         }
     }
 
-    /// The name under which the statement knows what it has to ask for.
+    /// The code that tells the statement which grounds to verify.
     const fn rests_on(self) -> &'static str {
         match self {
             Self::Completed(evidence) => evidence.as_str(),
@@ -60,24 +62,26 @@ impl ReconciledOutcome {
     }
 }
 
-/// A conclusion of the reconciler. Its pool logs in as `waybill_reconciler`.
+/// A conclusion of the reconciler. The pool must use the database role `waybill_reconciler`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reconciliation {
     pub job: Uuid,
     pub attempt: Uuid,
     pub conclusion: ReconciledOutcome,
-    /// What it rests on, for the event. A file that is somebody else's is named here.
+    /// The grounds for the conclusion, which are stored in the event. They also name any file that turned out to be
+    /// somebody else's.
     pub proof: serde_json::Value,
-    /// The reconciler's run, for the event. Unique to a run, since it proves a write whose reply was lost.
+    /// Identifies the reconciler's run in the event. It must be unique, because after a lost reply it shows whose write
+    /// committed.
     pub run: String,
-    /// When to look again, where an acknowledgment may still come.
+    /// The delay until the next check, if an acknowledgment may still arrive.
     pub look_after: Duration,
-    /// How long it may still come, where the contract has one.
+    /// How long an acknowledgment may still arrive, if the contract has one.
     pub acknowledgment_within: Option<Duration>,
 }
 
-/// Records what the reconciler concluded. It is refused if somebody else settled the outcome first, or if the
-/// conclusion's conditions no longer hold. A new conclusion then needs a new look.
+/// Records the reconciler's conclusion. It is refused if somebody else settled the outcome first, or if the
+/// conclusion's conditions no longer hold. The partner's server must then be checked again before another conclusion.
 pub async fn reconcile(pool: &Pool, reconciliation: Reconciliation) -> Result<Write<()>, StoreError> {
     let Reconciliation { job, attempt, conclusion, proof, run, look_after, acknowledgment_within } = reconciliation;
     let (status, rests_on) = (conclusion.status(), conclusion.rests_on());

@@ -1,7 +1,8 @@
-//! `OutcomeUnknown` → Completed or `Failed/NotDelivered` by a named person, once an attempt, with reason and evidence.
+//! A named person settles an unknown outcome, with a reason and a reference to evidence: `OutcomeUnknown` → Completed
+//! or `Failed/NotDelivered`. This happens at most once for an attempt.
 //!
-//! The person weighs the evidence, so the statement asks for less than the reconciler's. Only one thing it does not
-//! take from a person: Completed for an attempt that is proven never to have published. A file found then is somebody
+//! The person judges the evidence, so the statement checks less than the reconciler's does. It refuses only to mark an
+//! attempt as Completed that provably never published, because a file found at the partner must then be somebody
 //! else's.
 
 use std::time::Duration;
@@ -18,24 +19,24 @@ use crate::outcomes::decision::OutcomeDecision;
 
 const ACT: &str = "reconcile_by_hand";
 
-/// What a person found out. The pool logs in as `waybill_corrector`.
+/// A person's settlement of an outcome. The pool must use the database role `waybill_corrector`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReconciliationByHand {
     pub tenant: Uuid,
     pub job: Uuid,
     /// The attempt whose evidence the person weighed.
     pub attempt: Uuid,
-    /// True: the partner has the file. False: it has not, and this attempt can no longer bring it.
+    /// True if the partner has the file. False if they do not, and this attempt can no longer deliver it.
     pub delivered: bool,
     pub decision: OutcomeDecision,
-    /// When to look again, where an acknowledgment may still come.
+    /// The delay until the next check of the partner's server, if an acknowledgment may still arrive.
     pub look_after: Duration,
-    /// How long it may still come, where the contract has one.
+    /// How long an acknowledgment may still arrive, if the contract has one.
     pub acknowledgment_within: Option<Duration>,
 }
 
-/// Records what a person found out. Refused: somebody settled it first, the attempt is another one, or it never
-/// published.
+/// Records the settlement. It is refused if somebody settled the outcome first, if the job has another attempt, or if
+/// it says that an attempt which never published has delivered.
 pub async fn reconcile_by_hand(pool: &Pool, by_hand: ReconciliationByHand) -> Result<Write<()>, StoreError> {
     let ReconciliationByHand { tenant, job, attempt, delivered, decision, look_after, acknowledgment_within } = by_hand;
     let (status, reason) =
