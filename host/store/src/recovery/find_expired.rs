@@ -1,7 +1,8 @@
-//! Attempts whose lease has expired. The scan only nominates: a takeover asks for each of these facts again.
+//! Finds attempts whose lease has expired. The scan only proposes candidates, and the takeover checks every condition
+//! again.
 //!
-//! It pages by key, so that attempts which nobody can take over now (a partner that does not answer, a database whose
-//! history a person has to accept) never keep those behind them from being seen.
+//! Some attempts cannot be taken over yet, because the partner does not respond or a person must first accept a
+//! restore. The scan uses keyset pagination, so that these never hide the attempts after them.
 
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -22,7 +23,7 @@ pub struct ExpiredAttempt {
     /// The worker that stopped renewing the lease.
     pub worker: String,
     pub standing: AttemptStage,
-    /// False after a failover or restore that nobody accepted for this job: no takeover will match.
+    /// False after a failover or restore that nobody has accepted for this job. Every takeover is then refused.
     pub history_known: bool,
     lease_expires_at: OffsetDateTime,
 }
@@ -30,9 +31,9 @@ pub struct ExpiredAttempt {
 /// Which side of cutoff 2 the attempt was on when its lease expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AttemptStage {
-    /// Before it: nothing has left for the partner.
+    /// Before cutoff 2, so nothing was sent to the partner.
     Running { stop_requested: bool, attempt_count: i32 },
-    /// Past it: only evidence tells.
+    /// After cutoff 2, so only evidence can show whether the file arrived.
     Delivering { publish_intended: bool },
 }
 
@@ -45,7 +46,7 @@ pub enum TakeOverKind {
     Resolve,
 }
 
-/// Where the scan goes on.
+/// The cursor from which the scan continues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ExpiredAfter {
     lease_expires_at: OffsetDateTime,
@@ -65,13 +66,13 @@ impl ExpiredAttempt {
         }
     }
 
-    /// The place of this attempt in the scan.
+    /// The cursor that continues the scan after this attempt.
     pub const fn place(&self) -> ExpiredAfter {
         ExpiredAfter { lease_expires_at: self.lease_expires_at, job: self.job }
     }
 }
 
-/// The next `most` attempts with an expired lease, those first that expired first. An empty page ends the scan.
+/// Returns the next `most` attempts with an expired lease, in order of expiry. An empty page ends the scan.
 pub async fn find_expired(
     pool: &Pool,
     after: Option<ExpiredAfter>,

@@ -31,7 +31,8 @@ pub struct TakeOver {
     pub job: Uuid,
     /// The attempt that the scan found expired.
     pub attempt: Uuid,
-    /// The recovery run, for the event. Unique to a run, since it proves a takeover whose reply was lost.
+    /// Identifies the recovery run in the event. It must be unique, because after a lost reply it shows whose takeover
+    /// committed.
     pub run: String,
 }
 

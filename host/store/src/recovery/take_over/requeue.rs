@@ -1,5 +1,5 @@
-//! Running → Queued: the attempt was not authorized, nobody asked to stop it, and the cap leaves another one. It gets a
-//! wake-up with a message id of its own, since the one that led to the attempt was settled at its claim.
+//! Running → Queued: the expired attempt was not authorized to send, nobody asked to stop it, and the job has attempts
+//! left. The job gets a new wake-up, because the claim deleted the previous one.
 
 use waybill_rules::job::status::EventKind;
 
@@ -8,7 +8,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::write::Write;
 
-/// Takes the job back into the queue. A late authorization of the silent attempt and this write cannot both commit.
+/// Puts the job back into the queue. This write and a late authorization of the expired attempt cannot both commit.
 pub async fn requeue(pool: &Pool, take_over: TakeOver, max_attempts: i32) -> Result<Write<()>, StoreError> {
     let boundary = take_over.boundary("take_over::requeue", EventKind::RequeuedByRecovery, None);
     let TakeOver { job, attempt, run } = take_over;

@@ -1,8 +1,9 @@
-//! Delivering → Completed or `OutcomeUnknown`: the silent attempt may have sent nothing, all, or anything between.
+//! Delivering → Completed or `OutcomeUnknown`: the expired attempt may have sent nothing, everything, or a part of its
+//! file.
 //!
-//! Never Failed, and nothing is sent again. Completed needs evidence, and, whatever the evidence, that the attempt
-//! passed the publish fence: without it a file under the final name is somebody else's. What stays unknown gets a row
-//! in `looks`.
+//! This takeover never records Failed, and never sends anything again. Completed needs evidence, and also that the
+//! attempt passed the publish fence, because without the fence a file under the final name must be somebody else's. For
+//! an unknown outcome, later checks of the partner's server are scheduled in `looks`.
 
 use std::time::Duration;
 
@@ -15,17 +16,17 @@ use crate::database::storable;
 use crate::database::write::Write;
 use crate::outcomes::evidence_kind::EvidenceKind;
 
-/// What the evidence says of a silent delivery.
+/// What the evidence says about the delivery of an expired attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resolution {
-    /// It met the condition agreed with the partner.
+    /// The evidence meets the condition agreed with the partner.
     Completed(EvidenceKind),
-    /// It says nothing yet.
+    /// The evidence is not conclusive yet.
     OutcomeUnknown,
 }
 
 impl Resolution {
-    /// The state that the row gets.
+    /// The job's new status.
     pub const fn status(self) -> Status {
         match self {
             Self::Completed(_) => Status::Completed,
@@ -46,17 +47,17 @@ impl Resolution {
 pub struct Resolve {
     pub take_over: TakeOver,
     pub resolution: Resolution,
-    /// What it rests on, for the event.
+    /// The grounds for the resolution, which are stored in the event.
     pub proof: serde_json::Value,
-    /// When the reconciler looks for the first time.
+    /// The delay before the reconciler first checks the partner's server.
     pub look_after: Duration,
     /// How long an acknowledgment may still come, where the contract has one.
     pub acknowledgment_within: Option<Duration>,
 }
 
-/// Resolves a silent delivery. Refused: the lease was renewed, the attempt has ended, or Completed was asked for
-/// without a publish fence or on evidence that another attempt of the key has taken away; then `OutcomeUnknown` still
-/// fits.
+/// Records the outcome of an expired attempt. It is refused if the lease was renewed or the attempt has ended.
+/// Completed is also refused without a publish fence, or if the evidence could be about another attempt of the
+/// delivery. The caller can then still record `OutcomeUnknown`.
 pub async fn resolve(pool: &Pool, resolve: Resolve) -> Result<Write<()>, StoreError> {
     let Resolve { take_over, resolution, proof, look_after, acknowledgment_within } = resolve;
     let detail = storable::document(

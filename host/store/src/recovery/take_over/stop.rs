@@ -1,4 +1,4 @@
-//! Running → Stopped: a stop request is recorded, so the silent attempt can no longer be authorized, and nothing was
+//! Running → Stopped: the job has a stop request, so the expired attempt can no longer be authorized, and nothing was
 //! sent.
 
 use waybill_rules::job::status::EventKind;
