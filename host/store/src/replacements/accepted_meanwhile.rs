@@ -1,13 +1,17 @@
-//! An acceptance that came during a replacement's upload, and completed no job: a person had settled that one, or it
-//! fits several.
+//! Detects that the partner has accepted an earlier file of a delivery while its replacement was uploading.
+//!
+//! Usually such an acceptance makes the earlier job Completed, and the publish fence then refuses the replacement. This
+//! covers the cases in which no job becomes Completed: a person had already settled that job, or the acceptance matches
+//! several jobs.
 
 use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// True if one was recorded for another job of the key that may have arrived, since this one was authorized. A reader's answer
-/// counts even before a look has recorded it.
+/// True if, since this job was authorized, an acceptance was recorded for another job of the delivery that may have
+/// arrived. An answer that a reader has parsed counts even before a check of the partner's server has recorded it as
+/// evidence.
 pub async fn accepted_meanwhile(pool: &Pool, job: Uuid) -> Result<bool, StoreError> {
     const ACT: &str = "accepted_meanwhile";
     let mut connection = pool.acquire(ACT).await?;

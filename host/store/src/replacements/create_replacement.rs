@@ -1,10 +1,10 @@
-//! Creation of a replacement: a named person's decision to deliver an original's key once more, by a job of its own.
+//! Creates a replacement: a new job with the original's delivery key, by which a named person retries a delivery.
 //!
-//! The statement locks the original, so a correction to Completed that is under way is waited for and then seen.
-//! Original, tenant, key and destination are copied from it; the schema refuses a replacement of another key, of
-//! another tenant or of a replacement, and a second one beside one that is live or has delivered.
+//! The statement locks the original, so it waits for a concurrent correction to Completed and then sees it. The tenant,
+//! key and destination are copied from the original. The schema refuses a replacement with another key or tenant, a
+//! replacement of a replacement, and a second replacement while one is active or has delivered.
 //!
-//! Not checked: whether a duplicate would harm the partner. That is the person's judgment, and stands in the reason.
+//! Nothing checks whether a duplicate would harm the partner. That is the person's judgment, which the reason records.
 
 use uuid::Uuid;
 use waybill_rules::job::status::{FailureReason, Status};
@@ -29,7 +29,8 @@ pub struct NewReplacement {
     pub reason: String,
     /// Where the partner's agreement to an overwrite is recorded. Without it nothing is overwritten.
     pub overwrite_agreement_ref: Option<String>,
-    /// The person's words that the earlier attempts which are still open can no longer upload. Demanded if one is open.
+    /// The person's confirmation that the earlier attempts which are still open can no longer upload. Required if one
+    /// is open.
     pub cannot_upload: Option<String>,
 }
 
@@ -54,7 +55,7 @@ pub enum ReplacementRefused {
          settle that one first"
     )]
     SlotTaken,
-    /// Some may still bring the file.
+    /// These earlier attempts may still deliver the file.
     #[error("an earlier upload may still be running; confirm that it has stopped")]
     EarlierAttemptsOpen(Vec<OpenAttempt>),
     #[error("the original changed in the meantime, and nothing was created; try again")]
@@ -92,7 +93,7 @@ pub async fn create_replacement(
         ask: AskTheRow::OnlyForSuccess,
         landed: landed_if(|found| found.original.map(|_| ())),
     };
-    let has_words = cannot_upload.is_some();
+    let has_confirmation = cannot_upload.is_some();
     let answer = boundary
         .run(pool, async move |mut connection| {
             let row = sqlx::query_file!(
@@ -113,8 +114,8 @@ pub async fn create_replacement(
         .await;
     match answer {
         Ok(Write::Written(())) => Ok(Ok(())),
-        // The new row is absent, as it must be after a refusal: the original tells why.
-        Ok(Write::Refused(_) | Write::Absent) => Ok(Err(refusal(pool, tenant, original, has_words).await?)),
+        // After a refusal the new job does not exist, so the reason has to be read from the original.
+        Ok(Write::Refused(_) | Write::Absent) => Ok(Err(refusal(pool, tenant, original, has_confirmation).await?)),
         Err(error) if error.code() == Some(sqlstate::UNIQUE_VIOLATION) => match error.constraint() {
             Some("uq_export_jobs_one_replacement" | "uq_export_jobs_none_after_found") => {
                 Ok(Err(ReplacementRefused::SlotTaken))
@@ -125,7 +126,8 @@ pub async fn create_replacement(
     }
 }
 
-/// The earlier attempts of an original's key that may still bring its file: what a person has to answer for.
+/// Returns the earlier attempts of a delivery that may still deliver its file. Before a retry, a person must confirm
+/// that they have stopped.
 pub async fn open_attempts(pool: &Pool, tenant: Uuid, original: Uuid) -> Result<Vec<OpenAttempt>, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
     let rows = sqlx::query!(
@@ -155,7 +157,12 @@ pub async fn open_attempts(pool: &Pool, tenant: Uuid, original: Uuid) -> Result<
         .collect()
 }
 
-async fn refusal(pool: &Pool, tenant: Uuid, job: Uuid, has_words: bool) -> Result<ReplacementRefused, StoreError> {
+async fn refusal(
+    pool: &Pool,
+    tenant: Uuid,
+    job: Uuid,
+    has_confirmation: bool,
+) -> Result<ReplacementRefused, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
     let row = sqlx::query!(
         r#"-- store::create_replacement, after a refusal
@@ -190,7 +197,7 @@ async fn refusal(pool: &Pool, tenant: Uuid, job: Uuid, has_words: bool) -> Resul
         return Ok(ReplacementRefused::SlotTaken);
     }
     let open = open_attempts(pool, tenant, job).await?;
-    if !has_words && !open.is_empty() {
+    if !has_confirmation && !open.is_empty() {
         return Ok(ReplacementRefused::EarlierAttemptsOpen(open));
     }
     Ok(ReplacementRefused::Moved)

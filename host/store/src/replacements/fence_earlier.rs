@@ -1,10 +1,11 @@
-//! A replacement's worker takes the reconciliation lease of an earlier attempt and records that it will remove that
-//! attempt's temporary file, in one statement. The earlier job may have any status, as long as its attempt is open and
-//! passed the publish fence.
+//! Before a replacement is sent, its worker removes the temporary file of an earlier attempt, so that this attempt can
+//! no longer publish. One statement takes the earlier attempt's reconciliation lease (in `looks`) and records the
+//! intention to remove the file. The earlier job may have any status, as long as its attempt is open and passed the
+//! publish fence.
 //!
 //! It is refused if somebody else holds the lease, the earlier attempt is closed, or the replacement's attempt no
-//! longer owns its job. The lease is taken even if the attempt's looks have ended, so that nobody else removes the file
-//! meanwhile.
+//! longer owns its job. The lease is taken even if the checks for that attempt have ended, so that nobody else removes
+//! the file meanwhile.
 
 use std::future::ready;
 use std::time::Duration;
@@ -45,7 +46,7 @@ pub async fn fence_earlier(pool: &Pool, fencing: FenceRequest) -> Result<Write<(
         job: fencing.job,
         tenant: None,
         ask: AskTheRow::AfterALostAnswer,
-        // The row does not tell. Not removing after a lost reply is the safe side.
+        // The job's row does not show whether this committed. After a lost reply it is safe not to remove the file.
         landed: Box::new(|_, _| Box::pin(ready(Ok(None)))),
     };
     boundary

@@ -1,4 +1,5 @@
-//! Delivering a key again, and closing the attempts before.
+//! Retries of a delivery, by a person or automatically, and the handling of earlier attempts that could still deliver
+//! its file.
 
 pub mod accepted_meanwhile;
 pub mod create_replacement;

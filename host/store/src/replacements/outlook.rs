@@ -1,4 +1,5 @@
 //! What becomes of a delivery after one of its jobs has failed. The SQL function `automatic_retry_outlook` decides it.
+//! In the names here, an "order" or "standing order" is a destination's setting for automatic retries.
 
 use serde::Deserialize;
 use sqlx::types::Json;
@@ -15,13 +16,13 @@ pub struct DeliveryOutlook {
     /// The key's latest job at that moment, and its status.
     pub latest: Uuid,
     pub latest_status: Status,
-    /// A standing order created the latest job.
+    /// An automatic retry created the latest job.
     pub is_by_order: bool,
     /// A cancellation is recorded for one of the key's jobs.
     pub was_canceled: bool,
     /// The latest job is a replacement that must not be published, because of `newer`.
     pub is_overtaken: bool,
-    /// None unless the latest job has failed and a standing order is in force.
+    /// `None` unless the latest job has failed and the destination has automatic retries.
     pub order: Option<OrderOutlook>,
     pub newer: Option<NewerDelivery>,
 }
@@ -32,25 +33,28 @@ pub struct OrderOutlook {
     pub verdict: OrderVerdict,
 }
 
-/// What a standing order does about a failed delivery.
+/// Whether a failed delivery is retried automatically, and if not, why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OrderVerdict {
     /// The next sweep creates a replacement.
     Due,
-    /// The order waits for a person after a restore.
+    /// The retry waits until recovery mode ends.
     Held,
-    /// The order waits for the outcome of a newer delivery under the same file name.
+    /// The retry waits for the outcome of a newer delivery with the same file name.
     WaitsForNewer,
+    /// The job failed before automatic retries were turned on.
     FailedBefore,
-    /// The order is from before a restore or failover. Given again, it covers only later failures.
+    /// The setting is from before a restore or failover. If it is made again, it covers only later failures.
     NotRenewed,
     Canceled,
     BuildFailed,
+    /// The delivery has had all the automatic retries that the setting allows.
     UsedUp,
     TooLate,
     NotReplaceable,
     MayHaveArrived,
+    /// A newer file with the same name has superseded this one.
     Overtaken,
 }
 
@@ -64,7 +68,7 @@ pub struct NewerDelivery {
 }
 
 impl OrderVerdict {
-    /// True if the order will replace the delivery, or may still do so.
+    /// True if the delivery will be retried automatically, or may still be.
     pub const fn is_pending(self) -> bool {
         matches!(self, Self::Due | Self::Held | Self::WaitsForNewer)
     }
@@ -94,7 +98,7 @@ pub async fn delivery_outlook(pool: &Pool, job: Uuid) -> Result<DeliveryOutlook,
     Ok(run!(pool, "delivery_outlook", query.fetch_one)?.0)
 }
 
-/// Those of these jobs that a standing order will replace, or may still replace.
+/// Returns those of these jobs that will be retried automatically, or may still be.
 pub async fn awaiting_standing_order(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::awaiting_standing_order

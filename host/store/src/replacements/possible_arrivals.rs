@@ -14,7 +14,7 @@ pub struct Arrival {
     pub open: bool,
 }
 
-/// Those of this job's key, itself included, oldest first.
+/// Returns the attempts of this job's delivery that may have arrived, including its own, oldest first.
 pub async fn possible_arrivals(pool: &Pool, job: Uuid) -> Result<Vec<Arrival>, StoreError> {
     const ACT: &str = "possible_arrivals";
     let mut connection = pool.acquire(ACT).await?;

@@ -1,4 +1,5 @@
-//! A person's decision, made in advance, to replace a destination's unsent deliveries.
+//! Automatic retries. A "standing order" is a person's decision, made in advance, to retry a destination's failed
+//! deliveries that provably were not sent.
 
 use uuid::Uuid;
 
@@ -13,7 +14,7 @@ pub struct StandingOrder {
     pub by: String,
 }
 
-/// Puts an order in force, if the tenant has this destination.
+/// Stores a destination's new setting for automatic retries. Does nothing if the tenant has no such destination.
 pub async fn give_standing_order(
     pool: &Pool,
     tenant: Uuid,
@@ -38,7 +39,7 @@ pub async fn give_standing_order(
     .map(drop)
 }
 
-/// The order in force, with its number.
+/// Returns the destination's active setting and its id, or `None` if automatic retries are off.
 pub async fn standing_order(pool: &Pool, destination: Uuid) -> Result<Option<(i64, StandingOrder)>, StoreError> {
     const ACT: &str = "standing_order";
     let mut connection = pool.acquire(ACT).await?;

@@ -14,7 +14,7 @@ pub struct UnsentDelivery {
     pub failure_reason: String,
 }
 
-/// Those whose original was created at `since` or later, oldest first.
+/// Returns the unsent deliveries whose original job was created at `since` or later, oldest first.
 pub async fn unsent_deliveries(
     pool: &Pool,
     tenant: Uuid,
