@@ -7,8 +7,8 @@ use uuid::Uuid;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Hands a wake-up back: it is received again, by anyone, after the delay, however often that happens. False: this
-/// worker does not hold it any more.
+/// Hands a wake-up back, so that any worker can receive it again after the delay. There is no limit on how often.
+/// Returns false if this worker no longer holds it.
 pub async fn hand_back_wakeup(pool: &Pool, message: Uuid, token: Uuid, delay: Duration) -> Result<bool, StoreError> {
     const ACT: &str = "hand_back_wakeup";
     let mut connection = pool.acquire(ACT).await?;

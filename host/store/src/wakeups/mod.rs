@@ -1,4 +1,5 @@
-//! The broker that is the database itself, and waking jobs again.
+//! Wake-ups, which tell workers to look at a job: the message broker that uses PostgreSQL as its queue, and the ways to
+//! wake a queued job again.
 
 pub mod defer;
 pub mod hand_back_wakeup;

@@ -1,9 +1,10 @@
-//! A message reaches the PostgreSQL broker: a row of `wakeups`, under the outbox row's id.
+//! Publishes wake-ups to the PostgreSQL broker. Each becomes a row of `wakeups`, with the id of its outbox row.
 //!
-//! Destination and priority are the job's at this moment. A job that is gone or no longer queued has nothing to be woken
-//! for, and that is as good as published: whatever queues it again writes an outbox row of its own.
+//! A wake-up gets the job's current destination and priority. If the job is gone or not queued, the wake-up is dropped
+//! and counts as published. That is safe, because whatever queues the job again writes a new outbox row.
 //!
-//! It takes the place of the job's other wake-ups that nobody holds, so that a job which waits for days has one and not hundreds.
+//! A new wake-up replaces the job's other wake-ups that no worker holds, so that they do not pile up while a job waits
+//! for days.
 
 use std::collections::HashMap;
 

@@ -14,17 +14,17 @@ pub struct ReceivedWakeup {
     pub job: Uuid,
     /// The job's destination when the message was published.
     pub destination: Uuid,
-    /// Settling and handing back ask for it.
+    /// The token that is needed to settle the wake-up or hand it back.
     pub token: Uuid,
     /// How often it has been received, this time included.
     pub deliveries: i32,
 }
 
-/// Receives up to `most` wake-ups: the highest priority first, then one of each destination in the order in which they are named, and
-/// of each the longest ready first. What is not settled or handed back within `hold` is received again, by anyone. `token` is new for
-/// each call.
+/// Receives up to `most` wake-ups, with the highest priority first. Within a priority, it takes one from each
+/// destination in rotation, in the order of `destinations`, and the oldest of each first. A wake-up that is not settled
+/// or handed back within `hold` can be received again by any worker. `token` must be new for each call.
 ///
-/// After a lost reply, or if the future is dropped, what was taken comes again then.
+/// If the reply is lost or the future is dropped, the wake-ups become available again after `hold`.
 pub async fn receive_wakeups(
     pool: &Pool,
     worker: &str,

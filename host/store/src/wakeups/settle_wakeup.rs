@@ -1,12 +1,12 @@
-//! A wake-up has done its work: the row carries the job from here, or there was nothing to do.
+//! Deletes a wake-up that is no longer needed, because its job was claimed or there was nothing to do.
 
 use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Settles a wake-up that this worker holds. False: it was received again by another worker, or is settled; since a hint
-/// more or less changes nothing, the caller need not care.
+/// Settles a wake-up that this worker holds. Returns false if another worker has received it since, or it is already
+/// settled. The caller can ignore that, because an extra wake-up is harmless.
 pub async fn settle_wakeup(pool: &Pool, message: Uuid, token: Uuid) -> Result<bool, StoreError> {
     const ACT: &str = "settle_wakeup";
     let mut connection = pool.acquire(ACT).await?;

@@ -1,5 +1,5 @@
-//! The sweeper's write: a fresh wake-up for jobs that are queued longer than any wake-up takes. It backs up outbox,
-//! dispatcher and broker; a second wake-up does no harm.
+//! The sweeper writes a new wake-up for jobs that have been queued for longer than a wake-up should take. This recovers
+//! from a wake-up that the outbox, dispatcher or broker has lost. A second wake-up is harmless.
 
 use std::time::Duration;
 
@@ -19,10 +19,10 @@ pub struct SweptJob {
     pub sweep_count: i32,
 }
 
-/// Wakes at most `most` jobs whose last wake-up is older than this, the oldest first; rows that another writer holds
-/// are left to the next sweep, and jobs scheduled for later to their time. Fewer than `most`: nothing more is due.
+/// Wakes up to `most` jobs whose last wake-up is older than `older_than`, oldest first. It skips jobs that another
+/// writer has locked, and jobs that are scheduled for later. If it returns fewer than `most`, no more are due.
 ///
-/// A lost reply needs no settling: what was swept is not due again, and what was not is found by the next sweep.
+/// A lost reply needs no special handling. Jobs that were swept are not due again, and the next sweep finds the others.
 ///
 /// If the database is the broker, a job that still has its wake-up is not woken again, and is `None` in the page.
 pub async fn sweep(

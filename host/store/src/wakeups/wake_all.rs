@@ -7,7 +7,8 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// Answers how many. It is no job's own fault, so it does not count as a sweep.
+/// Returns how many jobs were woken. It does not raise their `sweep_count`, because the loss was not specific to any
+/// job.
 pub async fn wake_all(pool: &Pool) -> Result<usize, StoreError> {
     let (mut woken, mut after) = (0, (OffsetDateTime::UNIX_EPOCH, Uuid::nil()));
     loop {

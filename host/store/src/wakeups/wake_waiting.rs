@@ -1,17 +1,20 @@
-//! Wakes the jobs that wait at a destination, once nothing holds it up any more: policy has put their wake-ups off.
+//! Wakes a destination's queued jobs once it is no longer blocked. Policy has delayed their wake-ups, so they would
+//! otherwise keep waiting.
 //!
-//! A wake-up more than a job needs does no harm: what is not queued any more is not claimed. One that is lost costs the rest of the
-//! delay.
+//! An extra wake-up is harmless, because only a queued job can be claimed. If one is lost, the job only waits for the
+//! rest of its delay.
 
 use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Jobs that are woken at most, for one statement must not write for a backlog of millions. More follow as their delays end.
+/// The most jobs to wake, so that one statement never writes a backlog of millions. The others follow as their delays
+/// end.
 const MOST: i64 = 1000;
 
-/// How many were woken. `None`: something holds the destination up, or the tenant has no such one; nothing was written.
+/// Returns how many jobs were woken. Returns `None`, and writes nothing, if the destination is still blocked or the
+/// tenant has no such destination.
 pub async fn wake_waiting(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<Option<i64>, StoreError> {
     const ACT: &str = "wake_waiting";
     let mut connection = pool.acquire(ACT).await?;
