@@ -1,4 +1,4 @@
-//! Who may do what, for which tenant, and at which of its destinations.
+//! Access control: which roles a caller has, for which tenants, and at which of their destinations.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -69,7 +69,7 @@ impl Grants {
         Self::of(&[AccessRole::Admin], &[None])
     }
 
-    /// Each of these roles for each of these tenants.
+    /// Grants each of these roles for each of these tenants.
     pub fn of(roles: &[AccessRole], tenants: &[Option<Uuid>]) -> Self {
         let roles = AccessRole::ALL.into_iter().filter(|role| roles.contains(role));
         Self(
@@ -85,17 +85,18 @@ impl Grants {
         Self(self.0.into_iter().map(|grant| Grant { destinations: Some(destinations.to_vec()), ..grant }).collect())
     }
 
-    /// The destinations to which they are limited, if any. The limit holds for all roles, and the other methods ignore it.
+    /// The destinations to which the grants are limited, if any. The limit applies to all roles. The other methods
+    /// ignore it, so the caller must check it.
     pub fn destinations(&self) -> Option<&[Uuid]> {
         self.0.iter().find_map(|grant| grant.destinations.as_deref())
     }
 
-    /// Whether they give this role for a tenant or, without one, for the installation.
+    /// True if this role is granted for the tenant or, if `tenant` is `None`, for the whole installation.
     pub fn allow(&self, role: AccessRole, tenant: Option<Uuid>) -> bool {
         self.0.iter().any(|grant| grant.role.includes(role) && (grant.tenant.is_none() || grant.tenant == tenant))
     }
 
-    /// The tenants for which they give this role; `None`: all.
+    /// The tenants for which this role is granted. `None` means all tenants.
     pub fn tenants(&self, role: AccessRole) -> Option<Vec<Uuid>> {
         let giving = self.0.iter().filter(|grant| grant.role.includes(role));
         let mut tenants: Vec<Uuid> = giving.map(|grant| grant.tenant).collect::<Option<_>>()?;

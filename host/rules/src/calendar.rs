@@ -20,7 +20,8 @@ pub struct DestinationCalendar {
 }
 
 impl DestinationCalendar {
-    /// A warning if the file's dates have run out, or soon will. A file counts as complete for each year in it.
+    /// A warning if the dates in the calendar's file have run out, or soon will. The file is assumed to be complete for
+    /// each year that it mentions.
     pub fn warning(&self, now: OffsetDateTime) -> Option<String> {
         let last = self.last_year.filter(|last| *last < now.saturating_add(WARNING_PERIOD).year())?;
         let (next, count) = (last + 1, if last < now.year() { "count" } else { "will count" });

@@ -1,7 +1,7 @@
 //! Reads the days off from a file as people save it: a list of dates, a table, or iCalendar.
 //!
-//! No message quotes the file, because someone may have named a secret by mistake. A line that might mean more or
-//! other days than it is read as is refused.
+//! No message quotes the file, because someone may have configured the path of a credential by mistake. An ambiguous
+//! line, which might mean more or other days than the ones read, is refused.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,7 @@ pub fn days_off(bytes: Vec<u8>) -> Result<BTreeSet<String>, NotText> {
     if days.is_empty() { at_end("the file has no date; write one per line, such as 2026-12-25") } else { Ok(days) }
 }
 
-/// The date in any column of a line. A header stands before the first date, and has no number but years.
+/// Finds the date in any column of a line. A line before the first date is a header if its only numbers are years.
 fn of_line(line: &str, may_be_header: bool) -> Result<Option<String>, &'static str> {
     let line = line.split('#').next().unwrap_or_default();
     let words = line.split(|one: char| one.is_whitespace() || ",;|\"".contains(one)).filter(|word| !word.is_empty());
@@ -65,7 +65,7 @@ fn of_line(line: &str, may_be_header: bool) -> Result<Option<String>, &'static s
     }
 }
 
-/// True if the line's one date, `day`, is joined to another day, or if another day stands there without its year.
+/// True if the line's one date, `day`, is joined to another day, or if the line has another day without its year.
 fn has_range(line: &str, day: &str) -> bool {
     const JOINTS: [&str; 21] = [
         "-", "–", "—", "..", "...", "/", "&", "+", "to", "through", "thru", "till", "until", "and", "bis", "und", "au",
@@ -84,7 +84,8 @@ fn has_range(line: &str, day: &str) -> bool {
     let before: Vec<_> = words.iter().take(at).rev().copied().collect();
     [before.as_slice(), words.get(at + 1..).unwrap_or_default()].iter().any(|side| match side {
         [joint, rest @ ..] if is_joint(joint) => {
-            // A dash also stands before a name, as in "- 2. Weihnachtstag", whose number is far from the day.
+            // A dash can also precede a name, as in "- 2. Weihnachtstag". The number in such a name is far from the
+            // day.
             let is_name = |word: &&str| {
                 rest.len() > 1
                     && own > Some(5)

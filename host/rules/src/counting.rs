@@ -1,4 +1,5 @@
-//! When a destination's counter of serial numbers starts again. The database does the counting (`next_serial`).
+//! The rules for serial numbers, such as when a destination's counter starts again. The database does the counting
+//! (`next_serial`).
 
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +13,7 @@ pub struct Counting {
     pub reset: Option<Reset>,
 }
 
-/// What a file with a serial number knows of the files before it.
+/// The counts that a file with a serial number gets about the files before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub struct Counts {
     /// Its number among the destination's data files of its day, from 1.
@@ -28,7 +29,7 @@ impl Default for Counts {
 }
 
 impl Counts {
-    /// The counts of the file that follows one with so many rows.
+    /// The counts for the next file, if this one has `rows` rows.
     #[must_use]
     pub const fn after(self, rows: u64) -> Self {
         Self { day_serial: self.day_serial + 1, rows_before: self.rows_before.saturating_add(rows) }

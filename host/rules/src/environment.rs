@@ -1,4 +1,4 @@
-//! The environment of a database or a destination, and which destinations a database takes.
+//! Environments, such as production: which one a database or destination belongs to, and which may be used together.
 
 use std::fmt;
 use std::str::FromStr;
@@ -32,12 +32,13 @@ impl Environment {
         }
     }
 
-    /// The environment for which a destination counts. One that names none may be a real partner.
+    /// The environment that applies to a destination. One that names none counts as production, because it may be a
+    /// real partner.
     pub fn or_production(named: Option<Self>) -> Self {
         named.unwrap_or(Self::Production)
     }
 
-    /// True if a database of the first environment takes a destination of the second.
+    /// True if a database in the first environment accepts a destination in the second.
     pub fn takes(database: Option<Self>, destination: Option<Self>) -> bool {
         database == destination || database == Some(Self::or_production(destination))
     }

@@ -1,4 +1,4 @@
-//! When a destination expects a file whose job another program creates.
+//! The times at which a destination expects a file whose job another program creates.
 
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
@@ -31,7 +31,7 @@ pub struct ExpectedFiles {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ExpectedFile {
     pub due_at: OffsetDateTime,
-    /// A job that starts after this time counts as this file, until the next file's time for that has come.
+    /// A job that starts after this time, and before the next file's `counts_from`, counts as this file.
     pub counts_from: OffsetDateTime,
 }
 

@@ -1,4 +1,4 @@
-//! What the contract makes of an export that is empty, or much smaller than the last.
+//! Applies the contract's rules for an export that is empty, or much smaller than the last one.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::job::contract::{Contract, SmallExportRule};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SmallExport {
     pub size: u64,
-    /// It ends without a file; otherwise it waits for a person.
+    /// If true, the job ends without a file. Otherwise it waits for a person.
     pub skip: bool,
     pub why: String,
     pub approved_by: Option<String>,
@@ -20,7 +20,7 @@ pub struct SmallExport {
 pub struct Size {
     /// `None` for a finished file, and for files that earlier releases delivered.
     pub rows: Option<u64>,
-    /// Of the content, before the host compresses or encrypts it.
+    /// The size of the content, before the host compresses or encrypts it.
     pub bytes: u64,
 }
 
@@ -76,7 +76,8 @@ pub fn judge_members(
     overwrites: bool,
 ) -> Option<SmallExport> {
     let percent = contract.min_percent.filter(|_| contract.small != Some(SmallExportRule::Deliver));
-    // A member without a history may have been renamed. It is compared with the smallest of those whose names are gone.
+    // A member that the last delivery did not have may have been renamed. It is compared with the smallest of the
+    // members that have disappeared.
     let gone =
         last.iter().filter(|(name, rows)| **rows > 0 && !sizes.contains_key(*name)).min_by_key(|(_, rows)| **rows);
     let sentences = sizes.iter().filter_map(|(name, &rows)| {

@@ -1,5 +1,7 @@
-//! A set is one delivery with several files. Its own job builds them all and sends the last one. Each earlier file is
-//! sent by a job of its own, a member. A file leaves only when all files before it are delivered.
+//! A set is one delivery with several files, which are sent in order.
+//!
+//! The set's own job builds all files and sends the last one. Each earlier file is sent by a job of its own, called a
+//! member. A file is sent only when all files before it are delivered.
 
 use serde::Deserialize;
 use uuid::Uuid;
@@ -12,7 +14,8 @@ use crate::keeping::KeptFile;
 pub struct FileSet {
     /// The set's original job, whose key people know.
     pub job: Uuid,
-    /// The place of the asking job's file, from 1. It is 0 if the set was built again without that file.
+    /// The position (from 1) of the file of the job that this value was read for. It is 0 if the set was built again
+    /// without that file.
     pub place: usize,
     /// A file has reached the partner, or may have.
     pub has_begun: bool,
@@ -25,31 +28,31 @@ pub struct FileSet {
     pub files: Vec<SetFile>,
 }
 
-/// One file of a set, with the job that says how it stands.
+/// One file of a set, with the job that determines its status.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct SetFile {
     pub job: Uuid,
     pub delivery_key: String,
     pub status: Status,
     pub failure_reason: Option<FailureReason>,
-    /// After a restore, a person has closed the job as delivered.
+    /// The job was lost in a restore, and a person has closed it as delivered.
     pub is_forgotten: bool,
-    /// The word by which the partner quotes the file.
+    /// The reference by which the partner's answers name the file.
     pub reference: Option<String>,
     pub kept: KeptFile,
 }
 
-/// What the other files of its set mean for a queued job.
+/// Whether a queued job may send its file, given the other files of its set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Turn<'a> {
     Now,
     After(&'a SetFile),
-    /// The file will not leave, for the reason in this sentence.
+    /// The file will never be sent, for the reason in this sentence.
     Never(String),
 }
 
 impl FileSet {
-    /// True if the asking job is a member, and not the set's own job.
+    /// True if the job that this value was read for is a member, and not the set's own job.
     pub fn is_member(&self) -> bool {
         self.place < self.files.len()
     }
@@ -77,7 +80,7 @@ impl FileSet {
         open.min_by_key(|file| file.status != Status::OutcomeUnknown)
     }
 
-    /// True if a file will never leave, so that the set cannot be completed.
+    /// True if a file will never be sent, so that the set cannot be completed.
     pub fn has_ended(&self) -> bool {
         self.files.iter().any(|file| matches!(file.status, Status::Canceled | Status::Rejected | Status::Stopped))
     }

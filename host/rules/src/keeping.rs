@@ -24,7 +24,7 @@ pub struct KeepingRules {
     pub keep_clear_text: bool,
     /// A second person must approve each file.
     pub approval: bool,
-    /// No author of the job may have issued that person's token.
+    /// The approver's token must not have been issued by an author of the job.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub independent_approver: bool,
     /// A file with the content of an earlier delivery waits for an approval.
@@ -42,7 +42,7 @@ impl KeepingRules {
         })
     }
 
-    /// Joins the rules in force with those of a host's own bundle, which may be another version. Whatever either asks
+    /// Combines the active rules with those of a host's own bundle, which may be another version. Whatever either asks
     /// for is done, except that clear text is kept only if both say so.
     #[must_use]
     pub fn with(self, other: Self) -> Self {
@@ -87,7 +87,7 @@ pub struct KeptFile {
     /// `None` for a finished file, and for a list of the files of a set.
     pub rows: Option<u64>,
     pub serial: Option<i64>,
-    /// The bytes as they leave.
+    /// The bytes as they are sent.
     pub content: Upload,
     /// The content before the host encrypted it. It is kept only under `keep_clear_text`.
     pub clear_text: Option<Upload>,
@@ -98,13 +98,14 @@ pub struct KeptFile {
     pub is_fixed: bool,
     #[serde(with = "time::serde::rfc3339")]
     pub built_at: OffsetDateTime,
-    /// When `keep_files` lets it go. `None` until it has been sent.
+    /// When the period of `keep_files` ends. It is `None` until the file has been sent.
     #[serde(default, with = "time::serde::rfc3339::option")]
     pub kept_until: Option<OffsetDateTime>,
-    /// The file must not leave before a person approves it. This stays true if its job ends without an approval.
+    /// The file must not be sent before a person approves it. This stays true if its job ends without an approval.
     pub awaits_approval: bool,
     pub needs_second_person: bool,
-    /// In sentences: the file is small, has the content of another delivery, or follows one that was refused.
+    /// Sentences that say why it waits: the file is small, has the content of another delivery, or follows one that was
+    /// refused.
     pub waits_because: Option<String>,
     pub approved_by: Option<String>,
     /// The author of the job who had issued the approver's token, if one had.

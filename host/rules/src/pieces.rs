@@ -56,7 +56,7 @@ pub enum RunStep {
     /// An API was busy, or a crash or a restore has lost pieces, so the query runs again.
     Build,
     Complete,
-    /// It ends as Rejected, because some of its rows will not leave with it.
+    /// It ends as Rejected, because some of its rows will not be sent with it.
     End,
 }
 

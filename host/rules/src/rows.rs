@@ -1,26 +1,27 @@
-//! Each row once: which queries have a `row_key`, and what the record of rows means for a job.
+//! The rules for sending each row once: which queries have a `row_key`, and what the ledger means for a job.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The parameter that has the time up to which all rows of a query with a `row_key` have been delivered.
+/// The name of the query parameter for the watermark: the time up to which all rows of a query with a `row_key` have
+/// been delivered.
 pub const DELIVERED_UNTIL: &str = "delivered_until";
 /// Its value before the first delivery.
 pub const NOTHING_DELIVERED: &str = "1970-01-01T00:00:00Z";
 /// A query's `find_by` has at most this many columns, because each adds an entry for every row.
 pub const MOST_SEARCH_COLUMNS: usize = 4;
 
-/// Which of a query's rows leave.
+/// Which of a query's rows are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum SendRule {
-    /// A row leaves if its key has not left before.
+    /// A row is sent if its key was not sent before.
     Once,
-    /// A row also leaves again if its values differ from those that were sent last.
+    /// A row is also sent again if its values differ from those that were sent last.
     Changes,
-    /// Every row leaves, and is recorded.
+    /// Every row is sent, and is recorded.
     All,
 }
 
@@ -42,10 +43,10 @@ pub struct KeyedQuery {
     /// A file has at most this many rows. The others stay owed, and go into the next file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_rows: Option<u32>,
-    /// True under `bad_rows = "hold"`: a file leaves without the rows on which its builder fails.
+    /// True under `bad_rows = "hold"`: a file is sent without the invalid rows, on which its builder fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub holds_bad_rows: bool,
-    /// Its rows leave in pieces, each of which is a delivery of its own.
+    /// Its rows are sent in pieces, each of which is a delivery of its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_pieces: bool,
     /// The column whose values are summed.
@@ -73,9 +74,9 @@ impl KeyedQuery {
 pub struct RowRules {
     /// The queries that have a `row_key`, by their names.
     pub queries: BTreeMap<String, KeyedQuery>,
-    /// A purge removes the record of rows that left longer ago than this. Without it, the record stays.
+    /// A purge removes the ledger's entries for rows that were sent longer ago than this. Without it, they are kept.
     pub keep_seconds: Option<u64>,
-    /// A host balances the record against the source each day, and looks this far back.
+    /// The lookback of the daily balance, which compares the ledger with the source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balance_seconds: Option<u64>,
 }
@@ -90,24 +91,24 @@ impl RowRules {
         self.queries.values().any(KeyedQuery::withholds)
     }
 
-    /// True if the periods of schedules do not decide which rows leave, so that they can overlap without harm.
+    /// True if the periods of schedules do not decide which rows are sent, so that they can overlap without harm.
     pub fn ignores_periods(&self, parameters: &[String]) -> bool {
         self.withholds() || !(self.queries.is_empty() || parameters.iter().any(|name| name == "period_start"))
     }
 }
 
-/// What the record of rows adds to a job's conditions.
+/// What the ledger adds to a job's conditions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 pub struct RowConditions {
-    /// As in the version that is in force.
+    /// The queries with a `row_key` in the active version.
     pub queries: BTreeMap<String, KeyedQuery>,
-    /// The digest of the queries in force.
+    /// The digest of the active version's queries.
     pub query_digest: Option<String>,
     pub waits: Option<RowsWait>,
-    /// The digests of the versions that deliver to another receiver than the one in force.
+    /// The digests of the versions that deliver to another receiver than the active version does.
     #[serde(default)]
     pub misdirected_versions: Vec<String>,
-    /// The digests of the versions with less protection than is in force, or than a running host asks for.
+    /// The digests of the versions with less protection than the active version has, or than a running host asks for.
     #[serde(default)]
     pub unprotected_versions: Vec<String>,
     /// What those versions lack, if no running host has another.
@@ -132,7 +133,7 @@ impl RowConditions {
     }
 }
 
-/// Why the record may no longer say which rows the partner has.
+/// Why the ledger may no longer say which rows the partner has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RowsWait {
@@ -146,7 +147,7 @@ pub enum RowsWait {
 }
 
 impl RowsWait {
-    /// True if a person ends the wait with yes or no, and not by adding rows to the record.
+    /// True if a person ends the wait with yes or no, and not by adding rows to the ledger.
     pub const fn is_question(self) -> bool {
         !matches!(self, Self::Restored | Self::EarlierFiles)
     }
@@ -194,7 +195,7 @@ impl RowsWait {
     }
 }
 
-/// Why a kept file must not leave any more.
+/// Why a kept file must no longer be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RowsObstacle {

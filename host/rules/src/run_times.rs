@@ -58,7 +58,8 @@ impl RunTimes {
                 return None;
             }
         };
-        // The stretch that `time` is in may have no further run. The next one that the pattern meets has one.
+        // The stretch that contains `time` may have no further run. The next stretch in which the pattern matches has
+        // one.
         let mut day = from.date();
         for _ in 0..MOST_DAYS_OFF {
             let working_day = towards_working_day.days_from(day).find(|day| self.works_on(*day))?;

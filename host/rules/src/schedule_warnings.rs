@@ -1,5 +1,6 @@
-//! What is probably not meant in a destination's schedules. None of it refuses a bundle, because each case has a
-//! legitimate use.
+//! Warns about settings in a destination's schedules that are probably mistakes.
+//!
+//! No warning refuses a bundle, because each case has a legitimate use.
 
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;

@@ -1,8 +1,9 @@
-//! Text on its way to a person's eyes: in a terminal, on a page of the console, or in the log.
+//! Makes untrusted text safe to display in a terminal, on a page of the console, or in the log.
 //!
-//! Keys, reasons, partners' answers and plugins' messages stand in the middle of our own sentences. A bidirectional control
-//! in one of them would reverse what follows, and a huge one would push everything else out of sight. So the places that
-//! show text pass all of it through this module. What is stored, and what programs read as JSON, stays exact.
+//! Keys, reasons, partners' answers and plugins' messages appear in the middle of our own sentences. A bidirectional
+//! control character in one of them would reverse what follows, and a huge text would push everything else out of
+//! sight. So the places that show text pass all of it through this module. What is stored, and what programs read as
+//! JSON, stays exact.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -10,7 +11,7 @@ use std::fmt::Write as _;
 /// Most characters of one line, or of one piece of text on a page. Our own longest sentences have about half as many.
 pub const MOST_CHARACTERS: usize = 4000;
 
-/// The text with its steering characters made visible, and without its middle if it is too long.
+/// The text with its display control characters made visible, and without its middle if it is too long.
 pub fn shown(text: &str) -> String {
     visible(&shortened(text)).into_owned()
 }
@@ -30,7 +31,7 @@ pub fn without_marks(text: &str) -> String {
     text.replace(&format!("`{LITERAL_MARK}"), "`")
 }
 
-/// Writes each character that would steer the display of other text as its number, such as `[U+202E]`.
+/// Writes each character that would affect the display of other text as its code point, such as `[U+202E]`.
 pub fn visible(text: &str) -> Cow<'_, str> {
     replaced(text, "[U+", "]")
 }
@@ -40,7 +41,7 @@ pub fn visible_json(document: &str) -> Cow<'_, str> {
     replaced(document, "\\u", "")
 }
 
-/// Leaves out the middle of a text that is too long. Its end stays, because our own words go on there.
+/// Leaves out the middle of a text that is too long. Its end is kept, because our own sentence continues there.
 pub fn shortened(text: &str) -> Cow<'_, str> {
     const KEPT_AT_EACH_END: usize = MOST_CHARACTERS / 4;
     let count = text.chars().count();

@@ -46,22 +46,22 @@ pub fn refused_with_status(status: u32, words: &str) -> String {
     format!("the {REFUSED_WITH_STATUS}{status}: {words}")
 }
 
-/// The status and the server's words in a text that contains [`refused_with_status`].
+/// The status and the server's text in a message that contains [`refused_with_status`].
 pub fn parse_refused_with_status(text: &str) -> Option<(u32, &str)> {
     let (_, rest) = text.split_once(REFUSED_WITH_STATUS)?;
     let (status, words) = rest.split_once(": ")?;
     Some((status.parse().ok()?, words))
 }
 
-/// Introduces the partner's own words at the end of a message about an API's reply.
+/// Introduces the partner's own text at the end of a message about an API's reply.
 const WHICH_SAYS: &str = ", which says: ";
 
-/// Adds the partner's own words, if there are any, to a message that ends with an API's reply.
+/// Adds the partner's own text, if there is any, to a message that ends with an API's reply.
 pub fn with_partners_words(message: String, words: Option<&str>) -> String {
     words.into_iter().fold(message, |message, words| message + WHICH_SAYS + words)
 }
 
-/// The words in a text of [`with_partners_words`].
+/// Extracts the partner's text from a message made by [`with_partners_words`].
 pub fn parse_partners_words(message: &str) -> Option<&str> {
     Some(message.split_once(WHICH_SAYS)?.1)
 }
@@ -73,7 +73,7 @@ pub fn failed_import(words: &str) -> String {
     format!("{}{words}{}", FAILED_IMPORT.0, FAILED_IMPORT.1)
 }
 
-/// The partner's words in a text that begins with [`failed_import`].
+/// Extracts the partner's text from a message that begins with [`failed_import`].
 pub fn parse_failed_import(problem: &str) -> Option<&str> {
     Some(problem.strip_prefix(FAILED_IMPORT.0)?.rsplit_once(FAILED_IMPORT.1)?.0)
 }

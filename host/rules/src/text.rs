@@ -1,14 +1,14 @@
-//! Text files as editors save them, and characters that look like others.
+//! Decodes text files as editors save them, and points out characters that only look like plain ones.
 
 use std::io;
 
-/// Bytes that are no text.
+/// The error for bytes that are not valid text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {what}")]
 pub struct NotText {
     /// Counted from 1.
     pub line: usize,
-    /// Nothing of the file is quoted: it may be a secret.
+    /// It quotes nothing from the file, which may be a credential.
     pub what: &'static str,
 }
 
@@ -39,7 +39,8 @@ pub fn from_file(bytes: Vec<u8>) -> io::Result<String> {
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
-/// The bytes of a file of settings, for `File::open(path).and_then(…)`. The wrong file may be huge, or have no end.
+/// Reads a file of settings up to a size limit, for `File::open(path).and_then(…)`. A wrong path may lead to a huge or
+/// endless file.
 pub fn bounded(file: impl io::Read) -> io::Result<Vec<u8>> {
     const MOST_BYTES: u64 = 1 << 20;
     let (mut file, mut bytes) = (file.take(MOST_BYTES + 1), Vec::new());
@@ -64,7 +65,8 @@ fn fault(before: &str, what: &'static str) -> NotText {
     NotText { line: before.matches('\n').count() + 1, what }
 }
 
-/// What to add to a parser's words about the line at this offset. Empty if the line has no look-alike.
+/// A hint to add to a parser's error about the line at this offset. It is empty if the line has no look-alike
+/// character.
 pub fn look_alike_hint(text: &str, offset: usize) -> String {
     let number = text.get(..offset).unwrap_or_default().matches('\n').count();
     let line = text.strip_prefix('\u{feff}').unwrap_or(text).lines().nth(number).unwrap_or_default();

@@ -43,7 +43,7 @@ impl TryFrom<String> for Zone {
     type Error = &'static str;
 
     fn try_from(name: String) -> Result<Self, &'static str> {
-        // PostgreSQL would take `CET` for winter time all year.
+        // The name is restricted because PostgreSQL would read `CET` as winter time all year.
         let zone = TimeZone::get(&name)
             .ok()
             .filter(|zone| name == "UTC" || (name.contains('/') && zone.iana_name().is_some()));

@@ -1,8 +1,11 @@
-//! Which of several readers a file belongs to. A host and `waybill plugin test` decide that in the same way.
+//! Chooses the reader plugin for an answer file when a destination has several readers.
+//!
+//! A host and `waybill plugin test` both use this module, so that they choose alike.
 
 use super::AnswerPattern;
 
-/// The positions of the readers that try a file. If its name fits none, as that of a sample may, all of them do.
+/// The indexes of the readers whose name pattern matches the file. If none matches, as may happen with a sample file,
+/// all readers try it.
 pub fn readers_to_try<'a>(
     names: impl Iterator<Item = &'a AnswerPattern>,
     fits: impl Fn(&AnswerPattern) -> bool,
@@ -12,12 +15,12 @@ pub fn readers_to_try<'a>(
     fitting.into_iter().enumerate().filter(|(_, fits)| *fits || fits_none).map(|(index, _)| index).collect()
 }
 
-/// What the readers that have tried a file so far have made of it.
+/// The results of the readers that have tried a file so far.
 #[derive(Debug)]
 pub struct ReaderChoice {
     readers: usize,
     tries: usize,
-    /// The first reader to which the file was an answer without findings.
+    /// The first reader that recognized the file as an answer, but reported no findings.
     found_nothing: Option<usize>,
     /// Each reader that could not read it, and why.
     failures: Vec<(String, String)>,
@@ -28,15 +31,17 @@ impl ReaderChoice {
         Self { readers, tries: 0, found_nothing: None, failures: Vec::new() }
     }
 
-    /// The position of the reader that tries next. One that has found nothing gets the file again after all others.
+    /// The index of the reader that tries next. After all have tried, a reader that recognized the file without
+    /// findings gets it a second time.
     pub const fn next_reader(&self) -> Option<usize> {
         if self.tries < self.readers { Some(self.tries) } else { self.found_nothing }
     }
 
-    /// Notes whether a reader took the file for an answer, or why it failed. Returns true if the file is this reader's.
+    /// Records whether a reader recognized the file as an answer, or why it failed. Returns true if the file belongs to
+    /// this reader.
     ///
-    /// A lenient reader must not hide another's failure. So a file belongs to the reader that has found something in it,
-    /// even if that then fails, and after a failure an answer without findings counts for nothing.
+    /// A lenient reader must not hide another's failure. So the file belongs to a reader that has reported findings,
+    /// even if that reader then fails. Once any reader has failed, an answer without findings is disregarded.
     pub fn takes(&mut self, reader: &str, is_answer: Result<bool, &str>, has_findings: bool) -> bool {
         self.tries += 1;
         if has_findings || self.tries > self.readers {
@@ -50,7 +55,8 @@ impl ReaderChoice {
         false
     }
 
-    /// Why a file that no reader has taken is unreadable. `None` if it is another kind of message to all of them.
+    /// Explains why a file that no reader has taken is unreadable. Returns `None` if no reader failed, which means that
+    /// all of them took it for another kind of message.
     pub fn why_unreadable(&self) -> Option<String> {
         let (_, first) = self.failures.first()?;
         if self.failures.iter().filter(|(_, why)| why == first).count() == self.tries {

@@ -152,12 +152,12 @@ const X12_SEGMENTS: [(&str, usize, Meanings); 5] = [
 const DUPLICATES: [&str; 12] =
     ["AM05", "DU01", "DU02", "DU03", "DU04", "DU05", "DUPL", "R24", "TA1 025", "AK9 19", "TED 006", "AK5 23"];
 
-/// The first known code in a finding. `code` is the partner's word for the result.
+/// Explains the first known reason code in a finding. `code` is the partner's text for the result.
 pub fn explain(reader: Option<&str>, code: &str, reason: Option<&str>) -> Option<ReasonCode> {
     known_codes(reader, code, reason.unwrap_or_default()).into_iter().next()
 }
 
-/// The partner's words after the code with which they begin, if that is explained separately.
+/// Removes a leading reason code from the partner's text, if that code is explained separately.
 pub fn without_code<'a>(reason: &'a str, known: Option<&ReasonCode>) -> &'a str {
     let rest = known.and_then(|known| reason.strip_prefix(&known.code));
     rest.filter(|rest| rest.is_empty() || rest.starts_with(' ')).map_or(reason, str::trim_start)
@@ -165,7 +165,7 @@ pub fn without_code<'a>(reason: &'a str, known: Option<&ReasonCode>) -> &'a str 
 
 /// True if the partner says that it already has the row. Sending it again might then pay it twice.
 ///
-/// This only ever makes a person look again, so any reader's mention of a duplicate counts.
+/// The only consequence is that a person is asked to check again, so a mention of a duplicate counts from any reader.
 pub fn is_duplicate(reader: Option<&str>, code: &str, reason: Option<&str>) -> bool {
     let reason = reason.unwrap_or_default();
     known_codes(reader, code, reason).iter().any(|one| DUPLICATES.contains(&one.code.replace("IK5", "AK5").as_str()))

@@ -1,4 +1,4 @@
-//! Finds our identifiers where a partner has not repeated them exactly.
+//! Finds our identifiers in a partner's text when the partner has not repeated them exactly.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::MOST_WORD_BYTES;
 
-/// Shorter words and numbers, such as codes, amounts and dates, would be ours by chance.
+/// Shorter words and numbers, such as codes, amounts and dates, could equal one of our identifiers by chance.
 pub(super) const SHORTEST_WORD: usize = 4;
 pub(super) const SHORTEST_NUMBER: usize = 9;
 /// What banks write around an identifier, as in `EREF+INV-7`.

@@ -1,8 +1,10 @@
-//! Finds the words of an answer that may name a row although the reader has reported nothing about them.
+//! Searches an answer for row keys about which the reader plugin has reported nothing. Such a key is a "mention", and
+//! suggests that the reader has overlooked a result.
 //!
-//! A word such as `INV-2027-0004` is unlikely to equal a key by chance, so it counts wherever it stands. A short number may
-//! as well be a count, an amount or a line number. It counts only in the place where the reported keys stand. The record of
-//! a reported row may repeat that row's columns, so another key in it, such as that of a parent row, does not count.
+//! A word such as `INV-2027-0004` is unlikely to equal a key by chance, so it counts anywhere in the text. A short
+//! number could just as well be a count, an amount or a line number, so it counts only in the field where the reported
+//! keys appear. A record (a line, JSON object or XML element) about a reported row may repeat that row's columns, so
+//! another key in it, such as that of a parent row, does not count.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -11,17 +13,17 @@ use super::MOST_WORD_BYTES;
 use super::identifiers::{SHORTEST_NUMBER, is_distinctive};
 use super::open_records::OpenRecords;
 
-/// An answer of which the reader has reported more words is not searched. This bounds the memory, as the next limit does.
+/// An answer is not searched if the reader has reported more words than this. This limit and the next bound the memory.
 const MOST_REPORTED_WORDS: usize = 100_000;
-/// The search ends once it has found so many different words that the reader has not reported.
+/// The search ends once it has found this many different words that the reader has not reported.
 const MOST_UNREPORTED_WORDS: usize = 50_000;
-/// It also ends after so many bytes, which keeps it short beside the reading of a large answer.
+/// The search also ends after this many bytes, so that it adds little to the time for reading a large answer.
 const MOST_BYTES: usize = 16 << 20;
-/// So many reported keys show where the keys stand. Each has a bit in a `u64`.
+/// The number of reported keys that are sampled to learn where keys appear. Each has a bit in a `u64`.
 const SAMPLE_KEYS: usize = 64;
 const MOST_PLACES_OF_A_WORD: usize = 8;
 const MOST_PLACES_OF_KEYS: usize = 4096;
-/// The place of a word depends on so much of the text before it.
+/// How much of the text before a word is used to determine its [`Place`].
 const CONTEXT_BYTES: usize = 256;
 const NAME_BYTES: usize = 64;
 
@@ -31,7 +33,7 @@ pub const MENTIONED: &str = "mentioned without a result";
 /// The words that a reader has accounted for, in findings of any kind.
 #[derive(Default)]
 pub struct ReportedWords {
-    /// Each is true if it names a row.
+    /// The hash of each word, and whether that word names a row.
     all: HashMap<u64, bool>,
     /// The first keys or labels that are not distinctive.
     short_keys: Vec<String>,
@@ -55,8 +57,8 @@ impl ReportedWords {
         }
     }
 
-    /// Adds a reason, in which a refusal may name another row, as in "duplicate of INV-7". A short number in it, such as a
-    /// line number, does not account for the row with that key.
+    /// Adds the words of a reason, in which a refusal may name another row, as in "duplicate of INV-7". A short number
+    /// in a reason may be a line number, so it does not account for the row with that key.
     pub fn add_remark(&mut self, text: &str) {
         if !self.is_full() {
             visit_words(text, |_, word| {
@@ -76,22 +78,23 @@ impl ReportedWords {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mention {
     pub word: String,
-    /// If it equals a key, it means that row. Other mentions only help to recognize an answer that lists all rows.
+    /// If the word equals a key, it refers to that row. Other mentions only help to recognize an answer that lists all
+    /// rows.
     pub is_certain: bool,
 }
 
-/// Where a word stands in its record.
+/// Where a word appears in its record.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Place {
     /// The field's name, or its position in the line.
     field: u64,
-    /// The form of the line, which tells a record from a header or trailer.
+    /// The shape of the line, which distinguishes a record from a header or trailer.
     line: u64,
 }
 
 pub struct MentionSearch {
     reported: ReportedWords,
-    /// For each place, which of the reported short keys stand there.
+    /// For each place, a bit mask of the reported short keys that appear there.
     places_of_keys: HashMap<Place, u64>,
     unreported: HashMap<String, Vec<Place>>,
     records: OpenRecords,
@@ -118,7 +121,7 @@ impl MentionSearch {
 
     /// Searches the next bytes of a report.
     pub fn add(&mut self, block: &[u8]) {
-        // Without its zeros, UTF-16 has the same letters and digits as UTF-8.
+        // Dropping the zero bytes makes letters and digits in UTF-16 read as they do in UTF-8.
         self.rest.extend(block.iter().filter(|byte| **byte != 0));
         let last = |marks: &[u8]| self.rest.iter().rposition(|byte| marks.contains(byte));
         let end = last(b"\n\r~{<").filter(|end| *end > 0).or_else(|| last(b" ,;|\t").filter(|end| *end > 0));
@@ -163,7 +166,7 @@ impl MentionSearch {
         let depth = self.records.depth();
         let place = || place_of(before, after, depth);
         if let Some(names_row) = self.reported.all.get(&hash(word)) {
-            // A short number may equal a reported key by chance, but then hides only the words of its own record.
+            // A short number may equal a reported key by chance. That hides only the other words of the same record.
             if *names_row {
                 self.records.note_reported_row(before);
             }
@@ -176,7 +179,7 @@ impl MentionSearch {
             return;
         }
         if !is_short {
-            // A report may give the range of the keys that it has read.
+            // A report may give the first and the last key that it has read. Those bounds are not mentions of rows.
             let name = before.get(before.ceil_char_boundary(before.len().saturating_sub(NAME_BYTES))..);
             let name = name.and_then(name_before).unwrap_or_default();
             if !is_bound(name) && !self.unreported.contains_key(word) {
@@ -198,7 +201,8 @@ impl MentionSearch {
     }
 
     pub fn finish(self) -> Vec<Mention> {
-        // A line number can equal a reported key by chance. If two places are equally likely, a word must stand in both.
+        // A line number can equal a reported key by chance. If two places are equally likely to hold the keys, a word
+        // must appear in both.
         let most = self.places_of_keys.values().map(|keys| keys.count_ones()).max().unwrap_or_default();
         let is_known = 2 * most as usize > self.reported.short_keys.len();
         let usual = self.places_of_keys.iter().filter(|(_, keys)| is_known && keys.count_ones() == most);
@@ -234,7 +238,7 @@ fn visit_words<'a>(text: &'a str, mut visit: impl FnMut(usize, &'a str)) {
     let ends_field =
         |one: char| matches!(one, '\0'..' ' | '<' | '>' | '*' | '~' | '|' | ',' | ';' | '"' | '{' | '}' | '[' | ']');
     let ends_part = |one: char| matches!(one, '/' | ':' | '+' | '=' | '\'' | '(' | ')');
-    // The name in an XML end tag is not worth a visit.
+    // The name in an XML end tag is skipped.
     for field in text.split(ends_field).map(str::trim).filter(|field| !field.is_empty() && !is_end_tag(field, text)) {
         visit(field);
         for word in field.split(' ') {
@@ -255,7 +259,7 @@ fn is_bound(name: &str) -> bool {
     ["first", "last"].iter().any(|bound| name.get(..bound.len()).is_some_and(|start| start.eq_ignore_ascii_case(bound)))
 }
 
-/// A number that is alone in its line has no place, because a count looks the same.
+/// Determines a word's place. A number that is alone in its line has none, because a count would look the same.
 fn place_of(before: &str, after: &str, depth: usize) -> Option<Place> {
     let near = before.get(before.ceil_char_boundary(before.len().saturating_sub(CONTEXT_BYTES))..)?;
     let line = near.rsplit(['\n', '\r', '~', '[']).next()?;
@@ -284,7 +288,7 @@ fn name_before(line: &str) -> Option<&str> {
     named.rsplit(|one: char| !one.is_alphanumeric() && one != '_').next().filter(|name| !is_number(name))
 }
 
-/// The text without its spaces, and with one sign for each number.
+/// Reduces a text to its form: without spaces, and with one marker character for each number.
 fn form_of(text: &str) -> String {
     let mut form: Vec<_> =
         text.chars().filter(|one| *one != ' ').map(|one| if one.is_ascii_digit() { '#' } else { one }).collect();
@@ -292,7 +296,8 @@ fn form_of(text: &str) -> String {
     form.into_iter().collect()
 }
 
-/// The marks after a word, and whether a number or a text follows. In a sentence, only the next word tells "17 refused" from "2500 read".
+/// Describes what follows a word: its punctuation, and whether a number or a text comes next. In a sentence, only the
+/// next word tells "17 refused" from "2500 read".
 fn form_after(after: &str) -> String {
     let line = after.get(..after.floor_char_boundary(CONTEXT_BYTES)).unwrap_or_default();
     let line = line.split(['\n', '\r', '~']).next().unwrap_or_default().trim_end();
@@ -335,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_number_counts_only_where_the_reported_keys_stand() {
+    fn a_short_number_counts_only_where_the_reported_keys_appear() {
         for (text, keys, expected) in [
             ("K|17|NO|closed\nK|40|NO|late\n\nPage 2\nK|90|NO|late\nEND|2500|2497|3\n", "17 40", "90"),
             ("18,17,closed\n19,18,late\n501,500,late\n3,2500\n", "17 18 500", ""),

@@ -1,7 +1,7 @@
-//! The partner's answers, as a reader plugin finds them: what a file can say, and what the host concludes from it.
+//! The partner's answers: the findings that a reader plugin can report, and what the host concludes from them.
 //!
-//! The database matches findings to deliveries. [`returns`] decides whose return a bank's entry is, and [`verdict`] what all
-//! answers to a file add up to.
+//! The database matches findings to deliveries. [`returns`] decides whether an entry on a bank account is the return of
+//! one of our payments, and [`verdict`] combines all answers to a file into one result.
 
 mod choice;
 pub mod codes;
@@ -18,7 +18,8 @@ use serde::{Deserialize, Serialize};
 pub use self::choice::{ReaderChoice, readers_to_try};
 pub use self::pattern::{AnswerPattern, PatternError};
 
-/// The most bytes of a word that names a delivery, a row or a result. A longer one makes the answer unreadable.
+/// The maximum size of an identifier of a delivery or row, or of a result code. A longer one makes the answer
+/// unreadable.
 pub const MOST_WORD_BYTES: usize = 1024;
 /// A reason is shortened to this many characters.
 pub const MOST_REASON_CHARACTERS: usize = 400;
@@ -58,11 +59,11 @@ impl AnswerResult {
 #[serde(rename_all = "snake_case")]
 pub enum Subject {
     File,
-    /// One row, with a word for each column of its key.
+    /// One row, with a value for each column of its key.
     Row(Vec<String>),
     /// One row, by the partner's number for its line in our file.
     Line(u64),
-    /// One row, by its place from 1 in a list that has a result for each of the file's rows.
+    /// One row, by its position (from 1) in a list that has a result for each of the file's rows.
     Position {
         row: u64,
         of: u64,
@@ -71,19 +72,19 @@ pub enum Subject {
     Group(String),
     /// A number of rows that have this result, by the partner's own count.
     Count(u64),
-    /// The number of rows that the partner found in the file. The finding has no word for a result.
+    /// The number of rows that the partner found in the file. Such a finding has no result code.
     Total(u64),
 }
 
-/// One statement in an answer, in the words that the reader has reported.
+/// One statement in an answer, as the reader has reported it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// The word that names the delivery. Without it, the answer's name or the row's key has to do so.
+    /// The identifier of the delivery. Without it, the answer's file name or the row's key must identify the delivery.
     pub delivery: Option<String>,
     pub subject: Subject,
-    /// The partner's word for the result.
+    /// The partner's code for the result.
     pub code: String,
-    /// What that word means.
+    /// What that code means.
     pub result: AnswerResult,
     /// A person should read the reason, although nothing is refused.
     pub is_notice: bool,
@@ -94,18 +95,19 @@ pub struct Finding {
 /// What must still be checked before a finding counts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecordKind {
-    /// It counts as it is.
+    /// It needs no further check.
     Statement,
     /// An entry on a bank account, which may be somebody else's.
     Entry(Box<returns::BankEntry>),
-    /// The settings skip it, and nothing says that this is harmless. Its result is `Accepted` if its word is only unknown.
+    /// The reader's settings skip the record, and nothing says that this is harmless. If the only problem is an unknown
+    /// result code, its result is `Accepted`.
     Skipped,
-    /// What stands near this place, such as `line 7`, may refuse something, but does not say what.
+    /// The text near this place, such as `line 7`, may be a refusal, but does not say of what.
     Unclear { at: String },
 }
 
 impl Finding {
-    /// A finding for which the answer has no word of its own.
+    /// Makes a finding that the answer implies without a result code of its own.
     pub const fn implied(delivery: Option<String>, subject: Subject, result: AnswerResult) -> Self {
         Self {
             delivery,
@@ -122,13 +124,14 @@ impl Finding {
         Self { reason, kind: RecordKind::Unclear { at }, ..Self::implied(None, Subject::File, AnswerResult::Received) }
     }
 
-    /// A refusal of the same row in the same answer outweighs a warning, while it contradicts any other acceptance.
+    /// True if this acceptance is only a warning. If the same answer also refuses the row, the refusal overrides a
+    /// warning, whereas it would contradict any other acceptance.
     pub fn is_warning(&self) -> bool {
         self.result == AnswerResult::Accepted && (self.is_notice || means_warning(&self.code))
     }
 }
 
-/// True of the usual words for a remark that refuses nothing.
+/// True for the codes that partners commonly use for a remark that refuses nothing.
 pub fn means_warning(word: &str) -> bool {
     ["warning", "warnings", "warn", "info", "information", "notice"]
         .iter()
@@ -145,7 +148,7 @@ pub enum TieBy {
     /// That name without its folders and its extensions.
     Stem,
     Serial,
-    /// The word that the builder has reported for the file.
+    /// The reference that the builder has reported for the file.
     Reference,
     /// The key of each row, for findings that name no delivery.
     Rows,
@@ -166,7 +169,7 @@ impl TieBy {
     }
 }
 
-/// What a destination says about the answers that one of its readers reads.
+/// A destination's settings for one of its readers of answers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a term that is agreed by itself")]
 pub struct AnswerRules {
@@ -176,7 +179,7 @@ pub struct AnswerRules {
     pub period_seconds: u64,
     /// How often the folder is listed during that time.
     pub every_seconds: u64,
-    /// How long an answer's content, and the words about rows in it, are kept after it was fetched.
+    /// How long an answer's content, and its texts about rows, are kept after it was fetched.
     pub keep_seconds: u64,
     /// The limit of an answer's size, before and after it is unpacked.
     pub most_bytes: u64,
@@ -187,16 +190,16 @@ pub struct AnswerRules {
     pub accepts_unnamed_rows: bool,
     /// The name of the built-in reader, or of the component's file.
     pub reader: String,
-    /// Tells apart the readers that have the same component and the same `name`. The first of them has none.
+    /// Distinguishes readers that have the same component and the same `name`. It is `None` for the first of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub twin: Option<std::num::NonZeroUsize>,
     /// What the partner has not refused within the period counts as accepted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepts_by_silence: bool,
-    /// The partner names rows by the words with which the builder has labeled them, and not by their keys.
+    /// The partner names rows by the labels that the builder gave them, and not by their keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub quotes_labels: bool,
-    /// A refused row has come back after the partner had taken it, as a returned payment does.
+    /// A refusal means that the partner had accepted the row and has reversed that, as with a returned payment.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reads_returns: bool,
     /// The digest of everything in the bundle that decides how an answer is opened and read. All readers have the same.
@@ -204,13 +207,14 @@ pub struct AnswerRules {
 }
 
 impl AnswerRules {
-    /// Reads them from a destination's rules, as the database stores those.
+    /// Reads the settings of all readers from a destination's rules, as the database stores them.
     pub fn from_stored(rules: &serde_json::Value) -> serde_json::Result<Vec<Self>> {
         let others = rules.pointer("/answers/others").and_then(serde_json::Value::as_array);
         rules.get("answers").into_iter().chain(others.into_iter().flatten()).map(Self::deserialize).collect()
     }
 
-    /// What the database stores under `answers`: the first reader, and in it the `others`.
+    /// Builds the document that the database stores under `answers`: the first reader, with the rest nested in
+    /// `others`.
     pub fn to_stored(readers: &[Self]) -> serde_json::Result<Option<serde_json::Value>> {
         let Some((first, others)) = readers.split_first() else { return Ok(None) };
         let mut stored = serde_json::to_value(first)?;

@@ -1,4 +1,7 @@
-//! Follows the lines, JSON objects or XML elements of an answer, and keeps their words until it is known whose record they are.
+//! Tracks the records of an answer (its lines, JSON objects or XML elements) during the search for unreported row keys.
+//!
+//! The words of a record are buffered until it closes. If the record turns out to be about a row that the reader has
+//! reported, they are dropped, because such a record may repeat other keys among the row's columns.
 
 use std::ops::Range;
 
@@ -19,7 +22,7 @@ pub(super) struct OpenRecords {
 
 #[derive(Default)]
 struct Record {
-    /// Where its words begin among the open ones.
+    /// The index in `open_words` at which this record's words begin.
     start: usize,
     is_array: bool,
     names_reported_row: bool,
@@ -30,7 +33,7 @@ impl OpenRecords {
         self.nested.len()
     }
 
-    /// Goes over this part of the text.
+    /// Scans this part of the text for the beginnings and ends of records.
     pub fn pass(&mut self, text: &[u8], part: Range<usize>) {
         for (at, byte) in part.clone().zip(text.get(part).unwrap_or_default()) {
             if self.is_nested.is_none() && byte.is_ascii_graphic() {
@@ -56,7 +59,8 @@ impl OpenRecords {
         }
     }
 
-    /// `before` is the text up to the row's key. If the key is an XML element, its record is the element around that one.
+    /// Marks the current record as being about a reported row. `before` is the text up to the row's key. If the key is
+    /// an XML element, its record is the enclosing element.
     pub fn note_reported_row(&mut self, before: &str) {
         let record = self.nested.iter_mut().rev().nth(usize::from(before.trim_end().ends_with('>')));
         let record = record.unwrap_or(&mut self.line);
@@ -88,7 +92,7 @@ impl OpenRecords {
         self.closed_words.append(&mut self.open_words);
     }
 
-    /// The words that stand outside the records of reported rows.
+    /// Takes the words that are outside the records of reported rows.
     pub fn take_words(&mut self) -> impl Iterator<Item = String> {
         self.closed_words.drain(..)
     }

@@ -1,4 +1,4 @@
-//! Which files at the partner are answers, and what their names quote.
+//! The name pattern of answer files: which of the partner's files are answers, and which delivery a name identifies.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,7 @@ const PLACEHOLDERS: [(&str, TieBy); 5] = [
     ("{reference}", TieBy::Reference),
 ];
 
-/// A fixed folder and a file name, in which `*` stands for any text, and one placeholder may quote the delivery.
+/// A fixed folder and a file name, in which `*` matches any text, and one placeholder may identify the delivery.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct AnswerPattern {
@@ -55,7 +55,8 @@ impl AnswerPattern {
         let quote = match placeholder {
             None => "",
             Some((_, TieBy::Serial)) => "([0-9]+)",
-            // A key may contain the sign that follows it, while the text behind a `*` is usually a date or a number.
+            // A key may contain the character that follows it, while the text matched by a `*` is usually a date or a
+            // number.
             Some(_) => "(.+)",
         };
         let expression = regex::Regex::new(&format!("^{}{quote}{}$", literal(before), literal(after)))
@@ -83,12 +84,12 @@ impl AnswerPattern {
         self.file_name(name).is_some_and(|file| self.expression.is_match(file))
     }
 
-    /// What the placeholder stands for, if there is one.
+    /// The kind of identifier that the placeholder represents, if there is one.
     pub const fn quotes(&self) -> Option<TieBy> {
         self.quotes
     }
 
-    /// The word in this name that stands where the placeholder does.
+    /// Extracts the identifier that this name has in place of the placeholder.
     pub fn quote_in<'a>(&self, name: &'a str) -> Option<&'a str> {
         Some(self.expression.captures(self.file_name(name)?)?.get(1)?.as_str())
     }
@@ -126,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_quotes_what_stands_in_the_place_of_the_placeholder() {
+    fn the_placeholder_captures_the_identifier_in_a_name() {
         for (pattern, name, matches, quote) in [
             ("out/*.xml", "out/a.b.xml", true, None),
             ("out/*.xml", "out/deeper/a.xml", false, None),

@@ -1,7 +1,8 @@
-//! Whose return an entry on a bank account is.
+//! Decides whether an entry on a bank account is the return of one of our payments.
 //!
-//! An identifier alone proves nothing, because two systems that count from 1 share theirs. A return is ours only if its
-//! direction and its amount agree with exactly one payment. It is another's only if the bank's codes say so.
+//! An identifier alone proves nothing, because two systems that both count from 1 use the same identifiers. A return is
+//! ours only if its direction and its amount agree with exactly one payment. It is somebody else's only if the bank's
+//! codes say so.
 
 use std::fmt;
 
@@ -15,7 +16,7 @@ pub struct BankEntry {
     pub kind: EntryKind,
     /// The row's key, beside a label that the bank may have replaced with its own.
     pub key: Option<String>,
-    /// It has our own company or account. Otherwise another sender may have used that key.
+    /// The entry names our own company or account. Otherwise another sender may have used the same key.
     pub names_us: bool,
     /// What was booked.
     pub amount: Option<Amount>,
@@ -30,14 +31,14 @@ impl BankEntry {
         self.mentions.is_empty()
     }
 
-    /// The words that may still lead to a payment if none has the identifier `named`. A bank may have rewritten one word
-    /// of that identifier, such as the id beside a trace number.
+    /// The identifiers that may still lead to a payment if none has the whole identifier `named`. A bank may have
+    /// rewritten one part of it, such as the id beside a trace number.
     pub fn clues<'a>(&'a self, named: &'a [String]) -> &'a [String] {
         let is_return = matches!(self.kind, EntryKind::Returned | EntryKind::Doubtful);
         if is_return && named.len() > 1 { named } else { &self.mentions }
     }
 
-    /// True if a person should compare the entry with a payment that only this one of its clues names.
+    /// True if a person should compare the entry with a payment that matches only this one of its [`Self::clues`].
     pub fn may_be_about(&self, clue: &str, payment: &SentPayment) -> bool {
         let agrees = self.agrees_with(payment);
         match self.kind {
@@ -47,7 +48,7 @@ impl BankEntry {
         }
     }
 
-    /// It is `None` if either has no amount.
+    /// Whether the amounts of the entry and the payment agree. Returns `None` if either has no amount.
     fn agrees_with(&self, payment: &SentPayment) -> Option<bool> {
         Some(payment.amount.as_ref()?.agrees_with(self.original_amount.as_ref().or(self.amount.as_ref())?))
     }
@@ -58,7 +59,7 @@ impl BankEntry {
 pub enum EntryKind {
     /// A return in the direction in which our payments come back.
     Returned,
-    /// It is marked as a return, but something about it is open.
+    /// It is marked as a return, but something about it is uncertain.
     Doubtful,
     /// The codes do not rule out a return.
     Possible,
@@ -107,9 +108,9 @@ impl fmt::Display for Amount {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SentPayment {
     pub job: Uuid,
-    /// It has everything by which the entry names its row. Otherwise it has only [`BankEntry::key`].
+    /// The payment matches the whole identifier in the entry. Otherwise it matches only [`BankEntry::key`].
     pub is_exact: bool,
-    /// The entry also names its file.
+    /// The entry also names the payment's file.
     pub is_quoted: bool,
     /// An earlier answer has refused or returned it.
     pub was_refused: bool,
@@ -148,7 +149,8 @@ impl ReturnDoubt {
     }
 }
 
-/// `is_notice` is true of a notice of change, which moves no money and so has no amount.
+/// Matches an entry against the payments that were `sent` under its identifiers. `is_notice` is true for a notice of
+/// change, which moves no money and so has no amount.
 pub fn match_return(entry: &BankEntry, is_notice: bool, mut sent: Vec<SentPayment>) -> ReturnMatch {
     use ReturnMatch::{NeedsPerson, NotOurs, Ours};
 

@@ -1,4 +1,4 @@
-//! Finds what is wrong with an `[api]` table, before any request is made by it.
+//! Validates the `[api]` table of a manifest before any request is made with it.
 
 use super::check_meanings::{KeyFault, Kind, check_field, check_statuses};
 use super::route::{PartnerRoute, fill, placeholders};
@@ -18,7 +18,7 @@ const RESERVED_HEADERS: [&str; 9] = [
 ];
 
 impl ApiTerms {
-    /// An error has the keys that lead from `[api]` to the fault, and says what to do.
+    /// Validates the table. An error has the path of keys from `[api]` to the wrong setting, and says what to do.
     pub fn check(&self) -> Result<(), (Vec<&str>, String)> {
         check_header_name(&self.idempotency_header).map_err(|what| (vec!["idempotency_header"], what))?;
         let mut routes = vec![(Kind::Commit, vec!["commit"], &self.commit)];

@@ -1,4 +1,4 @@
-//! Checks that the routes of an upload in chunks tell a complete upload from an incomplete one.
+//! Checks that the routes for an upload in chunks can distinguish a complete upload from an incomplete one.
 
 use super::check_fields::{Fault, fault};
 use super::route::{PartnerRoute, header_of, placeholders};

@@ -1,9 +1,10 @@
-//! Checks that each value which a route needs is known when that route is asked, and that a result says when it is ready.
+//! Checks that each value which a route needs is known by the time it is requested, and that a result says when it is
+//! ready.
 
 use super::route::{PartnerRoute, header_of, is_name};
 use super::{ApiTerms, COMMIT, OF_A_CHUNK, OF_A_PAGE, OF_THE_ATTEMPT, OF_THE_DELIVERY};
 
-/// The keys that lead from `[api]` to a fault, and what to do.
+/// An error in the settings: the path of keys from `[api]` to it, and what to do.
 pub(super) type Fault<'a> = (Vec<&'a str>, String);
 
 pub(super) fn fault<'a>(route: &[&'a str], key: &'a str, what: impl Into<String>) -> Result<(), Fault<'a>> {
@@ -11,7 +12,7 @@ pub(super) fn fault<'a>(route: &[&'a str], key: &'a str, what: impl Into<String>
 }
 
 impl ApiTerms {
-    /// `is_by_settings` says that the plugin is the built-in one, which has no arguments and asks no route by itself.
+    /// `is_by_settings` is true for the built-in plugin, which passes no arguments and makes no requests of its own.
     pub fn check_fields(&self, is_by_settings: bool) -> Result<(), (Vec<&str>, String)> {
         let mut stages: Vec<_> = self.stage.iter().collect();
         stages.sort_by_key(|(name, _)| self.steps.iter().position(|step| step == *name));

@@ -1,4 +1,4 @@
-//! Checks the statuses and values by which a route says done, waiting, refused or absent.
+//! Validates the HTTP statuses and field values that a route lists as done, waiting, refused or absent.
 
 use super::route::{PartnerRoute, header_of};
 

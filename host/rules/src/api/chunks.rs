@@ -1,4 +1,4 @@
-//! How a file is cut for an API. The host alone does that, so the chunks have no gap and no overlap.
+//! Divides a file into chunks for an API. Only the host does this, so a plugin cannot cause a gap or an overlap.
 //!
 //! A file that is sent whole counts as one chunk.
 
@@ -66,7 +66,7 @@ impl ApiTerms {
         };
         let needed = file_bytes.div_ceil(chunk_bytes.get());
         match u32::try_from(needed) {
-            // A server may complete an upload of 0 bytes when it is created, which is before the fence.
+            // A server may complete an upload of 0 bytes as soon as it is created, which is before the publish fence.
             Ok(0) => Err("a file of 0 bytes cannot be uploaded in chunks; give it a header line, or set `empty = \"skip\"` under [contract] in partner.toml".to_owned()),
             Ok(count @ ..=MOST_CHUNKS) => {
                 let stageable = count - u32::from(self.commits_last_chunk());

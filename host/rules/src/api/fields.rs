@@ -1,6 +1,6 @@
 //! The fields of an API's replies: which routes need them, and which of them are recorded.
 //!
-//! A field by which the host asks for a status or a result is an id. No two jobs may have the same one.
+//! A field that the host uses to request a status or a result is called an id. No two jobs may have the same id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ impl ApiTerms {
         self.status.iter().flat_map(PartnerRoute::placeholders).any(|name| !OF_THE_DELIVERY.contains(&name))
     }
 
-    /// True if the status route asks by ids, and these fields have them all.
+    /// True if the status route needs ids, and `ids` has all of them.
     pub fn can_ask_by(&self, ids: &ReplyFields) -> bool {
         let mut needed = self.status.iter().flat_map(PartnerRoute::placeholders);
         self.asks_by_id() && needed.all(|name| OF_THE_DELIVERY.contains(&name) || ids.contains_key(name))
@@ -43,7 +43,7 @@ impl ApiTerms {
         self.stage.values().chain([&self.commit]).chain(self.look.values()).filter(|route| route.address().is_some())
     }
 
-    /// The routes that are asked for a result, in their order. The last one has this name.
+    /// The routes that must be requested for a result, in order. The last one is `result` itself.
     pub fn way_to(&self, result: &str) -> Vec<(&String, &PartnerRoute)> {
         let back = std::iter::successors(self.look.get_key_value(result), |(_, route)| {
             self.look.get_key_value(route.after.as_deref()?)

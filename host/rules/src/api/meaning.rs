@@ -1,11 +1,13 @@
-//! What a reply means. The commit, the status route and the routes of a result share four meanings, and a manifest gives
-//! each of them by HTTP statuses or by the values of one field.
+//! Interprets the replies of a partner's API.
+//!
+//! The commit, the status route and the routes of a result share four meanings: done, waiting, refused and absent. A
+//! manifest defines each of them by HTTP statuses or by the values of one field.
 
 use super::route::{PartnerRoute, header_of, node_at, text_of};
 use super::{ApiTerms, COMMIT};
 use crate::answers::MOST_REASON_CHARACTERS;
 
-/// The words that the built-in readers take for a refusal.
+/// The values that the built-in readers treat as a refusal.
 const WORDS_FOR_A_REFUSAL: [&str; 6] = ["rejected", "refused", "declined", "error", "failed", "invalid"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,7 +37,7 @@ pub struct Reply<'a> {
 pub struct ApiRefusal {
     /// The partner has certainly kept no row. Otherwise the import may have failed halfway.
     pub kept_nothing: bool,
-    /// The partner's own words, if the route names a field that has any.
+    /// The partner's own text, if the route names a field that has one.
     pub words: Option<String>,
 }
 
@@ -90,8 +92,8 @@ impl PartnerRoute {
     }
 
     pub fn meaning_of_value(&self, value: &str) -> Meaning {
-        // A bundle that predates `refused_values` lists every final state under `ready_values`. If "Failed" counted as ready
-        // there, the empty list of errors of a failed import would accept all its rows.
+        // A bundle from before `refused_values` existed lists every final state under `ready_values`. If "Failed"
+        // counted as ready there, a failed import with an empty list of errors would be taken to accept all its rows.
         let is_refusal = WORDS_FOR_A_REFUSAL.iter().any(|word| word.eq_ignore_ascii_case(value));
         [
             (&self.refused_values, Meaning::Refused),
@@ -110,7 +112,8 @@ impl PartnerRoute {
         self.total.is_some() && self.items.is_none()
     }
 
-    /// The partner's own words in a reply, on one line: the text at `reason`, or else the value of `field` if that decides.
+    /// The partner's own text in a reply, on one line: the text at `reason`, or else the value of `field` if that
+    /// decides.
     pub fn words_in(&self, reply: Reply<'_>) -> Option<String> {
         let text_at = |place: &String| reply.value_at(place).filter(|text| !text.trim().is_empty());
         let field = self.field.as_ref().filter(|_| self.is_success(reply.status));
@@ -143,10 +146,11 @@ impl PartnerRoute {
 }
 
 impl ApiTerms {
-    /// Weighs a reply that means [`Meaning::Refused`]. The partner's count outranks what the manifest declares.
+    /// Works out what the partner has kept after a reply that means [`Meaning::Refused`]. The partner's count takes
+    /// precedence over what the manifest declares.
     pub fn refusal(&self, route: &PartnerRoute, reply: Reply<'_>) -> ApiRefusal {
         let accepted = route.accepted_count.as_deref().and_then(|place| reply.number_at(place));
-        // To list a reply under the commit's `refused` is to declare that nothing was kept.
+        // Listing a reply under the commit's `refused` declares that the partner kept nothing.
         let is_declared = self.all_or_nothing || route.name == COMMIT;
         ApiRefusal { kept_nothing: accepted.map_or(is_declared, |rows| rows == 0), words: route.words_in(reply) }
     }
@@ -223,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_partners_words_are_its_reason_or_else_its_state() {
+    fn the_partners_text_is_its_reason_or_else_its_state() {
         let route: PartnerRoute =
             toml::from_str("request = 'GET /'\nfield = 'state'\nreason = 'errors[0]/text'").unwrap();
         for (body, words) in [

@@ -1,7 +1,7 @@
 //! The `[api]` table of a manifest: the routes of a partner's API, and what their replies prove.
 //!
-//! Only the route `commit` gives the partner the delivery. That the other routes are harmless is the partner's word,
-//! which no check can test. A status that the table does not list proves nothing.
+//! Only the route `commit` gives the partner the delivery. The other routes are assumed to be harmless, which the
+//! partner must confirm because no check can test it. A status that the table does not list proves nothing.
 
 mod check;
 mod check_chunks;
@@ -27,7 +27,7 @@ pub use status::{
     shows_only_a_size,
 };
 
-/// Begins the key of no delivery, with which the host tests a status route.
+/// The prefix of the made-up delivery key with which the host tests a status route.
 pub const MADE_UP_KEY: &str = "waybill-check-";
 
 /// The placeholders that the host fills in every route.
@@ -50,7 +50,7 @@ pub struct ApiTerms {
     pub all_or_nothing: bool,
     /// The one irreversible request.
     pub commit: PartnerRoute,
-    /// Says whether the partner has a delivery. The host asks it by itself.
+    /// Says whether the partner has a delivery. The host requests it itself, without the plugin.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<PartnerRoute>,
     /// Requests that prepare the commit, and on which the partner does not act.
@@ -74,7 +74,7 @@ fn usual_idempotency_header() -> String {
 }
 
 impl ApiTerms {
-    /// Tells each route under which name the manifest has it.
+    /// Sets each route's `name` to its name in the manifest.
     pub fn name_routes(&mut self) {
         COMMIT.clone_into(&mut self.commit.name);
         if let Some(status) = &mut self.status {

@@ -28,7 +28,8 @@ pub struct PartnerRoute {
     /// The statuses which say that the partner does not have the delivery now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub absent: Vec<u16>,
-    /// The place of a field in a JSON reply, or `header:NAME`. A status in `delivered` then counts only by its value.
+    /// The path of a field in a JSON reply, or `header:NAME`. If it is set, its value decides what a status in
+    /// `delivered` means.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub field: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -37,7 +38,7 @@ pub struct PartnerRoute {
     pub absent_values: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused_values: Vec<String>,
-    /// The place of the partner's own words about a refusal.
+    /// Where a reply has the partner's own text about a refusal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The place of the number of rows that the partner has kept in spite of a refusal.
@@ -51,7 +52,7 @@ pub struct PartnerRoute {
     /// The fields that are taken from an accepted reply, each with its place.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub keep: BTreeMap<String, String>,
-    /// For a result: the route that must be ready before this one is asked.
+    /// For a result: the route that must be ready before this one is requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
     /// The statuses which say that the partner has not decided yet.
@@ -64,10 +65,11 @@ pub struct PartnerRoute {
     /// The place of the next page's cursor or address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_page: Option<String>,
-    /// The place of the list that a page has a part of.
+    /// Where a reply has the current page of the list of results.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub items: Option<String>,
-    /// The place of that list's whole length. For the status route: of the number that `field` must have reached.
+    /// Where a reply has the length of that whole list. For the status route, it is where the reply has the number that
+    /// `field` must have reached.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub total: Option<String>,
 }
@@ -125,7 +127,8 @@ impl PartnerRoute {
             .chain(self.body_parts().filter_map(|(_, name)| name))
     }
 
-    /// True if some values of the placeholders make this request. Case is ignored, because some servers ignore it.
+    /// True if this route can produce the given request with some values for its placeholders. Case is ignored, because
+    /// some servers ignore it.
     pub fn matches(&self, method: &str, target: &str) -> bool {
         let mut expression = "(?i)^".to_owned();
         for (text, placeholder) in parts(self.target()) {
@@ -136,7 +139,7 @@ impl PartnerRoute {
         method == self.method() && regex::Regex::new(&expression).is_ok_and(|whole| whole.is_match(target))
     }
 
-    /// This route with the given placeholders filled in `delivered_values`.
+    /// Returns this route with the given placeholders filled in within `delivered_values`.
     #[must_use]
     pub fn expecting(&self, known: &[(&str, String)]) -> Self {
         let filled = |expected: &String| {

@@ -1,7 +1,7 @@
-//! What the status route has shown, in the form of an observation of the final name.
+//! Represents the reply of an API's status route as an observation of the final name, as for a file server.
 //!
-//! The released types of evidence have no variants for an API, so these facts are kept in an entry's kind, or in a fixed
-//! beginning of the reason why nothing was seen.
+//! The released types of evidence have no variants for an API. So these facts are stored in an entry's kind, or as a
+//! fixed prefix of the reason why nothing was seen.
 
 use super::ApiRefusal;
 use crate::job::evidence::{Answer, Evidence};
@@ -13,7 +13,7 @@ use crate::stored_text::quotes_a_reply;
 pub const DELIVERY: &str = "delivery";
 /// The kind of the entry by which a status route says only that all bytes of an upload are stored. Evidence stores it.
 pub const COMPLETE_UPLOAD: &str = "complete_upload";
-/// Ends the reason of an observation for which the API has replied, but with nothing that the manifest lists.
+/// The end of an observation's reason if the API has replied with something that the manifest does not list.
 pub const UNLISTED_STATUS: &str = "which is not a conclusive reply under [api.status]";
 /// Why a destination needs attention after [`UncommittedUpload::Taken`].
 pub const COMPLETED_EARLY: &str = "the status route reports the import as delivered before its commit; ask the partner \
@@ -22,7 +22,7 @@ pub const COMPLETED_EARLY: &str = "the status route reports the import as delive
 /// What the status route says about an upload whose commit was never sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UncommittedUpload {
-    /// Against the agreement, the API calls it complete, so the partner may have acted on it.
+    /// Contrary to the agreement, the API reports the upload as complete, so the partner may have acted on it.
     Taken,
     NotTaken,
     /// The API is unavailable or has not decided, so it must be asked again.

@@ -1,4 +1,4 @@
-//! Rules about acknowledgments that several crates share: when a file's name ties it to a delivery, and what follows
+//! Rules about acknowledgments that several crates share: when a file's name matches it to a delivery, and what follows
 //! from a reader's answer, or from a refusal that only a destination plugin has read.
 
 use serde::Deserialize;
@@ -11,10 +11,10 @@ use crate::answers::AnswerResult;
 /// Begins [`Acknowledged::reason`] of an answer that a plugin read, and not the host.
 const READ_BY_PLUGIN: &str = super::evidence_codes::READ_BY_PLUGIN.text;
 
-/// True if the file `name`, which fits `pattern`, can be about this delivery key only. Under a reused name, the final name alone
-/// is not enough. A bundle is judged by this when it is loaded, and each answer when it is read.
+/// True if the file `name`, which fits `pattern`, can only be about this delivery key. If final names are reused, the
+/// final name alone is not enough. This is checked for a bundle when it is loaded, and for each answer when it is read.
 pub fn name_ties_the_key(pattern: &NamePattern, name: &str, names_reused: bool, parts: Parts<'_>) -> bool {
-    // A control character is in no key and in no name, so only a pattern with the key in it stops matching.
+    // Substitute a key that no name can contain. The name then stops matching only if the pattern has the key in it.
     pattern.ties_the_key(parts) && !(names_reused && pattern.matches(name, Parts { key: "\u{1}", ..parts }))
 }
 
@@ -31,7 +31,7 @@ pub struct ReportedAnswer {
 }
 
 impl ReportedAnswer {
-    /// The one in the report that a receipt holds.
+    /// Reads the answer from the plugin's report in a receipt, if there is one.
     pub fn of(receipt: &Receipt) -> Option<Self> {
         Self::deserialize(receipt.reported.as_ref()?.get("acknowledgment")?).ok()
     }
@@ -52,8 +52,8 @@ impl ReportedAnswer {
 }
 
 impl Receipt {
-    /// Adds a reader's answer or a removed trigger. What speaks against the delivery stays first, and the word that says most
-    /// follows it.
+    /// Adds a reader's answer, or the removal of a trigger file, to the acknowledgments. They stay sorted: those that
+    /// speak against the delivery come first, then the others from the most to the least informative.
     pub fn count_answer(&mut self, answer: Acknowledged) {
         self.acknowledgments.push(answer);
         self.acknowledgments.sort_by_key(|one| match AnswerResult::from_code(&one.says) {
@@ -64,9 +64,9 @@ impl Receipt {
         });
     }
 
-    /// Adds a refusal that the plugin reported to the receipt's answers, so that it holds back Completed like one that the host read.
-    /// A plugin's word can only speak against a delivery. `old_answers` are the files from before the attempt, which a plugin cannot
-    /// tell from new ones.
+    /// Adds a refusal that the plugin reported to the receipt's acknowledgments, so that it prevents Completed just
+    /// like one that the host read. A plugin's report can only count against a delivery. `old_answers` are the files
+    /// from before the attempt, which a plugin cannot tell from new ones.
     pub fn count_reported_refusal(&mut self, parts: Parts<'_>, old_answers: &[String]) {
         let Some(reported) = ReportedAnswer::of(self) else { return };
         let is_known = |read: &Acknowledged| read.name == reported.name && read.says == reported.says;
@@ -79,14 +79,15 @@ impl Receipt {
         }
         let reason = Some(format!("{READ_BY_PLUGIN} {}", reported.remarks().join("; ")).trim_end().to_owned());
         let ReportedAnswer { name, says, .. } = reported;
-        // What speaks against the delivery stands first.
+        // Acknowledgments that speak against the delivery come first.
         let key = Some(parts.key.to_owned());
         self.acknowledgments.insert(0, Acknowledged { name, says, key, attempt: None, sha256: None, reason });
     }
 }
 
 impl Acknowledged {
-    /// What the file `name` says of exactly this attempt. It has no reason, because a partner's words may be content.
+    /// Makes an acknowledgment of exactly this attempt from the file `name`. It has no reason, because the partner's
+    /// text may quote the tenant's data.
     pub fn of_attempt(attempt: &AttemptOnRecord, name: String, result: AnswerResult) -> Self {
         let (key, id) = (attempt.job.delivery_key.clone(), attempt.job.attempt.to_string());
         Self { name, says: result.code().to_owned(), key: Some(key), attempt: Some(id), sha256: None, reason: None }

@@ -1,4 +1,6 @@
-//! What was agreed with a partner, in words that people sign. What is absent is not promised.
+//! The contract: what was agreed with a partner about files and about evidence of delivery.
+//!
+//! A term that is absent is not promised.
 
 use std::time::Duration;
 
@@ -11,17 +13,17 @@ use super::names::NamePattern;
 #[serde(deny_unknown_fields, default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a sentence that people sign, on its own")]
 pub struct Contract {
-    /// Where the agreement can be found, in people's words.
+    /// Free text that says where the agreement can be found.
     pub agreement: String,
     /// Final names appear only whole: the partner's server publishes by rename or link.
     pub publishes_whole: bool,
-    /// The server renames in one step: never both names, never neither.
+    /// The server renames atomically, so the file is always under exactly one of its two names.
     pub rename_one_step: bool,
-    /// Temporary and final name lie in one name space: a publish never copies.
+    /// The temporary and the final name are in one name space, so a publish never copies the file.
     pub one_name_space: bool,
     /// We may remove our own temporary files.
     pub may_remove_temporaries: bool,
-    /// How long a final name stays visible at least.
+    /// The minimum time for which a final name stays visible.
     #[serde(with = "seconds", rename = "keeps_seconds")]
     pub keeps: Option<Duration>,
     /// The partner may take a file as soon as it is published.
@@ -33,13 +35,14 @@ pub struct Contract {
     pub name_and_size_identify: bool,
     /// A strictly newer modification time proves an overwrite.
     pub time_proves_overwrite: bool,
-    /// The server does not let us list; a final name that is not visible may be published to.
+    /// The server does not allow listing, and we may publish to a final name that is not visible.
     pub listing_hidden: bool,
-    /// The same file name is used again, for another delivery key, once its holder is settled.
+    /// A file name may be used again for another delivery key, once the delivery that last had it is settled.
     pub names_reused: bool,
-    /// Reference of the standing agreement to replace the file that we delivered last under a reused name.
+    /// The reference of the agreement that we may overwrite the file that we delivered last under a reused name.
     pub overwrites_last: Option<String>,
-    /// Where the server offers no form that refuses an existing name: exclusive create of the final name plus a trigger file.
+    /// Allows creating the final name exclusively, followed by a trigger file. This is for servers that have no other
+    /// way to refuse an existing name.
     pub exclusive_create: bool,
     /// The server takes names that Windows does not, such as one with a colon.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -48,10 +51,10 @@ pub struct Contract {
     /// refusal of an existing name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sole_writer: Option<String>,
-    /// Where it is agreed that the partner gets a file only once it is closed.
+    /// The reference of the agreement that the partner gets a file only once it is closed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub whole_at_close: Option<String>,
-    /// Where it is agreed that the folder shows nothing, and that the server's answers count.
+    /// The reference of the agreement that the folder shows no files, and that the server's replies count as evidence.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drop_box: Option<String>,
     /// The only method to use.
@@ -60,15 +63,15 @@ pub struct Contract {
     /// How long the partner may hold a file after its upload.
     #[serde(with = "seconds", rename = "wait_before_publish_seconds", skip_serializing_if = "Option::is_none")]
     pub wait_before_publish: Option<Duration>,
-    /// What an export without rows means.
+    /// What to do with an export without rows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub empty: Option<SmallExportRule>,
-    /// What one below `min_rows` or `min_percent` means; by default it waits.
+    /// What to do with an export below `min_rows` or `min_percent`. By default it waits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub small: Option<SmallExportRule>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_rows: Option<u64>,
-    /// Of the destination's last delivery.
+    /// The minimum size, as a percentage of the destination's last delivery.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_percent: Option<u16>,
     /// The partner's acknowledgment files.
@@ -91,10 +94,10 @@ pub struct Acknowledgment {
     pub refuse: Option<String>,
     /// Like `accept`, for a file that means that the partner had this delivery before.
     pub duplicate: Option<String>,
-    /// Name pattern of a file that means accepted by being there.
+    /// Name pattern of a file whose mere presence means accepted.
     #[serde(default, deserialize_with = "acknowledgment_name", skip_serializing_if = "Option::is_none")]
     pub accept_name: Option<NamePattern>,
-    /// Name pattern of a file that means refused by being there.
+    /// Name pattern of a file whose mere presence means refused.
     #[serde(default, deserialize_with = "acknowledgment_name", skip_serializing_if = "Option::is_none")]
     pub refuse_name: Option<NamePattern>,
     /// How long after a delivery an acknowledgment may come.
@@ -108,7 +111,7 @@ pub enum SmallExportRule {
     Deliver,
     /// The job ends without a file.
     Skip,
-    /// For a person's approval.
+    /// The job waits for a person's approval.
     Wait,
 }
 
@@ -191,7 +194,8 @@ pub struct Auxiliary {
     pub name: NamePattern,
     /// A trigger: the partner acts on it, so an unconfirmed one leaves the outcome unknown.
     pub trigger: bool,
-    /// Lies there before the data file is published, or the host does not publish. Never together with `trigger`.
+    /// The file must be on the server before the data file is published, or the host does not publish. This cannot be
+    /// combined with `trigger`.
     pub before_publish: bool,
 }
 
@@ -202,7 +206,7 @@ impl Auxiliary {
     }
 }
 
-/// An [`Auxiliary`] as the manifest and the record have it.
+/// An [`Auxiliary`] as it is written in the manifest and stored in the database.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename = "Auxiliary", expecting = "struct Auxiliary")]
 struct WrittenAuxiliary {

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use super::expression::why_unusable;
 
-/// Bytes of a delivery key: with folder, prefix and extension it still makes a name.
+/// The maximum size of a delivery key, which leaves room in a file name for a folder, a prefix and an extension.
 const MOST_KEY_BYTES: usize = 200;
 
-/// Refuses a delivery key that cannot be a part of a file's name, as every partner's pattern makes it. The reason continues a
+/// Refuses a delivery key that cannot be part of a file name, since name patterns put it there. The error continues a
 /// sentence that begins with the key.
 pub fn check_delivery_key(key: &str) -> Result<(), String> {
     let why = match key {
@@ -47,7 +47,7 @@ impl KeyPattern {
 impl TryFrom<String> for KeyPattern {
     type Error = String;
     fn try_from(text: String) -> Result<Self, String> {
-        // By itself first: `a)|(b` is an expression only between the parentheses that are added here.
+        // Compile the text by itself first: `a)|(b` is invalid, but would become valid inside the added parentheses.
         let whole = Regex::new(&text).and_then(|_| Regex::new(&format!(r"\A(?:{text})\z")));
         whole.map_err(|error| why_unusable(&error)).map(|whole| Self { text, whole })
     }

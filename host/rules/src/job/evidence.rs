@@ -1,24 +1,29 @@
 //! The documents in `export_attempt_events.detail`, which record what was done and seen for an attempt.
 //!
 //! They are read for years, so fields are only added, and each new one is optional. Fields named `reported` hold a
-//! plugin's report. Everything else is what the host itself did or saw. Fields named `look` hold an observation.
+//! plugin's report. Everything else is what the host itself did or saw. Fields named `look` hold an observation of the
+//! partner's server. Here, [`Answer`] is the server's reply to a request, and [`Receipt`] is what the host saw at one
+//! check.
 
 use serde::{Deserialize, Serialize};
 
 use super::contract::Contract;
 use super::facts::{Found, Listing};
 
-/// How a final name comes into being.
+/// The method by which a file gets its final name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PublishForm {
-    /// A hard link (over SFTP `hardlink@openssh.com`) to the final name, seen there, then the temporary is removed.
+    /// A hard link to the final name (over SFTP `hardlink@openssh.com`). The temporary file is removed once the link is
+    /// seen.
     Link,
     /// RENAME on a server that was shown to refuse an existing name.
     Rename,
-    /// Exclusive create of the final name plus a trigger file, by contract. There is no temporary.
+    /// Exclusive creation of the final name, plus a trigger file, if the contract allows it. There is no temporary
+    /// file.
     ExclusiveCreate,
-    /// One request that creates the final name with its whole content, or nothing; for object stores. There is no temporary.
+    /// One request that creates the final name with its whole content or not at all, as in object stores. There is no
+    /// temporary file.
     CreateWhole,
     /// A POSIX rename (over SFTP `posix-rename@openssh.com`): overwrites, by agreement only.
     PosixRename,
@@ -71,9 +76,9 @@ pub const A_VALUE: &str = "(a value)";
 pub enum Answer {
     /// The partner's server said yes.
     Acknowledged,
-    /// The partner's server said no; the raw status code of its protocol, and its words.
+    /// The partner's server refused, with the raw status code of its protocol and its own text.
     Refused { code: Option<u32>, text: String },
-    /// No answer that can be trusted: it may have taken effect.
+    /// There was no reply that can be trusted, so the request may have taken effect.
     Unanswered { why: String },
 }
 
@@ -84,20 +89,20 @@ pub enum Evidence {
     /// The recorded baseline: the listing of the final name after cutoff 2 and before any byte is sent.
     Baseline {
         look: Listing,
-        /// The name that the host minted for the temporary file. A form that needs none leaves it unused.
+        /// The name that the host chose for the temporary file. A form that needs none leaves it unused.
         temporary: Option<String>,
-        /// Acknowledgment files that were there already; they say nothing of this attempt. `None`: none are agreed, or
-        /// they could not be listed, so that none found later was shown to be new.
+        /// Acknowledgment files that were already there, and so say nothing about this attempt. It is `None` if the
+        /// contract has none or they could not be listed. No file that is found later is then known to be new.
         #[serde(skip_serializing_if = "Option::is_none")]
         acknowledgments: Option<Vec<String>>,
         #[serde(skip_serializing_if = "Option::is_none")]
         reported: Option<Listing>,
-        /// The contract that this attempt works under. Verdicts use the stricter of this one and the one of the look, and the partner's
-        /// answers are read by both.
+        /// The contract that this attempt works under. A later check uses the stricter of this one and the one that is
+        /// active by then, and reads the partner's answers by both.
         #[serde(skip_serializing_if = "Option::is_none", default)]
         contract: Option<Box<Contract>>,
     },
-    /// The answer to the one publish request of this attempt.
+    /// The server's reply to the one publish request of this attempt.
     Publish {
         form: PublishForm,
         #[serde(flatten)]
@@ -105,13 +110,13 @@ pub enum Evidence {
     },
     /// What the delivering attempt found at its end.
     Receipt(Receipt),
-    /// What the attempt saw on its way, or what a later look found.
+    /// What the attempt saw while it ran, or what a later check found.
     Observation(Receipt),
-    /// The reconciler, or the worker of a replacement, is about to remove the attempt's temporary file, so that it can no longer be
-    /// published: committed before it asks.
+    /// The reconciler, or the worker of a replacement, is about to remove the attempt's temporary file, so that it can
+    /// no longer be published. This is committed before the request is sent.
     RemovalIntended { temporary: String },
-    /// What became of that removal, or of one that needed no intention: of the temporary file of an attempt that is proven to have
-    /// published nothing.
+    /// The server's reply to that removal. It is also recorded without a `RemovalIntended`, when the temporary file of
+    /// an attempt that is proven to have published nothing is removed.
     RemovalAnswered {
         temporary: String,
         #[serde(flatten)]
@@ -132,7 +137,7 @@ impl Evidence {
     }
 }
 
-/// What the host observed at the end of an attempt, or at a later look.
+/// What the host observed at the end of an attempt, or at a later check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
     /// The final name, as the host saw it.
@@ -150,20 +155,21 @@ pub struct Receipt {
     /// Acknowledgments that the host read itself, those that speak against the delivery first.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub acknowledgments: Vec<Acknowledged>,
-    /// Why the partner's answers could not all be listed or read: what they say is not known then.
+    /// Why the partner's answers could not all be listed or read. If this is set, it is unknown what they say.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unread: Option<String>,
-    /// Files that should be the partner's answer and could not be made sense of, each in words.
+    /// A description of each file that should be the partner's answer, but could not be interpreted.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub not_understood: Vec<String>,
     /// Before sending: an older answer under the very name that this delivery's will have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub old_answer: Option<Listing>,
-    /// Trigger files whose upload is not confirmed or whose removal would be a receipt, as a later look saw them.
+    /// Trigger files as a later check saw them: those whose upload is not confirmed, or whose removal would confirm
+    /// receipt.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub triggers: Vec<Listing>,
-    /// Of a link that made the final name: whether the server confirmed that we removed the temporary one. False: it was gone, or
-    /// its removal was not confirmed.
+    /// After a publish by link: whether the server confirmed our removal of the temporary name. It is false if the name
+    /// was already gone, or the removal was not confirmed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub temporary_removed: Option<bool>,
     /// Why the host did not let the plugin send at all.
@@ -172,10 +178,10 @@ pub struct Receipt {
     /// How the plugin's call ended, where it did not return normally.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub call: Option<String>,
-    /// What the plugin reported, bounded.
+    /// What the plugin reported, limited in size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reported: Option<serde_json::Value>,
-    /// Where the plugin's report and the host's observation differ, in words. Each difference raises an alert.
+    /// A sentence for each difference between the plugin's report and the host's observation. Each raises an alert.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub differences: Vec<String>,
     /// What the host concluded and why.
@@ -207,14 +213,14 @@ pub struct Acknowledged {
     /// `accepted`, `refused` or `duplicate`. A reader's answer may also say `received` or `partly_accepted`, and a removed
     /// trigger says `received`.
     pub says: String,
-    /// What the expression captured, or what the file's name can only mean.
+    /// The delivery key that the expression captured, or the only one that the file's name can mean.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempt: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
-    /// Why, in the partner's words, where the expression captured them. For people only.
+    /// The partner's reason, if the expression captured one. It is only shown to people.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }

@@ -1,7 +1,8 @@
 //! Codes for the facts in stored evidence on which a verdict depends.
 //!
-//! The released types of evidence have no field for a code, and version 0.3.0 knows each such fact by a text. So the stored
-//! document has both. Where it has a code, the code decides. Where it has none, the released text does.
+//! The released types of evidence have no field for a code, and version 0.3.0 recognizes each such fact by a fixed
+//! text. So the stored document has both. When it is read, the code decides if there is one, and otherwise the text
+//! does.
 
 use serde_json::Value;
 
@@ -14,7 +15,7 @@ pub struct EvidenceCode {
     /// The field of an observation or an acknowledgment that has the text.
     field: &'static str,
     pub text: &'static str,
-    /// Other words may follow the text.
+    /// More text may follow the fixed text.
     is_prefix: bool,
 }
 
@@ -28,10 +29,10 @@ pub const TRIGGER_REMOVED: EvidenceCode =
     EvidenceCode { code: "trigger_removed", field: "reason", text: "the trigger was removed", is_prefix: false };
 pub const READ_BY_PLUGIN: EvidenceCode =
     EvidenceCode { code: "read_by_plugin", field: "reason", text: "[read by the plugin]", is_prefix: true };
-/// The import has failed, and the partner has kept nothing. The partner's words follow.
+/// The import has failed, and the partner has kept nothing. The partner's text follows.
 pub const IMPORT_REFUSED: EvidenceCode =
     EvidenceCode { code: "import_refused", field: "why", text: "the API has refused the import", is_prefix: true };
-/// The import has failed, and the partner may have kept some rows. The partner's words follow.
+/// The import has failed, and the partner may have kept some rows. The partner's text follows.
 pub const IMPORT_FAILED: EvidenceCode =
     EvidenceCode { code: "import_failed", field: "why", text: "the API reports a failed import", is_prefix: true };
 

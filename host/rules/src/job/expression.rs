@@ -1,4 +1,4 @@
-//! The regular expressions of partner.toml: what one may be, and why another cannot be used.
+//! Compiles the regular expressions of `partner.toml`, and explains why one cannot be used.
 
 use regex::bytes::{Regex, RegexBuilder};
 

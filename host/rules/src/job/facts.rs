@@ -71,7 +71,7 @@ pub struct Entry {
 pub enum Found {
     Absent,
     Present(Entry),
-    /// The server does not let us see; not the same as absent.
+    /// The server does not show whether the file is there. This is not the same as absent.
     NotVisible {
         why: String,
     },
@@ -88,7 +88,7 @@ pub struct Listing {
     pub at: String,
     #[serde(flatten)]
     pub found: Found,
-    /// By reading the file back, or computed by the server (`read_back`, `server`).
+    /// The checksum, from reading the file back (`read_back`) or computed by the server (`server`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sha256: Option<Sha256>,
     #[serde(skip_serializing_if = "Option::is_none")]

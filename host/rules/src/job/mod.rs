@@ -1,7 +1,7 @@
 //! The rules of a job: its states, its terms, what was agreed with a partner, and what evidence proves.
 //!
-//! Pure: no input or output, no clock, no runtime, and nothing of the host is imported. The store repeats the
-//! states and edges as constraints and triggers, and a test compares the two.
+//! This module is pure: it has no I/O, clock or runtime, and imports nothing of the host. The database repeats the
+//! states and transitions as constraints and triggers, and a test compares the two.
 
 pub mod answers;
 pub mod contract;

@@ -1,4 +1,4 @@
-//! A job as its row tells it, and the part of it that a plugin sees.
+//! A job as it is stored in `export_jobs`, and the part of it that a plugin sees.
 
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
@@ -13,7 +13,7 @@ pub struct Job {
     pub id: Uuid,
     pub tenant: Uuid,
     pub status: Status,
-    /// Version of the terms; every edit raises it.
+    /// The version of the job's terms, such as its scope and delivery key. Every edit raises it.
     pub version: i32,
     pub destination: Uuid,
     pub delivery_key: String,
@@ -21,7 +21,7 @@ pub struct Job {
     pub not_before: Option<OffsetDateTime>,
     pub created_at: OffsetDateTime,
     pub created_by: String,
-    /// The original, on a replacement.
+    /// For a replacement, the original job.
     pub replaces: Option<Uuid>,
     pub replacement_reason: Option<String>,
     pub overwrite_agreement_ref: Option<String>,
@@ -29,7 +29,7 @@ pub struct Job {
     pub attempt_count: i32,
     pub lease_expires_at: Option<OffsetDateTime>,
     pub stop_request: Option<Uuid>,
-    /// What cutoff 2 recorded.
+    /// The file that is to be delivered, as recorded at cutoff 2.
     pub expected: Option<FileFacts>,
     pub delivery_authorized_at: Option<OffsetDateTime>,
     pub publish_intended_at: Option<OffsetDateTime>,
@@ -38,7 +38,7 @@ pub struct Job {
     pub sweep_count: i32,
 }
 
-/// One claimed job, as this attempt's claim saw its terms.
+/// A claimed job, with its terms as they were when this attempt claimed it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimedJob {
     pub id: Uuid,
@@ -64,7 +64,8 @@ pub struct Replacement {
     pub original_expected: Option<FileFacts>,
 }
 
-/// Digests of what an attempt works with, recorded by its claim. Verdicts use the stricter contract of then and now.
+/// Digests of the code and settings that an attempt works with, recorded by its claim. If the contract has changed
+/// since then, verdicts use the stricter version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digests {
     /// SHA-256 in lower-case hex of the builder component's bytes.
@@ -73,8 +74,8 @@ pub struct Digests {
     pub destination: String,
     /// The digest of `partner.toml`.
     pub manifest: String,
-    /// The digest of this destination's settings, names and queries. Secrets are references, so their values are not in
-    /// it.
+    /// The digest of this destination's settings, names and queries. Credentials are only referenced, so their values
+    /// are not in it.
     pub settings: String,
     /// The digest of the contract in canonical JSON.
     pub contract: String,

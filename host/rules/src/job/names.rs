@@ -1,9 +1,11 @@
-//! Name patterns: the temporary name, the final name, auxiliary names and acknowledgments.
+//! Name patterns for the temporary name, the final name, auxiliary files and acknowledgments.
 //!
-//! A pattern is text with placeholders in braces: `{key}`, `{attempt}`, `{final}`, its parts `{final.stem}`,
-//! `{final.extension}`, `{final.name}` (without its folder) and `{final.name.stem}` (without folder and extension), and `*` for any
-//! run of characters but `/`. A pattern without `*` mints names; any pattern can be matched against.
-//! Names are relative to the destination's directory; `..`, absolute paths and control characters do not exist.
+//! A pattern is text with placeholders in braces: `{key}`, `{attempt}`, `{final}`, and the parts of the final name,
+//! `{final.stem}`, `{final.extension}`, `{final.name}` (without its folder) and `{final.name.stem}` (without folder and
+//! extension). A `*` matches any run of characters except `/`.
+//!
+//! Any pattern can be matched against a name, but only one without `*` can generate ("mint") a name. Names are relative
+//! to the destination's directory. They cannot be absolute, or contain `..` or control characters.
 
 mod quoting;
 
@@ -43,7 +45,7 @@ pub struct NamePattern {
     pub(super) removed_within: Option<Duration>,
 }
 
-/// What the placeholders of a pattern stand for.
+/// The values of a pattern's placeholders.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Parts<'a> {
     pub key: &'a str,
@@ -133,14 +135,15 @@ impl NamePattern {
         self.pieces.contains(&Piece::Placeholder(Placeholder::Attempt))
     }
 
-    /// True if names of different delivery keys differ: it carries the key, or the whole final name. A part of that may be without
-    /// the key.
+    /// True if different delivery keys get different names, because the pattern has the key or the whole final name. A
+    /// part of the final name is not enough, since it may lack the key.
     pub fn names_the_key(&self) -> bool {
         self.pieces.iter().any(|piece| matches!(piece, Piece::Placeholder(Placeholder::Key | Placeholder::Final)))
     }
 
-    /// True if a name that the pattern stands for can be about this delivery key only: the key is in it, by itself or within the
-    /// final name, and no star beside it leaves room for a longer one (`{key}.*` of `A-7` is also `A-7.1.ok`).
+    /// True if a name that matches the pattern can only be about this delivery key. The key must be in it, by itself or
+    /// within the final name, and no `*` beside it may leave room for a longer key. For example, `{key}.*` with the key
+    /// `A-7` also matches `A-7.1.ok`, which may be about `A-7.1`.
     pub fn ties_the_key(&self, parts: Parts<'_>) -> bool {
         self.carries(parts, |placeholder| match placeholder {
             Placeholder::Key | Placeholder::Final => true,
@@ -151,7 +154,7 @@ impl NamePattern {
         })
     }
 
-    /// True if it has a placeholder that is `wanted`, and no star shares a folder's or the file's name with one.
+    /// True if the pattern has a `wanted` placeholder, and no `*` is in the same path segment as such a placeholder.
     fn carries(&self, parts: Parts<'_>, wanted: impl Fn(Placeholder) -> bool) -> bool {
         let (mut folder, mut starred, mut keyed) = (0, Vec::new(), Vec::new());
         for piece in &self.pieces {
@@ -167,14 +170,14 @@ impl NamePattern {
         !keyed.is_empty() && !keyed.iter().any(|folder| starred.contains(folder))
     }
 
-    /// A name that the pattern stands for, with something in place of each star.
+    /// A name that matches the pattern, with some text in place of each `*`.
     pub fn example(&self, parts: Parts<'_>) -> String {
         let piece =
             |piece: &Piece| if *piece == Piece::Any { "x".to_owned() } else { piece.stands_for(parts).to_owned() };
         self.pieces.iter().map(piece).collect()
     }
 
-    /// The one name that the pattern stands for.
+    /// Generates the name for these values, from a pattern without `*`.
     pub fn mint(&self, parts: Parts<'_>) -> Result<String, NameError> {
         let mut name = String::new();
         for piece in &self.pieces {
@@ -188,7 +191,7 @@ impl NamePattern {
         Ok(name)
     }
 
-    /// The pattern of the folders that its names lie in: without pieces where that is the destination's directory itself.
+    /// The pattern of the folders that contain its names. It is empty for the destination's directory itself.
     #[must_use]
     pub fn folder(&self, parts: Parts<'_>) -> Self {
         let mut pieces: Vec<Piece> = self.pieces.iter().map(|piece| piece.filled(parts)).collect();
@@ -204,12 +207,13 @@ impl NamePattern {
         Self { text, pieces, removed_within: None }
     }
 
-    /// True if it stands for no name at all, as the folder of names without one.
+    /// True if the pattern is empty, as [`Self::folder`] is for names without a folder.
     pub fn is_empty(&self) -> bool {
         self.pieces.is_empty()
     }
 
-    /// True if the name is one that the pattern stands for, or that of the directory itself. One that no file may have is none.
+    /// True if the name matches the pattern. The empty name means the destination's directory itself. An invalid file
+    /// name never matches.
     pub fn matches(&self, name: &str, parts: Parts<'_>) -> bool {
         if self.names_the_serial() {
             return check_name(name).is_ok() && !self.serials_in(name, parts).is_empty();
@@ -232,7 +236,7 @@ impl Piece {
             Self::Text(text) => text,
             Self::Placeholder(placeholder) => placeholder.stands_for(parts),
             Self::Any => "",
-            // It is an example. Names are matched around the number, never against this.
+            // This is only an example. Matching handles the serial number separately, and never compares with this.
             Self::Serial => "1",
         }
     }
@@ -253,7 +257,7 @@ impl Placeholder {
         }
     }
 
-    /// What it is replaced by.
+    /// The text that replaces this placeholder.
     pub fn stands_for(self, parts: Parts<'_>) -> &str {
         match self {
             Self::Key => parts.key,
@@ -267,11 +271,11 @@ impl Placeholder {
     }
 }
 
-/// Goes back to the last star only: an earlier one that took more would leave less for what follows it. So a partner's or a
-/// guest's name costs its length times the pattern's, whatever both are.
+/// Matches a name, and backtracks only to the last `*`. Letting an earlier `*` take more would only leave less for what
+/// follows. So the time is at most the name's length times the pattern's, whatever name a partner or plugin supplies.
 fn matches_pieces(pieces: &[Piece], name: &str, parts: Parts<'_>) -> bool {
     let (mut left, mut to_match) = (name, pieces);
-    // What follows the last star, and what is left of the name where that star ends.
+    // The pieces after the last `*`, and the rest of the name after the text that this `*` has matched.
     let mut star: Option<(&[Piece], &str)> = None;
     loop {
         match to_match.split_first() {
@@ -289,7 +293,7 @@ fn matches_pieces(pieces: &[Piece], name: &str, parts: Parts<'_>) -> bool {
             }
             None => {}
         }
-        // A star takes one character more, but no folder's end.
+        // Let the last `*` match one more character, unless that is a `/`.
         let Some((after, ends)) = star else { return false };
         let mut characters = ends.chars();
         if characters.next().is_none_or(|character| character == '/') {
@@ -342,7 +346,7 @@ pub fn check_name(name: &str) -> Result<(), NameError> {
     Ok(())
 }
 
-/// The form in which two final names are compared: case folded, so that servers that ignore case hold no surprise.
+/// Folds the case of a final name for comparison, because some servers treat names that differ only in case as one.
 pub fn fold_name(name: &str) -> String {
     caseless::default_case_fold_str(name)
 }
@@ -365,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_match_only_what_they_stand_for() {
+    fn patterns_match_only_the_names_that_they_describe() {
         let ack = NamePattern::parse("ack/{key}-*.txt").unwrap();
         assert!(ack.matches("ack/k-1-accepted.txt", PARTS));
         assert!(!ack.matches("ack/k-2-accepted.txt", PARTS));
@@ -390,7 +394,7 @@ mod tests {
     #[test]
     fn bad_input_a_name_costs_its_length_however_many_stars_there_are() {
         let many = NamePattern::parse("ack/*_*_*_*_*_*_*_*.xml").unwrap();
-        // With every star tried at every place this would take longer than anybody waits.
+        // With full backtracking, this would practically never finish.
         let long = format!("ack/{}", "_".repeat(250));
         assert!(!many.matches(&long, PARTS) && many.matches(&format!("{long}.xml"), PARTS));
         // A name that no file may have cannot be an acknowledgment, and is not even compared.
@@ -400,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn del_10_a_name_ties_a_key_only_where_no_star_leaves_room_for_a_longer_one() {
+    fn del_10_a_name_identifies_a_key_only_where_no_star_leaves_room_for_a_longer_one() {
         let ties = |text: &str| NamePattern::parse(text).unwrap().ties_the_key(PARTS);
         for text in [
             "ack/{key}.txt",

@@ -1,5 +1,6 @@
-//! What is recorded about one attempt, and the contract by which it is judged. Recovery and the reconciler use this at
-//! a look.
+//! What the database has recorded about one attempt, and the contract by which the attempt is judged.
+//!
+//! Recovery and the reconciler use this when they check the partner's server.
 
 use std::time::Duration;
 
@@ -19,40 +20,40 @@ pub struct Folder {
     pub directory: String,
 }
 
-/// One attempt as row and events tell it.
+/// One attempt, as read from its job's row and its events.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AttemptOnRecord {
-    /// The job's terms, which an authorized attempt can no longer see change.
+    /// The job's terms, which cannot change once an attempt is authorized.
     pub job: ClaimedJob,
     pub status: Status,
-    /// What cutoff 2 recorded.
+    /// The file that is to be delivered, as recorded at cutoff 2.
     pub expected: Option<FileFacts>,
-    /// Where the final name lay then.
+    /// The folder of the final name at cutoff 2.
     pub folder: Option<Folder>,
-    /// The form that the publish fence recorded; none: the attempt never passed the fence.
+    /// The form that the publish fence recorded. It is `None` if the attempt never passed the fence.
     pub publish_intended: Option<PublishForm>,
     /// `publish_intended_at` is set.
     pub fenced: bool,
-    /// False after a failover or restore, until a person said that no publish fence was lost.
+    /// False after a failover or restore, until a person confirms that no publish fence was lost.
     pub fences_known: bool,
     /// What the attempt started with.
     pub digests: Option<Digests>,
     /// In the order of recording. Documents that this version cannot read are left out.
     pub evidence: Vec<Evidence>,
-    /// How much of the evidence was there when a named person last recorded the outcome; zero where none did.
+    /// How many entries of `evidence` existed when a person last recorded the outcome. It is zero if nobody has.
     pub weighed: usize,
-    /// By the database's clock, when this was read.
+    /// The time since the publish fence, by the database's clock when this was read.
     pub since_intended: Option<Duration>,
-    /// By the database's clock: since the publish's answer, the end of the attempt's ownership or our removal of its
-    /// temporary file, whichever came last. Zero while the attempt owns the job.
+    /// The time since the latest of these, by the database's clock: the reply to the publish, the end of the attempt's
+    /// ownership, and our removal of its temporary file. It is zero while the attempt owns the job.
     pub since_settled: Duration,
 }
 
 /// What is recorded about the other attempts that could have written the same final name.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct KeyHistory {
-    /// What every other authorized attempt of the key, and under a reused name of the other keys that held it, was to
-    /// deliver; `None` where that is not known.
+    /// The expected file of every other authorized attempt of the key, or `None` where that is unknown. For a reused
+    /// name, this includes the attempts of the other keys that had the name.
     pub others: Vec<Option<FileFacts>>,
     /// Attempts of the key that passed the publish fence, this one included.
     pub past_fence: u32,
@@ -71,18 +72,19 @@ pub struct NameHolder {
 }
 
 impl KeyHistory {
-    /// What must be assumed where the record cannot be read: another attempt with the same content, past the fence.
+    /// The cautious assumption if the history cannot be read: another attempt with the same content has passed the
+    /// fence.
     pub fn unreadable() -> Self {
         Self { others: vec![None], past_fence: 2, last: None }
     }
 }
 
-/// What an attempt's baseline recorded, and the contract that counts.
+/// What an attempt's baseline recorded, and the contract that applies to the attempt.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Recorded {
-    /// The stricter of the contract that the attempt worked under and the one of now.
+    /// The stricter of the contract that the attempt worked under and the active one.
     pub contract: Contract,
-    /// The contracts of the claim and of now. Acknowledgments are read by both.
+    /// The contract at the time of the claim, followed by the active one. Acknowledgments are read by both.
     pub then: Contract,
     pub now: Contract,
     pub baseline: Option<Listing>,
@@ -92,10 +94,11 @@ pub struct Recorded {
 }
 
 impl Recorded {
-    /// `now`: the contract in force, with its digest.
+    /// `now` is the active contract, and `digest` is its digest.
     pub fn of(attempt: &AttemptOnRecord, now: &Contract, digest: &str) -> Self {
         let unchanged = attempt.digests.as_ref().is_some_and(|then| then.contract == digest);
-        // An attempt that ended before its baseline left no contract; under another one nothing is promised.
+        // An attempt that ended before its baseline has recorded no contract. If the contract has changed since then,
+        // assume that nothing was promised.
         let mut then = if unchanged { now.clone() } else { Contract::default() };
         let (mut baseline, mut temporary, mut acknowledgments) = (None, None, None);
         for evidence in &attempt.evidence {
@@ -112,7 +115,7 @@ impl Recorded {
         Self { contract: stricter(&then, now), then, now: now.clone(), baseline, temporary, acknowledgments }
     }
 
-    /// How long an answer is waited for: the longer of what was agreed then and now.
+    /// How long to wait for an acknowledgment: the longer of the periods in the two contracts.
     pub fn acknowledgment_period(&self) -> Option<Duration> {
         self.then.acknowledgment_period().max(self.now.acknowledgment_period())
     }
@@ -193,7 +196,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_recorded_baseline_is_what_names_and_looks_go_by() {
+    fn names_and_later_checks_use_the_recorded_baseline() {
         let recorded = Recorded::of(&attempt(NOW, vec![baseline(None)]), &Contract::default(), NOW);
         assert_eq!(recorded.temporary.as_deref(), Some(".part"));
         assert_eq!(recorded.baseline.map(|look| look.found), Some(Found::Absent));

@@ -1,4 +1,6 @@
-//! Names that Windows reads otherwise: `a:b` is a hidden stream of an empty `a`, and reads back as if all were well.
+//! Detects file names that a Windows server would interpret differently.
+//!
+//! For example, `a:b` becomes a hidden stream of an empty file `a`, and yet reads back as if all were well.
 
 /// What to do about such a name.
 pub const REMEDY: &str =

@@ -1,16 +1,17 @@
-//! The words besides the key by which an acknowledgment can name a delivery, and which deliveries such a word fits.
+//! The identifiers besides the delivery key by which an acknowledgment can name a delivery, and which deliveries they
+//! match.
 //!
-//! A key belongs to one delivery by itself. A file's name, a serial number or a reference does so only if the record has
-//! no other delivery with the same word, so the host looks each one up before it weighs an acknowledgment.
+//! A key always belongs to one delivery. A file name, a serial number or a reference does so only if no other delivery
+//! has the same one. So the host looks each up in the database before it evaluates an acknowledgment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::answers::TieBy;
 
-/// The groups of an expression that capture such a word. Each is called by its [`TieBy::code`].
+/// The groups of a regular expression that capture such an identifier. Each is named by its [`TieBy::code`].
 pub const GROUPS: [TieBy; 4] = [TieBy::Name, TieBy::Stem, TieBy::Serial, TieBy::Reference];
 
-/// A word that a partner has quoted.
+/// An identifier that a partner has quoted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Quote {
     /// A [`TieBy::code`].
@@ -19,7 +20,7 @@ pub struct Quote {
     pub word: String,
 }
 
-/// Which deliveries a word fits, as seen from one job.
+/// Which deliveries an identifier matches, as seen from one job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fit {
     /// This job, and no other delivery.
@@ -32,7 +33,7 @@ pub enum Fit {
     Another,
 }
 
-/// What the record says about some words. One that fits no delivery is left out.
+/// The result of looking up some identifiers. One that matches no delivery is left out.
 pub type Fits = BTreeMap<Quote, Fit>;
 
 impl Quote {
@@ -47,7 +48,7 @@ impl Quote {
     }
 }
 
-/// Which of `quotes` fit a delivery that is the only one, as in a rehearsal.
+/// Looks up `quotes` without a database, on the assumption that this is the only delivery, as in `waybill plugin test`.
 pub fn fits_of_sole_delivery(
     quotes: &BTreeSet<Quote>,
     final_name: &str,

@@ -15,7 +15,7 @@ pub const NOT_SEEN_AFTER_READ: &str = super::evidence_codes::NOT_SEEN_AFTER_READ
 /// Begins the reason for which a destination needs attention after such a file.
 pub const VANISHED: &str = "a file vanished when Waybill read it back";
 
-/// The setting that serves a server which removes files once they are read.
+/// The setting to use for a server that removes files once they are read.
 pub const REMEDY: &str =
     "set `read_back_mib = 0` under [limits] in partner.toml, and agree on another proof such as `publishes_whole`";
 

@@ -64,11 +64,11 @@ pub struct UnknownName {
 }
 
 stored_names! {
-    /// Where a job stands.
+    /// The state of a job.
     Status {
         /// Waits for cutoff 1; a cancellation that commits first wins.
         Queued,
-        /// Claimed: the file is being built. Nothing has left the process.
+        /// A worker has claimed it, and is building the file. Nothing has been sent.
         Running,
         /// Past cutoff 2: a file may reach the partner.
         Delivering,
@@ -88,7 +88,7 @@ stored_names! {
 }
 
 impl Status {
-    /// True for states that no worker, recovery or sweeper will move on. `OutcomeUnknown` is settled by evidence only.
+    /// True for states that no worker, recovery or sweeper will change. `OutcomeUnknown` is settled only by evidence.
     pub const fn is_terminal(self) -> bool {
         match self {
             Self::Canceled | Self::Rejected | Self::Stopped | Self::Failed | Self::Completed | Self::OutcomeUnknown => {
@@ -98,8 +98,8 @@ impl Status {
         }
     }
 
-    /// True of an original, with its reason if it is `Failed`, whose key a replacement may deliver once more. Its creation asks for
-    /// the same.
+    /// True if an original job in this state can get a replacement, which delivers its key once more. `reason` is that
+    /// of a `Failed` job. The database checks the same when the replacement is created.
     pub const fn is_replaceable(self, reason: Option<FailureReason>) -> bool {
         match self {
             Self::OutcomeUnknown => true,
@@ -119,7 +119,8 @@ impl Status {
         }
     }
 
-    /// True of a replacement beside which there can be no other, as the unique indexes on replacements have it.
+    /// True if a replacement in this state prevents another replacement of the same job. The unique indexes on
+    /// replacements enforce the same rule.
     pub const fn holds_slot(self, reason: Option<FailureReason>) -> bool {
         match self {
             Self::Queued | Self::Running | Self::Delivering | Self::Completed | Self::OutcomeUnknown => true,
@@ -148,10 +149,10 @@ stored_names! {
     CancellationOutcome { CanceledWhileQueued, StopRequested, StopAlreadyRequested, AlreadyCanceled, AlreadyEnded, TooLate }
 }
 
-/// A database login. A process opens only the pools of the roles that it runs.
+/// A database role. A process opens connection pools only for the roles that it needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Role {
-    /// Owns the schema and migrates it; moves no job.
+    /// Owns the schema and migrates it. It never changes a job's state.
     Owner,
     /// Creation, cancellation, edits.
     Api,
@@ -181,7 +182,7 @@ impl Role {
         Self::Reader,
     ];
 
-    /// The login's name, which is the role's own.
+    /// The role's name in PostgreSQL.
     pub const fn login(self) -> &'static str {
         match self {
             Self::Owner => "waybill_owner",
@@ -196,10 +197,11 @@ impl Role {
     }
 }
 
-/// An allowed write of a job's status: by whom, from (`None`: the insert), to. Writes that keep the status are listed too.
+/// An allowed write of a job's status: the role, the old status (`None` for the insert) and the new one. Writes that
+/// keep the status are listed too.
 pub type Edge = (Role, Option<Status>, Status);
 
-/// Every edge; the table `allowed_transitions` holds the same.
+/// Every allowed transition. The table `allowed_transitions` has the same.
 pub const EDGES: &[Edge] = {
     use Role::{Api, Corrector, Reconciler, Recovery, Worker};
     use Status::{Canceled, Completed, Delivering, Failed, OutcomeUnknown, Queued, Rejected, Running, Stopped};

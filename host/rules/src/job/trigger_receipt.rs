@@ -1,8 +1,8 @@
-//! A trigger that the partner removes, as a receipt of the file.
+//! Treats the partner's removal of a trigger file as confirmation that it has received the data file.
 //!
-//! Its absence counts only if it was there: the server confirmed its upload. Everything else that could explain the
-//! absence rules the receipt out: a listing that may be old, a folder that shows nothing, a data file that our own read
-//! may have taken, and a person who has given the delivery up and may have cleared its files away.
+//! The trigger's absence counts only if the server confirmed its upload. It does not count if anything else could
+//! explain it: a listing that may be stale, a folder that shows no files, a data file that our own read-back may have
+//! removed, or a person who has given the delivery up and may have deleted its files.
 
 use super::evidence::{Acknowledged, Answer, Evidence, Receipt};
 use super::facts::Found;

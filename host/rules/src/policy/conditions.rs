@@ -1,5 +1,5 @@
-//! What applies to a job besides the terms in its row: its times, its file, its size, its approval, its set, its place in the
-//! order and its wait for a name.
+//! The facts that policy and explanations need about a job besides its own row: its times, file, size, approval and
+//! set, its position in the delivery order, and its wait for a name.
 
 use serde::Deserialize;
 use time::OffsetDateTime;
@@ -36,13 +36,13 @@ pub struct Conditions {
     pub last_serial: Option<i64>,
     pub released_by: Option<String>,
     pub order: Option<Order>,
-    /// The rules in force for keeping files.
+    /// The active rules for keeping files.
     #[serde(default)]
     pub keeping: KeepingRules,
     pub kept: Option<KeptFile>,
     /// Present if a job of the delivery was canceled.
     pub unapproved_file: Option<UnapprovedFile>,
-    /// The word by which the partner quotes the file, such as a message id.
+    /// The reference by which the partner's answers name the file, such as a message id.
     pub reference: Option<String>,
     /// What an API has replied about the job. Policy does not get it.
     #[serde(default)]
@@ -51,7 +51,7 @@ pub struct Conditions {
     pub open_result: Option<uuid::Uuid>,
     /// Why the result of the job's import is unknown, until a person has recorded it.
     pub unknown_result: Option<String>,
-    /// The partner's words, if the import has failed and they have kept nothing.
+    /// The partner's text, if the import has failed and the partner has kept nothing.
     pub refused_result: Option<String>,
     /// What an approval of the kept file names. For the job of a set, it covers all files.
     pub checksum_to_approve: Option<Sha256>,
@@ -69,7 +69,7 @@ pub struct Conditions {
     /// It is empty unless a query of the destination has a `row_key`.
     #[serde(default)]
     pub keyed: RowConditions,
-    /// Only a queued job has one. For the job of a set, it is that of the file whose turn it is.
+    /// Only a queued job has one. For the job of a set, it is that of the file that is to be sent next.
     pub name_wait: Option<NameWait>,
 }
 
@@ -91,7 +91,7 @@ impl Conditions {
         self.small.as_ref().filter(|small| small.approved_by.is_none())
     }
 
-    /// Why its key cannot be delivered again, whatever its state.
+    /// Why the delivery cannot be retried, whatever its state.
     pub fn bars_replacement(&self) -> Option<String> {
         let released = self
             .released_by
@@ -142,7 +142,7 @@ impl Conditions {
         self.pieces.as_deref().filter(|pieces| pieces.next != Some(RunStep::Build))
     }
 
-    /// The kept file, if it must not leave before a person has approved it.
+    /// The kept file, if it must not be sent before a person has approved it.
     pub fn file_to_approve(&self) -> Option<&KeptFile> {
         self.kept.as_ref().filter(|kept| kept.awaits_approval)
     }

@@ -1,4 +1,4 @@
-//! Everything that a queued job waits for, and the decision that follows from that.
+//! Lists everything that a queued job waits for, and makes policy's decision from that.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::job::status::Status;
 use crate::pieces::{Pieces, RunStep};
 use crate::zone::Zone;
 
-/// What a worker finds out by trying to claim a job, and so does not read beforehand.
+/// The obstacles that a worker discovers only by trying to claim a job, and so does not read beforehand.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
 #[serde(default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
@@ -24,10 +24,11 @@ pub struct ClaimObstacles {
     pub rate: Option<ExhaustedRate>,
     /// The limit of sessions, if all are in use.
     pub sessions: Option<u32>,
-    /// Present if the job was scheduled with another query than the one in force.
+    /// Whether a running host still has the job's own query. It is set only if the job was scheduled with another query
+    /// than the active one.
     pub own_query_is_served: Option<bool>,
     pub has_only_other_bundles: bool,
-    /// A standing order may replace the failed job that this one waits for.
+    /// An automatic retry may replace the failed job that this one waits for.
     pub ahead_awaits_standing_order: bool,
     pub broker_is_away: bool,
 }
@@ -67,9 +68,9 @@ pub fn decide(facts: &PolicyInput<'_>, conditions: &Conditions) -> Decision {
     decision
 }
 
-/// All that a queued job waits for, besides a free host. What people should hear of first comes first.
+/// Lists everything that a queued job waits for, except a free host. The reason to show first comes first.
 pub fn waits(facts: &PolicyInput<'_>, conditions: &Conditions, obstacles: &ClaimObstacles) -> Vec<WaitReason> {
-    // Nobody can end another wait of a held job.
+    // In recovery mode, nobody can end any other wait, so this is the only reason given.
     if obstacles.is_held {
         return vec![WaitReason::Held];
     }
@@ -83,7 +84,7 @@ pub fn waits(facts: &PolicyInput<'_>, conditions: &Conditions, obstacles: &Claim
         return waits;
     }
     waits.extend(of_job(conditions, obstacles));
-    // An outage whose next try is due must not hide a limit that lasts longer.
+    // An unreachable destination that is due for its next try must not hide a limit that lasts longer.
     let mut outage = evaluate::outage(facts);
     if conditions.is_asked_to_wait
         && let [WaitReason::Unreachable { left }] = outage[..]
@@ -162,7 +163,7 @@ fn of_job(conditions: &Conditions, obstacles: &ClaimObstacles) -> impl Iterator<
 }
 
 fn rejection_of_file(conditions: &Conditions) -> Option<Rejection> {
-    // What a person says about the record of rows may change each of these.
+    // While the ledger waits for a person's decision, reject nothing: the decision may change each reason below.
     if conditions.keyed.waits.is_some() {
         return None;
     }

@@ -1,8 +1,9 @@
-//! Growing delays. The caller supplies the time and the randomness.
+//! Exponential backoff with jitter. The caller supplies the time and the randomness.
 
 use std::time::Duration;
 
-/// Doubles from `first` with each failure after the first one, up to `cap`. No failure, no delay.
+/// The delay is `first` after one failure, and doubles with each further one, up to `cap`. It is zero without a
+/// failure.
 pub fn growing_delay(failures: u32, first: Duration, cap: Duration) -> Duration {
     let Some(doublings) = failures.checked_sub(1) else { return Duration::ZERO };
     2_u32.checked_pow(doublings).and_then(|factor| first.checked_mul(factor)).map_or(cap, |delay| delay.min(cap))

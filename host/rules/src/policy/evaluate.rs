@@ -1,4 +1,6 @@
-//! The decision, over facts that were read together.
+//! The part of policy that depends on a job's terms and its destination: allow the job, defer it, or reject it.
+//!
+//! The caller reads all facts together.
 
 use std::time::Duration;
 
@@ -14,9 +16,9 @@ use crate::job::delivery_key::KeyPattern;
 #[must_use]
 pub enum Decision {
     Allow,
-    /// Never on these terms.
+    /// The job can never run with its present terms.
     Reject(Rejection),
-    /// Not now. The wake-up is handed back with this delay; no attempt is spent.
+    /// The job must wait. Its wake-up goes back to the broker with this delay, and no attempt is used up.
     Later {
         after: Duration,
         code: &'static str,
@@ -24,8 +26,8 @@ pub enum Decision {
     },
 }
 
-/// Why terms were rejected: a stable code, and a sentence that says what is wrong with them. It is read once the job has ended, so it
-/// asks for no edit.
+/// Why a job was rejected: a stable code, and a sentence that says what is wrong with its terms. People read it after
+/// the job has ended, so it does not suggest an edit.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Rejection {
     pub code: &'static str,
@@ -45,7 +47,7 @@ pub struct PolicyInput<'a> {
     pub destination: Option<DestinationFacts<'a>>,
     /// The database's clock, in UTC.
     pub clock: Clock,
-    /// Drawn by the caller; spreads what is deferred for the same reason.
+    /// A random number from the caller, which spreads out jobs that are deferred for the same reason.
     pub jitter: u8,
 }
 
@@ -69,7 +71,7 @@ pub struct DestinationFacts<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State<'a> {
     Ready,
-    /// Somebody has to mend it (a refused key, an unknown host key); why, in the words of the error.
+    /// Somebody has to fix it, as after a refused key or an unknown host key. It comes with the error's text.
     NeedsAttention {
         why: &'a str,
     },
@@ -90,7 +92,7 @@ pub struct Pause {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Load {
     pub started: u32,
-    /// Of the oldest of them: how long ago.
+    /// How long ago the oldest of these starts was.
     pub oldest: Duration,
 }
 
@@ -172,7 +174,7 @@ pub(super) fn first_deferral(facts: &PolicyInput<'_>, waits: &[WaitReason]) -> D
     let after = if matches!(wait, WaitReason::StartTime { .. } | WaitReason::NameTaken { .. }) {
         delay.max(LEAST)
     } else {
-        // A window may be open for one minute after a wait of days.
+        // Keep the jitter small, because a window may be open for only one minute after a wait of days.
         let spread =
             if destination.is_some_and(|one| !one.rules.windows.is_empty()) { WINDOW_JITTER } else { Duration::MAX };
         with_jitter(delay.max(LEAST), facts.jitter).min(delay.saturating_add(spread))

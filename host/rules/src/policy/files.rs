@@ -1,4 +1,5 @@
-//! Whether a destination takes a job's finished file. An edit asks this, and policy asks it again before every claim.
+//! Decides whether a destination accepts a job's finished file. This is checked at an edit, and again before every
+//! claim.
 
 use super::evaluate::Rejection;
 

@@ -1,4 +1,6 @@
-//! A job's wait for a reused name. The oldest job of the line waits for the partner, and the others wait for that job.
+//! A job's wait for a reused file name that an earlier delivery still occupies.
+//!
+//! The oldest job that needs the name waits for the partner to take the earlier file. The others wait for that job.
 
 use std::time::Duration;
 
@@ -30,7 +32,7 @@ pub struct NameWait {
     pub next_check_at: OffsetDateTime,
 }
 
-/// A job that must leave before the one that waits.
+/// A job that must be sent before the one that waits.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct JobAhead {
     pub job: Uuid,

@@ -1,15 +1,16 @@
-//! What an operator rules for one destination: `[destination.rules]` in destinations.toml.
+//! The limits that an operator sets for one destination: `[destination.rules]` in `destinations.toml`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The rules of one destination. What is absent does not limit.
+/// The rules of one destination. An absent rule sets no limit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DestinationRules {
-    /// When deliveries may start, in UTC; any of them. None: always.
+    /// Deliveries may start in any of these windows, which are in `time_zone` or else in UTC. Without windows, they may
+    /// always start.
     #[serde(rename = "window")]
     pub windows: Vec<Window>,
     /// How many deliveries may start in a period.
@@ -35,7 +36,7 @@ pub struct DestinationRules {
     pub in_order: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serial: Option<Serial>,
-    /// The destination's, in which its windows are meant.
+    /// The destination's time zone, which applies to its windows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<crate::zone::Zone>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -156,7 +157,7 @@ impl Weekday {
 }
 
 impl DestinationRules {
-    /// Reads the rules as the database stores them, which is together with those that this type has no field for.
+    /// Reads the rules as the database stores them, and ignores the stored rules that this type has no field for.
     pub fn from_stored(stored: &serde_json::Value) -> serde_json::Result<Self> {
         let mut stored = stored.clone();
         if let Some(table) = stored.as_object_mut() {
@@ -186,7 +187,7 @@ impl Window {
     /// For each day of the window, the minutes until it is open; all in minutes of the week.
     fn waits(&self, now: u32) -> impl Iterator<Item = u32> {
         let (from, to) = (u32::from(self.from.minute), u32::from(self.to.minute));
-        // From and to alike: the whole day.
+        // If `from` equals `to`, the window lasts the whole day.
         let long = if to > from { to - from } else { to + DAY - from };
         Weekday::ALL.into_iter().filter(|day| self.days.is_empty() || self.days.contains(day)).map(move |day| {
             let start = (day.minutes_before() + from) % WEEK;

@@ -14,13 +14,13 @@ use crate::job::status::Status;
 use crate::rows::RowsWait;
 
 /// How often a job asks again whether a person has repaired its destination.
-const MENDED: Duration = Duration::from_mins(5);
-/// How often a job asks again whether another job or host has made way.
+const RECHECK_FOR_FIX: Duration = Duration::from_mins(5);
+/// How often a job asks again whether the job or host that it waits for is out of its way.
 const SOON: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WaitReason {
-    /// The database was restored or failed over.
+    /// The installation is in recovery mode, because the database was restored or failed over.
     Held,
     StartTime {
         left: Duration,
@@ -53,7 +53,7 @@ pub enum WaitReason {
     QueryChanged {
         is_served: bool,
     },
-    /// Its rows are recorded, and no running host has the bundle that is in force.
+    /// The ledger tracks its rows, and no running host has the active version of the bundle.
     OtherBundle,
     /// No running host provides the encryption, signing or approval that is asked for.
     Unprotected {
@@ -130,7 +130,8 @@ impl WaitReason {
         }
     }
 
-    /// When a worker judges the job again, unless it is woken. `None` lets the worker find out now whether the wait is over.
+    /// The delay after which a worker evaluates the job again, unless it is woken earlier. With `None`, the worker
+    /// finds out now whether the wait is over.
     pub(super) const fn delay(&self) -> Option<Duration> {
         match self.terms().2 {
             NextTry::AtItsEnd(delay) | NextTry::After(delay) => Some(delay),
@@ -138,8 +139,8 @@ impl WaitReason {
         }
     }
 
-    /// True if a person must be called. Whoever disabled a destination has decided that its jobs wait, and a host with another
-    /// bundle or without its broker may still take the job.
+    /// True if the wait needs a person's attention. It does not if somebody disabled the destination on purpose, or if
+    /// a host with another bundle or without its broker may still take the job.
     pub fn needs_a_person(&self) -> bool {
         self.ended_by() == EndedBy::Person
             && !matches!(self, Self::Disabled | Self::OtherBundle | Self::Unprotected { .. } | Self::BrokerAway)
@@ -157,10 +158,10 @@ impl WaitReason {
         match self {
             Self::Held => ("held", Person, After(UNTIL_WOKEN)),
             Self::StartTime { left } => ("not_before", Waybill, AtItsEnd(*left)),
-            Self::DestinationUnknown => ("destination_unknown", Person, After(MENDED)),
-            Self::Disabled => ("destination_disabled", Person, After(MENDED)),
-            Self::NotServed => ("destination_not_served", Person, After(MENDED)),
-            Self::NeedsAttention { .. } => ("needs_attention", Person, After(MENDED)),
+            Self::DestinationUnknown => ("destination_unknown", Person, After(RECHECK_FOR_FIX)),
+            Self::Disabled => ("destination_disabled", Person, After(RECHECK_FOR_FIX)),
+            Self::NotServed => ("destination_not_served", Person, After(RECHECK_FOR_FIX)),
+            Self::NeedsAttention { .. } => ("needs_attention", Person, After(RECHECK_FOR_FIX)),
             Self::Rows(_) => ("rows_held", Person, After(NEXT_IN_LINE)),
             Self::SmallExport { .. } => ("small_export", Person, After(UNTIL_WOKEN)),
             Self::Approval { .. } => ("approval", Person, After(UNTIL_WOKEN)),

@@ -1,7 +1,7 @@
-//! Foresees that a run would share its file's name or its delivery key with a neighbouring run of its schedule.
+//! Predicts whether a scheduled run would get the same file name or delivery key as the run before or after it.
 //!
-//! Such a run is left out, and the next one covers its period. A name that never changes is no clash in this sense, because
-//! waiting would not help.
+//! Such a run is skipped, and the next one covers its period. A name that never changes is no clash in this sense,
+//! because waiting would not help.
 
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;

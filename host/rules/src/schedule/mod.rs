@@ -1,4 +1,4 @@
-//! When a destination's jobs are due, and with which terms.
+//! Schedules: when a destination's jobs are due, and which period, scope and delivery key each one gets.
 
 pub mod clash;
 
@@ -19,7 +19,7 @@ use crate::zone::Zone;
 const TRIED_FROM: OffsetDateTime = time::macros::datetime!(2026-01-01 0:00 UTC);
 /// The parameters that hold the bounds of a scheduled job's period.
 pub const PERIOD: [&str; 2] = ["period_start", "period_end"];
-/// What stands between the patterns of a list in [`Schedule::cron`].
+/// The separator between the patterns of a list in [`Schedule::cron`].
 const BETWEEN_PATTERNS: &str = "; ";
 
 /// A `[[destination.schedule]]`.
@@ -221,7 +221,7 @@ impl Schedule {
     }
 }
 
-/// How far a schedule's chain of periods has come.
+/// A schedule's progress. Its periods form a chain, in which each begins where the last one ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
     /// No run before this is due.

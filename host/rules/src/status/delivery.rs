@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How a file stands, with all the jobs of its delivery key taken together.
+/// The state of a file, with all the jobs of its delivery key taken together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FileState {
@@ -11,7 +11,7 @@ pub enum FileState {
     Contradicted,
     /// It was delivered, and the partner refused some of its rows.
     RowsRefused,
-    /// It has ended, and rows that it found do not leave until a person acts.
+    /// It has ended, and rows that it found are not sent until a person acts.
     RowsOwed,
     /// It may or may not have arrived.
     Unknown,
@@ -25,7 +25,7 @@ pub enum FileState {
     /// It was not delivered, and a person's replacement is on its way.
     Replacing,
     Sending,
-    /// Its job is queued, or a standing order will replace its job.
+    /// Its job is queued, or an automatic retry will replace its job.
     Waiting,
     /// It will be due, and has no job yet.
     Planned,

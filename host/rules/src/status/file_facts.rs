@@ -52,7 +52,7 @@ pub struct Unsent {
     pub ending: Ending,
     /// It was divided into pieces.
     pub is_run: bool,
-    /// Nobody has canceled it since a person last created a job for it.
+    /// The delivery is still owed: nobody has canceled it since a person last created a job for it.
     pub is_owed: bool,
     /// A member of its set has reached the partner, or may have.
     pub set_has_begun: bool,
@@ -79,7 +79,7 @@ pub enum Ending {
 pub enum Objection {
     /// The partner has refused the file, or other evidence contradicts its recorded outcome.
     ToOutcome,
-    /// The same, but a person has since had all its rows sent again.
+    /// As for `ToOutcome`, but a person has since decided to send all its rows again.
     ToReleasedFile,
     /// The partner has refused some rows.
     ToRows,

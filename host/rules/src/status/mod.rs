@@ -1,6 +1,7 @@
-//! Which conditions of a destination do not hold. They cover what a partner can lack although no delivery has failed.
+//! Finds a destination's violations: reasons why a partner may lack data although no delivery has failed.
 //!
-//! Time alone never ends a violation, and neither does disabling the destination.
+//! Examples are owed rows that no job picks up, and a balance that has not run. Time alone never ends a violation, and
+//! neither does disabling the destination.
 
 pub mod delivery;
 pub mod file_facts;
@@ -33,7 +34,7 @@ pub struct DestinationFacts {
     pub schedules: Vec<PlannedRuns>,
     pub removed_schedules: Vec<RemovedSchedule>,
     pub owed: Vec<OwedRows>,
-    /// Where no ledger knows the owed rows: when the first export after the last delivery was skipped as too small.
+    /// For a destination without a ledger: when the first export after the last delivery was skipped as too small.
     pub skipped_since: Option<OffsetDateTime>,
     /// `None` if no balance is configured, or if there is nothing to balance yet.
     pub balance: Option<Balance>,
@@ -47,7 +48,7 @@ pub struct DestinationFacts {
     pub unclear_answers: Vec<String>,
 }
 
-/// A schedule that is in force.
+/// An active schedule.
 #[derive(Debug, Clone)]
 pub struct PlannedRuns {
     pub scope: BTreeMap<String, String>,
@@ -56,7 +57,7 @@ pub struct PlannedRuns {
     pub next: Option<OffsetDateTime>,
 }
 
-/// A removed schedule whose remaining time no person has given up.
+/// A schedule that was removed before its last period was exported, and whose remaining time nobody has given up.
 #[derive(Debug, Clone)]
 pub struct RemovedSchedule {
     pub name: String,
@@ -94,7 +95,7 @@ pub enum Balance {
     Blocked,
 }
 
-/// A condition that does not hold.
+/// A reason why the destination needs attention.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Violation {
     /// Something is due, and waits because the destination is disabled.
@@ -127,12 +128,12 @@ pub enum Violation {
 }
 
 impl DestinationFacts {
-    /// All conditions hold if this is empty.
+    /// Lists the destination's violations. It is empty if all is well.
     pub fn violations(&self) -> Vec<Violation> {
         let any = |names: &[String]| (!names.is_empty()).then(|| names.to_vec());
         let mut all = Vec::from_iter(any(&self.unanswered).map(Violation::Unanswered));
         if self.is_retired {
-            // No file can follow. What is unfinished there is a concern of its own.
+            // A retired destination gets no more files. Its unfinished work is reported separately, as a concern.
             return all;
         }
         all.extend(any(&self.unclear_answers).map(Violation::UnclearAnswers));

@@ -1,5 +1,5 @@
-//! The facts about a delivery as one value, and what follows from them: the code for scripts, the state for people, what the
-//! verbs take the delivery for, and whether a new job may be advised.
+//! The facts about a delivery as one value, and what follows from them: the state code for scripts, the state for
+//! people, the starting point for verbs such as retry, and whether a new job may be advised.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ pub enum DeliveryState {
     Unknown,
     /// A replacement found the file at the partner, although no job is recorded as Completed.
     Found,
-    /// A standing order will replace the failed job, or may still do so.
+    /// An automatic retry will replace the failed job, or may still do so.
     AwaitsStandingOrder,
     /// All jobs of the key have ended without completing, but files of its set or pieces of its run have arrived, may have,
     /// or may still be sent. A new job could give the partner their data twice.
@@ -35,7 +35,7 @@ pub enum DeliveryState {
     NotDelivered,
 }
 
-/// All that is known of a delivery, as one of its keys sees it.
+/// Everything that is known about a delivery, as seen from one of its delivery keys.
 #[derive(Debug, Default)]
 pub struct DeliveryFacts {
     /// The original job of the key and its retries, newest first.
@@ -57,7 +57,7 @@ pub struct JobFacts {
     pub awaits_automatic_retry: bool,
     /// It is recorded as failed, but a later check or the partner's answer shows that its file arrived.
     pub is_contradicted: bool,
-    /// It could be retried in the time that a restore or failover has lost.
+    /// A retry of it may have been created in the time that a restore or failover has lost.
     pub may_have_lost_a_retry: bool,
 }
 
@@ -71,7 +71,8 @@ pub struct OtherFiles {
 }
 
 impl DeliveryFacts {
-    /// What the outcomes of the key's jobs say, if nothing speaks against them.
+    /// The state according to the recorded outcomes of the key's jobs, without regard to anything that contradicts
+    /// them.
     pub fn recorded_state(&self) -> DeliveryState {
         self.jobs.iter().map(|job| self.state_by(job)).min().unwrap_or(DeliveryState::Unknown)
     }
@@ -95,7 +96,8 @@ impl DeliveryFacts {
         self.file.state()
     }
 
-    /// What the verbs take the key's file for. A ledger keeps rows out of other files while they are in doubt.
+    /// Whether the key's file has arrived, as the verbs see it. `has_rows_in_doubt` says that the ledger keeps its rows
+    /// out of other files because they are unconfirmed.
     pub fn arrival(&self, has_rows_in_doubt: bool) -> Arrival {
         match self.recorded_state() {
             DeliveryState::Delivered => Arrival::Delivered,

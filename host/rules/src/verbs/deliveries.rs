@@ -1,10 +1,11 @@
-//! Retry, give up, resend and settle.
+//! Plans the verbs that act on a delivery: retry, give up, resend and settle.
 
 use super::facts::{Arrival, Delivery, File, Refusal, Stakes};
 use super::plan::{Effect, LeftOut, Obstacle, Plan, Step};
 use super::rows::Rows;
 
-/// Sends what was refused or not delivered beneath the job, and nothing else.
+/// Plans to send again what was refused or not delivered, in the job's own file and in the other files of its set or
+/// run.
 pub fn retry(delivery: &Delivery, builds_anew: bool) -> Result<Plan, Obstacle> {
     let plan = of_each(delivery, delivery.files(), |file| retry_file(file, builds_anew))?;
     let is_sent = |file: &&File| plan.steps.iter().any(|step| step.subject == file.job);
@@ -76,7 +77,7 @@ fn replacement(file: &File, builds_anew: bool) -> Option<Step> {
     Some(Step { subject: file.replaceable?, ..file.step(effect, rows.clone()) })
 }
 
-/// What a person says of the rows of a delivery that is given up.
+/// What a person decides about the rows of a delivery that is given up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RowsChoice {
     Owed,
@@ -86,9 +87,11 @@ pub enum RowsChoice {
     Held,
 }
 
-/// Ends what is open beneath the job. Of a file that may have arrived, only its place in the order can be given up.
+/// Plans to give up whatever is unfinished in the job, its set or its run. A file that may have arrived cannot be given
+/// up, but it can stop blocking later jobs in the delivery order.
 ///
-/// Rows that were retried are given up only once nothing else needs a decision, so that a later refusal cannot undo that retry.
+/// Rows that were retried are given up only once nothing else needs a decision. Otherwise, giving up a later refusal
+/// would also undo that retry.
 pub fn give_up(delivery: &Delivery, choice: Option<RowsChoice>, anyway: bool) -> Result<Plan, Obstacle> {
     let effect = match choice {
         None | Some(RowsChoice::Owed | RowsChoice::AllOwed) => Effect::GiveUp,
@@ -120,7 +123,7 @@ pub fn give_up(delivery: &Delivery, choice: Option<RowsChoice>, anyway: bool) ->
         rows = [unsent, std::mem::take(&mut unconfirmed)].into_iter().sum();
     }
     let step = match file.arrival {
-        // The rest of the set follows if that file turns out to have arrived.
+        // The rest of the set would be sent if that file turns out to have arrived, so it must be settled first.
         Arrival::UnderWay if !delivery.is_run && delivery.beneath.iter().any(|one| one.arrival == Arrival::Unknown) => {
             return Err(Obstacle::OutcomeUnknown);
         }
@@ -181,7 +184,7 @@ pub fn settle(delivery: &Delivery, is_delivered: bool, may_overturn: bool) -> Re
     })
 }
 
-/// Without any step, the result is the obstacle that tells a person most.
+/// Combines the decisions about each file into a plan. If there is no step, returns the most informative obstacle.
 fn of_each<'a>(
     delivery: &Delivery,
     files: impl Iterator<Item = &'a File>,

@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::plan::{Effect, Step};
 use super::rows::Rows;
 
-/// The job that a person has named, and the files beneath it that a decision may concern.
+/// The job that a person has named, and the other files of its set or run that a decision may concern.
 #[derive(Debug, Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Delivery {
@@ -22,7 +22,7 @@ pub struct Delivery {
     /// If it is an incomplete set: the files that the partner has.
     pub delivered_files: Vec<String>,
     pub is_retired: bool,
-    /// A schedule is going to create a job whose query reaches back for owed rows.
+    /// A schedule is going to create a job whose query will read the owed rows again.
     pub has_next_run: bool,
     /// How many later jobs wait for it. `None` if it does not hold up their order.
     pub blocked_jobs: Option<u64>,
@@ -52,11 +52,11 @@ pub struct File {
     pub is_before_loss: bool,
     /// It is a piece whose name every later file with its rows would need too.
     pub has_fixed_name: bool,
-    /// Nothing of it can be sent, blocks or is owed, and yet it needs a person.
+    /// Nothing of it can be sent, blocks other jobs or is owed, but it has an open problem that needs a person.
     pub is_only_a_problem: bool,
     /// Each row is sent once, or when it changes.
     pub has_ledger: bool,
-    /// Its file needs nobody, but some of its rows do.
+    /// The file itself needs no attention, but some of its rows do.
     pub has_only_stuck_rows: bool,
     /// What is in the file, if that is known.
     pub contents: Rows,
@@ -108,7 +108,7 @@ impl Delivery {
         self.is_abandoned_with_refusals && self.blocked_jobs.is_none() && self.named.at_stake().is_empty()
     }
 
-    /// The rows that giving up the named file or set decides about.
+    /// The rows that are affected if the named file or set is given up.
     pub fn at_stake(&self) -> Rows {
         let is_about_refusals =
             (!self.is_run && self.named.arrival == Arrival::Delivered) || self.has_only_refusals_left();

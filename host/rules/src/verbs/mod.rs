@@ -1,7 +1,9 @@
-//! What would this command do? Each verb is a pure function from facts to a [`Plan`].
+//! Plans the verbs: the commands retry, resend, settle, give up and resume. Each is a pure function from facts to a
+//! [`Plan`].
 //!
-//! A file, a set and a run are all a list of files, so a verb means the same for each. The dry run, the console's dialog and the
-//! execution use the same plan. Each of its steps is a request whose guards in the database have the last word.
+//! A file, a set and a run are all treated as a list of files, so a verb means the same for each. The dry run, the
+//! console's dialog and the execution use the same plan. Each of its steps is a request, whose guards in the database
+//! make the final decision.
 
 mod deliveries;
 mod facts;

@@ -1,4 +1,4 @@
-//! What a verb would do.
+//! The plan of a verb: the steps that it would take, the rows that they affect, and what it would leave out and why.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,7 @@ pub struct Plan {
     pub unblocked_jobs: u64,
     /// Rows would wait for the next file, and no schedule is going to create one.
     pub needs_run: bool,
-    /// The files beneath the job that need a decision of their own.
+    /// The other files of the set or run that need a decision of their own.
     pub left_out: Vec<LeftOut>,
     /// The run has more pieces than one request takes, so the request must be repeated.
     pub has_more: bool,

@@ -1,4 +1,4 @@
-//! Resume ends one wait, at every destination that has it for the same cause.
+//! Plans `resume`, which ends one wait at every destination that has it for the same cause.
 
 use uuid::Uuid;
 
@@ -12,7 +12,7 @@ pub struct Waits {
     pub can_be_checked: bool,
     /// The destinations that share a wait with it, as far as the caller may resume them.
     pub others: Vec<Destination>,
-    /// What the answer no would make its ledgers forget.
+    /// The sent rows that its ledgers would forget if the person answered no.
     pub sent: Rows,
     pub written_off: Rows,
 }
@@ -27,7 +27,8 @@ pub struct Destination {
     pub has_same_question: bool,
 }
 
-/// Each wait has its own statement, so that a request which was meant for one never ends another.
+/// What the person confirms. Each kind of wait needs its own confirmation, so that a request which was meant for one
+/// never ends another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Statement {
     /// The cause is fixed. Only with a reason does this also enable the destination.
@@ -46,7 +47,8 @@ pub fn resume(waits: &Waits, statement: Statement) -> Plan {
     let step =
         |effect, one: &Destination| Step { effect, subject: one.id, name: one.name.clone(), rows: Rows::default() };
     let own = |effect| step(effect, &waits.named);
-    // The named destination comes last, so that a request which was interrupted can be repeated.
+    // The named destination is resumed last. If the request is interrupted, it still has its wait, so the request can
+    // be repeated.
     let shared = |effect, shares: fn(&Destination) -> bool| {
         waits.others.iter().filter(move |one| shares(one)).chain([&waits.named]).map(move |one| step(effect, one))
     };

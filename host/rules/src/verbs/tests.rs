@@ -116,7 +116,7 @@ fn only_an_explicit_choice_sends_the_rows_in_the_delivered_files_of_a_set_again(
 }
 
 #[test]
-fn only_an_explicit_word_replaces_an_unknown_file_or_overturns_an_outcome() {
+fn only_an_explicit_confirmation_replaces_an_unknown_file_or_overturns_an_outcome() {
     for file in files(1) {
         assert!(resend(&alone(&file), false, false).has(Effect::SendCopy));
         let is_replaced = file.replaceable.is_some() && file.arrival != Arrival::Delivered;

@@ -1,4 +1,6 @@
-//! What the partner's answers say of one file. Rows with the same history are only counted, so its size does not grow with the file.
+//! The input of the verdict on answers: what the partner's answers say about one file.
+//!
+//! Rows with the same history are counted rather than listed, so the facts do not grow with the file.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,12 +21,12 @@ pub struct AnswerFacts {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Report {
-    /// Orders the reports. Those of one archive have the same value.
+    /// When the report was seen, which orders the reports. Those from one archive have the same value.
     pub seen_at: u64,
     pub file_result: Option<AnswerResult>,
     /// It is agreed that this kind of answer lists only the rows that it does not accept.
     pub accepts_unnamed_rows: bool,
-    /// Its refusals are payments that have come back.
+    /// Its refusals are payments that the bank has returned.
     pub lists_returns: bool,
     /// The answer has input that was not read, or a record that was not understood.
     pub is_incomplete: bool,
@@ -43,7 +45,7 @@ pub struct PartnerCounts {
     pub refused: Option<u64>,
 }
 
-/// Rows or groups of which the same reports have said the same. A report is given by its position.
+/// Rows or groups about which the same reports have said the same. Reports are referred to by their index.
 #[derive(Debug, Clone, Deserialize)]
 pub struct RowHistory {
     pub kind: NamedKind,
@@ -57,7 +59,7 @@ pub struct RowHistory {
 #[serde(rename_all = "snake_case")]
 pub enum NamedKind {
     Row,
-    /// A key that the file did not have. It may be any row in another spelling.
+    /// A key that the file did not have. It may be another spelling of any row's key.
     UnknownRow,
     Group,
 }
@@ -80,7 +82,7 @@ impl AnswerFacts {
         self.named.iter().filter(|history| condition(history)).map(|history| history.count).sum()
     }
 
-    /// True if so many rows are the whole file.
+    /// True if `count` rows make up the whole file.
     pub(super) fn is_covered_by(&self, count: u64) -> bool {
         count > 0 && self.rows.is_some_and(|rows| count >= rows)
     }
@@ -99,7 +101,7 @@ impl Report {
         self.accepts_unnamed_rows && self.file_result.is_none()
     }
 
-    /// True if it accepts the rows that it does not name, provided that nothing casts doubt on them.
+    /// True if the report accepts the rows that it does not name, provided that nothing casts doubt on them.
     pub(super) fn accepts_the_rest(&self) -> bool {
         self.accepts_file() || self.says_partly() || self.accepts_by_omission()
     }

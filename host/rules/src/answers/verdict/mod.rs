@@ -1,4 +1,4 @@
-//! What all of the partner's answers to one file add up to.
+//! Combines all of the partner's answers to one file into a verdict.
 //!
 //! [`judge`] asks four questions in turn:
 //!
@@ -7,7 +7,7 @@
 //! 3. Is anything refused that they do not name? Then only the rows that they name are decided.
 //! 4. Does a complete answer accept the rows that it does not name?
 //!
-//! The results `refused` and `partly_accepted` need a person, so every doubt ends in the latter.
+//! The results `refused` and `partly_accepted` need a person, so every doubtful case becomes `partly_accepted`.
 
 mod facts;
 mod tally;
@@ -155,7 +155,8 @@ fn accepted_rows(facts: &AnswerFacts, tally: &Tally, conclusion: Conclusion) -> 
     }
 }
 
-/// No results are to come for a file without rows, so an answer that says nothing against it is complete.
+/// True if the file had no rows and an answer says nothing against it. No results for rows can follow, so that answer
+/// is complete.
 fn answers_empty_file(facts: &AnswerFacts, tally: &Tally) -> bool {
     facts.rows == Some(0)
         && facts.named.is_empty()
@@ -172,8 +173,11 @@ fn accepts_by_word_or_count(report: &Report) -> bool {
     report.accepts_file() || report.counts.accepted > Some(0)
 }
 
-/// A bank may accept a file at first sight and refuse it later. But a refusal after the rows were decided may be about a
-/// copy of the file, and that of a replacement about its original.
+/// True if other answers contradict this refusal of the whole file.
+///
+/// A bank may accept a file at first and refuse it later, which is no contradiction. But a refusal that comes after the
+/// rows were decided may be about a second copy of the file, and the refusal of a replacement may be about its
+/// original.
 fn is_contradicted(refusal: &Report, facts: &AnswerFacts) -> bool {
     accepts_some_rows(facts)
         || facts.any(|one| one.returns_rows() || (one.accepts_by_omission() && !one.names_pending))
@@ -187,8 +191,8 @@ fn counts_a_refusal_as_accepted(report: &Report, rows: Option<u64>) -> bool {
     })
 }
 
-/// "Partly" is explained by a named refusal, or by rows that were undecided when it was said. A return explains nothing,
-/// because that payment had been accepted.
+/// True if it is known why a report says "partly accepted": a refusal is named, or rows were still undecided at the
+/// time. A bank's return explains nothing, because that payment had been accepted.
 fn is_explained(partly: &Report, facts: &AnswerFacts, tally: &Tally) -> bool {
     let said_at = Some(partly.seen_at);
     let accepted_since = facts.count(|one| one.kind == NamedKind::Row && facts.seen_at(one.last_acceptance) > said_at);
@@ -200,7 +204,10 @@ fn is_explained(partly: &Report, facts: &AnswerFacts, tally: &Tally) -> bool {
         || (was_waiting && tally.pending_rows() > 0 && !facts.is_covered_by(tally.rows.accepted))
 }
 
-/// A file with returns is never refused. It could then be recorded as failed, and its rows would be sent again by themselves.
+/// True if the answers refuse every row, by name or by count, so that the whole file counts as refused.
+///
+/// This is never true of a file with returned payments. Such a file could otherwise be recorded as failed, and its rows
+/// would be sent again automatically.
 fn refuses_every_row(facts: &AnswerFacts, tally: &Tally) -> bool {
     let Some(rows) = facts.rows.filter(|rows| *rows > 0) else { return false };
     let by_name =
@@ -232,7 +239,8 @@ fn rest_accepted_at(facts: &AnswerFacts) -> Option<u64> {
     facts.latest(|one| one.accepts_the_rest() || (facts.rows.is_some() && one.counts.accepted == facts.rows))
 }
 
-/// True if any row may be meant by something that the answers do not accept.
+/// True if the answers have a refusal or an undecided result that cannot be matched to a row, and so may concern any
+/// row.
 fn has_unplaced_doubts(facts: &AnswerFacts, tally: &Tally) -> bool {
     // An unclear return may be anybody's, so it does not undo what another answer has accepted.
     let incomplete_at = facts.latest(|one| one.is_incomplete && (one.accepts_the_rest() || !one.lists_returns));

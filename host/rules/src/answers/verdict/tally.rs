@@ -1,4 +1,6 @@
-//! Adds up what the reports name and what they count. A refusal always counts, and otherwise the latest decision does.
+//! Adds up the results that the answers give for named rows, and the partner's own counts.
+//!
+//! A refusal always counts. Otherwise the latest decision does.
 
 use super::facts::{AnswerFacts, NamedKind, Report};
 use crate::answers::AnswerResult;
@@ -22,7 +24,7 @@ pub(super) struct Results {
     pub accepted: u64,
     pub pending: u64,
     pub refused: u64,
-    /// Those of the refused that the same answer or a later one has accepted.
+    /// How many of the refused ones were also accepted, by the same answer or a later one.
     pub disputed: u64,
 }
 
@@ -43,7 +45,8 @@ impl Tally {
                     results.disputed += if accepted_at >= Some(refused_at) { history.count } else { 0 };
                 }
                 (None, Some(_)) => results.accepted += history.count,
-                // A later acceptance of the file makes it a row like those that are not named.
+                // The file was accepted after this row was reported as pending, so the row is treated like an unnamed
+                // one.
                 (None, None) if file_accepted_at > facts.seen_at(history.last_receipt) => {}
                 (None, None) => results.pending += history.count,
             }
@@ -65,7 +68,7 @@ impl Tally {
         let decisions = reports().filter(|one| {
             one.counts.accepted.or(one.counts.pending).is_some() || one.accepts_file() || one.says_partly()
         });
-        // A mere receipt may be listed after the decision.
+        // A report that only confirms receipt may be listed after the decision, and must not replace it.
         let latest = decisions
             .max_by_key(|one| one.counts.accepted.is_some() || one.file_result != Some(AnswerResult::Received));
         let latest = latest.map(|one| one.counts).unwrap_or_default();
@@ -80,7 +83,8 @@ impl Tally {
     }
 }
 
-/// The counts of several reports add up only if each speaks of nothing but groups that no earlier one has refused.
+/// Sums the partner's counts of rows in refused groups. To avoid counting a row twice, a report is included only if it
+/// refuses nothing but groups that no earlier report has refused.
 fn rows_in_refused_groups(facts: &AnswerFacts) -> u64 {
     let distinct = facts.reports.iter().enumerate().filter(|(position, report)| {
         report.refused_groups > 0

@@ -1,11 +1,12 @@
-//! What an acknowledgment's name quotes of a delivery besides its key: the name of our file, or its serial number.
+//! How an acknowledgment's name can identify a delivery without its key: by the name of our file, or its serial number.
 
 use super::{NameError, NamePattern, Parts, Piece, Placeholder, last_part, matches_pieces};
 use crate::answers::TieBy;
 use crate::job::quotes::Quote;
 
 impl NamePattern {
-    /// Parses the name of an acknowledgment, which may also have `{serial}`. That stands for any whole run of digits.
+    /// Parses the name pattern of an acknowledgment, which may also have `{serial}`. That matches any whole run of
+    /// digits.
     pub fn parse_acknowledgment(text: &str) -> Result<Self, NameError> {
         let Some((before, after)) = text.split_once("{serial}") else { return Self::parse(text) };
         let blurs = |next: char| next.is_ascii_digit() || "*{}".contains(next);
@@ -25,7 +26,7 @@ impl NamePattern {
         self.pieces.contains(&Piece::Serial)
     }
 
-    /// The numbers in `name` that could stand in the place of `{serial}`. Stars around it can leave a choice.
+    /// The numbers in `name` that `{serial}` could match. There may be several if it has a `*` beside it.
     pub(crate) fn serials_in<'a>(&self, name: &'a str, parts: Parts<'_>) -> Vec<&'a str> {
         let mut halves = self.pieces.split(|piece| *piece == Piece::Serial);
         let (Some(before), Some(after)) = (halves.next(), halves.next()) else { return Vec::new() };
@@ -41,7 +42,7 @@ impl NamePattern {
         serials
     }
 
-    /// The part of our file's name that its names carry, unless a star beside it leaves room for a longer one.
+    /// The part of our file's name that the pattern contains, unless a `*` beside it leaves room for a longer name.
     pub fn quoted_name(&self, parts: Parts<'_>) -> Option<Quote> {
         let name = last_part(parts.final_name);
         if self.carries(parts, |placeholder| placeholder == Placeholder::FinalName) {

@@ -1,12 +1,15 @@
-//! Reads a partner's acknowledgments by the contract's expressions.
+//! Reads a partner's acknowledgments with the contract's regular expressions.
 //!
 //! A file counts only if the host read it itself, its name fits the contract's pattern, it was not there at the
-//! baseline, we did not write it, and either an expression matches its bytes or its name alone has an agreed meaning.
-//! It is about what the expression captured (`key`, `attempt`, `sha256`) and what its own name implies. Our file's
-//! name, its serial number or its reference stands for the key if it fits no other delivery ([`crate::job::quotes`]).
+//! baseline, and we did not write it. Either an expression must match its bytes, or its name alone must have an agreed
+//! meaning.
 //!
-//! If the contract has changed since the claim, the file is read by both versions. Both must say accepted, and one that
-//! says refused is enough. A file whose name the baseline did not cover can only count against a delivery.
+//! The delivery that it is about follows from what the expression captured (`key`, `attempt`, `sha256`) and from its
+//! own name. Our file's name, its serial number or its reference can replace the key if it matches no other delivery
+//! ([`crate::job::quotes`]).
+//!
+//! If the contract has changed since the claim, the file is read by both versions. An acceptance needs both, while one
+//! is enough for a refusal. A file whose name the baseline did not cover can only count against a delivery.
 
 pub mod untied;
 
@@ -24,7 +27,7 @@ use crate::job::expression::compile;
 use crate::job::names::{NamePattern, Parts};
 use crate::job::quotes::{Fit, Fits, GROUPS, Quote};
 
-/// The most bytes of an acknowledgment that are read. Longer ones count for nothing, and a person reads them.
+/// The maximum size of an acknowledgment. A longer one is disregarded, and a person has to read it.
 pub const MAX_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -73,30 +76,30 @@ pub enum Disregarded {
 #[derive(Debug, Clone)]
 pub struct Reader {
     described: Vec<Described>,
-    /// One of the two contracts knows no acknowledgment, so that none can count as accepted.
+    /// One of the two contracts defines no acknowledgment, so no file can count as an acceptance.
     missing: bool,
 }
 
 #[derive(Debug, Clone)]
 struct Described {
     names_reused: bool,
-    /// The file that is read, and what its bytes may say, in the order in which it counts.
+    /// The pattern of the file whose content is read, and each result with its expression, in order of precedence.
     read: Option<(NamePattern, Vec<(&'static str, Regex)>)>,
-    /// Files that say it by being there, in the order in which it counts.
+    /// Each result with the pattern of a file whose mere presence means that result, in order of precedence.
     named: Vec<(&'static str, NamePattern)>,
-    /// Which deliveries the words in the file at hand fit.
+    /// Which deliveries the identifiers in the current file match.
     fits: Fits,
 }
 
 /// What one statement in a file quotes besides a key, an attempt and a checksum.
 struct Quoted {
-    /// The partner's own words. Each must fit this delivery.
+    /// The identifiers that the partner has written. Each must match this delivery.
     words: Vec<Quote>,
     /// The part of our file's name that the pattern carries, if nothing else names the key.
     own_name: Option<Quote>,
 }
 
-/// Whether one statement is about the delivery.
+/// Whether one statement in a file matches the delivery.
 enum Tie {
     Ours(Acknowledged),
     /// It fits this delivery and others.
@@ -107,14 +110,15 @@ enum Tie {
 /// How a statement that fits several deliveries is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Doubt {
-    /// It counts for none of them, and a refusal keeps an acceptance in the same file from counting.
+    /// It counts for none of them. If it is a refusal, an acceptance in the same file does not count either.
     CountsForNone,
     /// An acceptance may be this delivery's.
     MayBeAccepted,
 }
 
 impl Reader {
-    /// For the contract of the claim and the one of now; a contract that did not change is read once.
+    /// Compiles the contract of the claim (`then`) and the active one (`now`). If they are the same, files are read
+    /// only once.
     pub fn new(then: &Contract, now: &Contract) -> Result<Self, ExpressionError> {
         let mut described = Vec::new();
         let same = then.acknowledgment == now.acknowledgment && then.names_reused == now.names_reused;
@@ -127,7 +131,8 @@ impl Reader {
         Ok(Self { described, missing })
     }
 
-    /// True if what the file says is in its bytes; one that says it by its name may be of any size, and unreadable.
+    /// True if the file's content has to be read. A file whose name alone has a meaning may be of any size, and
+    /// unreadable.
     pub fn reads(&self, name: &str, parts: Parts<'_>) -> bool {
         self.described.iter().any(|described| {
             described
@@ -137,7 +142,7 @@ impl Reader {
         })
     }
 
-    /// The words in the file that have to be looked up before it is read.
+    /// The identifiers in the file that must be looked up in the database before it is read.
     pub fn quotes(&self, file: File<'_>, parts: Parts<'_>) -> BTreeSet<Quote> {
         let mut quotes = BTreeSet::new();
         for described in &self.described {
@@ -149,7 +154,8 @@ impl Reader {
         quotes
     }
 
-    /// Says which deliveries the [`Self::quotes`] of the next file fit. Without that, such words tie nothing.
+    /// Sets which deliveries the [`Self::quotes`] of the next file match. Without this, those identifiers match
+    /// nothing.
     pub fn set_fits(&mut self, fits: Fits) {
         if let Some((last, earlier)) = self.described.split_last_mut() {
             for described in earlier {
@@ -179,8 +185,8 @@ impl Reader {
 }
 
 impl Reader {
-    /// The file as an acceptance by one of the contracts alone, shown to be new or not, and perhaps of several deliveries: the
-    /// partner may have taken this one.
+    /// Reads the file leniently, to find out whether the partner may have accepted this delivery. One of the two
+    /// contracts is enough, the file need not be known to be new, and it may match several deliveries.
     pub fn perhaps_accepted(&self, file: File<'_>, parts: Parts<'_>) -> Option<Acknowledged> {
         let mut readings =
             self.described.iter().filter_map(|described| described.read(file, parts, Doubt::MayBeAccepted).ok());
@@ -188,7 +194,8 @@ impl Reader {
     }
 }
 
-/// What is said against a delivery weighs most, then silence, then what pins down less.
+/// Ranks the readings of one file under two contracts. A refusal or duplicate is strictest, then a disregarded file,
+/// and then the less precise of two acceptances.
 fn strictness(reading: &Result<Acknowledged, Disregarded>) -> (u8, Option<Reverse<Precision>>) {
     match reading {
         Ok(acknowledged) if acknowledged.says == "refused" => (3, None),
@@ -236,7 +243,8 @@ impl Described {
         if file.before == AcknowledgmentBaseline::There {
             return Err(Disregarded::ThereBefore);
         }
-        // No two patterns of one contract stand for one name, so a file is either.
+        // No name matches two patterns of one contract, so either a file's name or its content has a meaning, but never
+        // both.
         match (named, read) {
             (Some((says, pattern)), _) => match self.about(pattern, says, file.name, &|_| None, parts) {
                 Tie::Ours(said) => Ok(said),
@@ -341,7 +349,7 @@ impl Described {
         Quoted { words, own_name: is_needed.then(|| pattern.quoted_name(parts)).flatten() }
     }
 
-    /// A reused name is never one delivery's alone, even while the record has only one.
+    /// A reused name never identifies one delivery, even while only one has had it so far.
     fn fit(&self, quote: &Quote) -> Option<Fit> {
         let is_reused = self.names_reused && [TieBy::Name.code(), TieBy::Stem.code()].contains(&quote.kind);
         self.fits.get(quote).map(|fit| if is_reused && *fit == Fit::Only { Fit::Several } else { *fit })
@@ -355,7 +363,7 @@ impl Described {
 /// Gives what a statement has captured in the group of this name.
 type Captured<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// How much an acknowledgment pins down: an attempt, content, a key.
+/// How precise an acknowledgment is: whether it names an attempt, a checksum and a key.
 type Precision = (bool, bool, bool);
 
 fn precision(acknowledged: &Acknowledged) -> Precision {

@@ -11,20 +11,21 @@ use crate::job::quotes::GROUPS;
 /// Most characters of a partner's reason.
 pub const REASON: usize = 200;
 
-/// A text as its byte order mark says, in UTF-8 and without the mark; any other text as it is.
+/// Converts a text with a byte order mark to UTF-8 without the mark. Any other text is returned unchanged.
 pub fn without_mark(bytes: &[u8]) -> Cow<'_, [u8]> {
     let Some((encoding, mark)) = Encoding::for_bom(bytes) else { return Cow::Borrowed(bytes) };
     let (text, _) = encoding.decode_without_bom_handling(bytes.get(mark..).unwrap_or_default());
     Cow::Owned(text.into_owned().into_bytes())
 }
 
-/// Control characters at its ends are padding. One within is in no key, no attempt and no digest, so it names nothing.
+/// The text that a group has captured. Control characters at its ends are padding, and are removed. A text with one
+/// inside is ignored, because no key, attempt or digest contains one.
 pub fn captured(found: &Captures<'_>, group: &str) -> Option<String> {
     let text = String::from_utf8_lossy(found.name(group)?.as_bytes());
     Some(text.trim_matches(char::is_control).to_owned()).filter(|text| !text.contains(char::is_control))
 }
 
-/// True if it names a delivery in a way that cannot be read. The file's name must not stand in for that.
+/// True if the match has an identifier that cannot be read. The file's name must not be used in its place.
 pub fn is_garbled(found: &Captures<'_>) -> bool {
     ["key", "attempt", "sha256"]
         .into_iter()
@@ -32,7 +33,7 @@ pub fn is_garbled(found: &Captures<'_>) -> bool {
         .any(|group| found.name(group).is_some() && captured(found, group).is_none())
 }
 
-/// The partner's reason on one line, whatever their files' lines end with.
+/// The partner's reason as a single line, whichever line endings the file has.
 pub fn reason(found: &Captures<'_>) -> Option<String> {
     let text = String::from_utf8_lossy(found.name("reason")?.as_bytes()).into_owned();
     let blank = |character: char| character.is_whitespace() || character.is_control();

@@ -9,8 +9,10 @@ use crate::job::evidence::Evidence;
 use crate::job::evidence_codes::{NO_ID_YET, NO_STATUS_ROUTE};
 use crate::job::facts::{Found, Listing};
 
+/// Adjusts the facts for a delivery to an API. Those of any other transport stay as they are.
+///
 /// `looks` are the observations of the final name after `baseline`. `is_sole` says that no other attempt of the key has
-/// passed the publish fence. The facts of any other transport stay as they are.
+/// passed the publish fence.
 pub(super) fn weigh(
     facts: VerdictFacts,
     evidence: &[Evidence],
@@ -24,7 +26,7 @@ pub(super) fn weigh(
         return VerdictFacts { final_name: FinalName::NotVisible, ..facts };
     }
     let has_it = |look: &&Listing| matches!(&look.found, Found::Present(entry) if matches!(entry.kind.as_str(), DELIVERY | COMPLETE_UPLOAD));
-    // An entry has the final name if it was found by our own words, and otherwise the id.
+    // An entry has the final name if it was looked up by our own identifiers, and otherwise the partner's id.
     let has_its_id =
         |look: &&Listing| has_it(look) && matches!(&look.found, Found::Present(entry) if entry.name != look.at);
     match (baseline.map(|look| &look.found), facts.publish) {
@@ -34,7 +36,7 @@ pub(super) fn weigh(
                 && matches!(facts.acceptance, Acceptance::None | Acceptance::KeyOnly { .. });
             VerdictFacts { acceptance: if is_tied { Acceptance::Tied } else { facts.acceptance }, ..facts }
         }
-        // Nothing could be observed before, so an agreed refusal is itself the partner's word that they have kept nothing.
+        // Nothing could be observed beforehand, so an agreed refusal itself confirms that the partner has kept nothing.
         (Some(Found::NotVisible { why }), Publish::Refused(_))
             if why == NO_STATUS_ROUTE.text || why == NO_ID_YET.text =>
         {

@@ -1,4 +1,4 @@
-//! May this attempt send, in view of what stands under its final name?
+//! Decides whether an attempt may send its file, given what the partner's server has under the final name.
 
 use super::facts::Compared;
 use crate::job::status::FailureReason;
@@ -15,11 +15,11 @@ pub enum SendDecision {
     FinalNameOccupied,
     /// Send nothing: the original of this replacement delivered after all.
     OriginalDelivered,
-    /// Send nothing: what stands there is not known. This proves nothing, and another attempt may find out.
+    /// Send nothing: it is unknown what is under the name. This proves nothing, and another attempt may find out.
     CannotTell,
 }
 
-/// What kind of job asks.
+/// Whether the job is an original or a replacement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Intent {
     Original,
@@ -51,13 +51,14 @@ pub struct Likeness {
 pub struct BeforeFacts {
     pub standing: FinalNameState,
     pub intent: Intent,
-    /// The partner accepted the original by an acknowledgment that is tied to it.
+    /// The partner has accepted the original, in an acknowledgment that was matched to it.
     pub original_acknowledged: bool,
-    /// Against the original's expected file; nothing is shown where there is none.
+    /// The comparison with the original's expected file, or `Likeness::NOTHING` if there is none.
     pub like_original: Likeness,
-    /// Against the file that we delivered last under a reused name; nothing is shown where there is none.
+    /// The comparison with the file that we delivered last under a reused name, or `Likeness::NOTHING` if there is
+    /// none.
     pub like_last: Likeness,
-    /// The contract has a standing agreement to replace the file that we delivered last.
+    /// The contract allows overwriting the file that we delivered last.
     pub overwrites_last: bool,
     pub name_and_size_identify: bool,
     pub listing_hidden: bool,
@@ -79,9 +80,9 @@ impl Likeness {
 
 /// Decides whether an attempt may send.
 ///
-/// An acknowledgment tied to the original stops its replacement whatever stands under the name, and even where nothing
-/// does: the partner has the delivery, and a second one would be ours. A file that is like the original's and like
-/// the one delivered last is identified as neither.
+/// An acknowledgment of the original stops its replacement, whatever is or is not under the name: the partner has the
+/// delivery, and we would be sending it twice. A file that looks like both the original's and the one delivered last is
+/// identified as neither.
 pub const fn before_sending(facts: &BeforeFacts) -> SendDecision {
     if matches!(facts.intent, Intent::Replacement { .. }) && facts.original_acknowledged {
         return SendDecision::OriginalDelivered;
@@ -139,7 +140,7 @@ impl SendDecision {
         }
     }
 
-    /// The failure that it ends an attempt with past cutoff 2, where it does.
+    /// The failure with which this decision ends an attempt after cutoff 2, if any.
     pub const fn failure(self) -> Option<FailureReason> {
         match self {
             Self::Go | Self::GoOver => None,

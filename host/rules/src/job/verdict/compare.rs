@@ -21,21 +21,21 @@ use crate::job::read_back::unconfirmed_read;
 /// The status of SFTP, which other protocols are translated to.
 const ALREADY_EXISTS: u32 = 11;
 
-/// Everything that is on record about one attempt, as the host and the database know it.
+/// Everything that the host and the database have recorded about one attempt.
 #[derive(Debug, Clone, Copy)]
 pub struct OnRecord<'a> {
-    /// What cutoff 2 recorded.
+    /// The file that is to be delivered, as recorded at cutoff 2.
     pub expected: &'a FileFacts,
     pub key: &'a str,
     /// The attempt's id, in the form that patterns carry.
     pub attempt: &'a str,
-    /// The stricter of the contract that the claim recorded and the one of now.
+    /// The stricter of the contract that the claim recorded and the active one.
     pub contract: &'a Contract,
     pub publish: Publish,
     /// The attempt's evidence in the order of its recording, the newest last.
     pub evidence: &'a [Evidence],
-    /// What every other authorized attempt of the key, or of the reused name, was to deliver; `None` where that is
-    /// not known.
+    /// The expected file of every other authorized attempt of the key or of the reused name, or `None` where that is
+    /// unknown.
     pub others: &'a [Option<FileFacts>],
     /// Attempts of the key with `publish_intended_at` set, this one included.
     pub attempts_past_the_fence: u32,
@@ -46,7 +46,7 @@ pub struct OnRecord<'a> {
     pub looked_since_answer: Duration,
 }
 
-/// Compares everything that is on record.
+/// Derives the facts of a verdict from the recorded evidence.
 pub fn facts(record: &OnRecord<'_>) -> VerdictFacts {
     let receipts: Vec<&Receipt> = record.evidence.iter().filter_map(Evidence::look).collect();
     let recorded = record.evidence.iter().find_map(|evidence| match evidence {
@@ -60,7 +60,8 @@ pub fn facts(record: &OnRecord<'_>) -> VerdictFacts {
     let settled = record.contract.settle.is_none_or(|settle| record.looked_since_answer >= settle);
     let looks: Vec<&Listing> = receipts.iter().filter_map(|receipt| receipt.look.as_ref()).collect();
     let (final_name, baseline) = names(record.expected, recorded.map(|(look, _)| look), &looks, settled);
-    // Our own read may have removed the file. Then neither an earlier sighting nor a promise of the contract counts.
+    // Our own read-back may have removed the file. Then it does not count that the file was seen earlier, and no
+    // promise of the contract applies.
     let may_be_taken_by_us = unconfirmed_read(looks.iter().copied());
     let final_name = match (may_be_taken_by_us.map(|look| &look.found), record.publish) {
         (None, _) => final_name,
@@ -96,8 +97,8 @@ pub fn facts(record: &OnRecord<'_>) -> VerdictFacts {
     )
 }
 
-/// The publish of an attempt as its own journal in memory has it: only the attempt itself can say "never sent" once
-/// its fence is committed.
+/// The state of the publish, from what the running attempt remembers. Once the publish fence is committed, only the
+/// attempt itself can know that the request was never sent.
 pub fn publish_of_the_attempt(publish: Option<(PublishForm, &Answer)>, contract: &Contract) -> Publish {
     match publish {
         None => Publish::NeverSent,
@@ -105,8 +106,8 @@ pub fn publish_of_the_attempt(publish: Option<(PublishForm, &Answer)>, contract:
     }
 }
 
-/// The publish of an attempt as the database has it. `intended`: the form that the publish fence recorded; without a
-/// fence, [`without_fence`](super::without_fence) concludes, and this answers `None`.
+/// The state of the publish, from what the database has recorded. `intended` is the form that the publish fence
+/// recorded. Without a fence this returns `None`, and [`without_fence`](super::without_fence) applies.
 pub fn publish_on_record(intended: Option<PublishForm>, evidence: &[Evidence], contract: &Contract) -> Option<Publish> {
     let intended = form(intended?, contract);
     let mut answers = evidence.iter().filter_map(|evidence| match evidence {
@@ -117,8 +118,8 @@ pub fn publish_on_record(intended: Option<PublishForm>, evidence: &[Evidence], c
         | Evidence::RemovalIntended { .. }
         | Evidence::RemovalAnswered { .. } => None,
     });
-    // One answer may stand there twice, where it was not known to be recorded. Two that differ, or one to another form, are no
-    // answer that can be trusted.
+    // The same reply may be recorded twice, if it was unclear whether the first write had committed. Two different
+    // replies, or one for another form, cannot be trusted.
     match answers.next() {
         Some(publish @ (Publish::Acknowledged(form) | Publish::Refused(form)))
             if form == intended && answers.all(|again| again == publish) =>
@@ -132,14 +133,14 @@ pub fn publish_on_record(intended: Option<PublishForm>, evidence: &[Evidence], c
 fn answered(form: Form, answer: &Answer) -> Publish {
     match answer {
         Answer::Acknowledged => Publish::Acknowledged(form),
-        // A proxy may have repeated the request, and met the object of its first try.
+        // A proxy may have repeated the request, and the refusal may be about the object that its first try created.
         Answer::Refused { code: Some(ALREADY_EXISTS), .. } if form == Form::CreateWhole => Publish::Unanswered(form),
         Answer::Refused { .. } => Publish::Refused(form),
         Answer::Unanswered { .. } => Publish::Unanswered(form),
     }
 }
 
-/// The form by what it means for evidence.
+/// Classifies a publish form by what it means for evidence.
 pub fn form(form: PublishForm, contract: &Contract) -> Form {
     match form {
         PublishForm::Link => Form::Link,
@@ -153,7 +154,7 @@ pub fn form(form: PublishForm, contract: &Contract) -> Form {
 }
 
 /// Gathers the facts for the decision before sending. `original` is what the original job was to deliver, with its
-/// acknowledgments and its record. `last` is what we delivered last under a reused name.
+/// acknowledgments and its recorded evidence. `last` is what we delivered last under a reused name.
 pub fn before(
     look: &Listing,
     intent: Intent,
@@ -181,7 +182,7 @@ pub fn before(
     }
 }
 
-/// A file that was seen, against one that we know. A file of another name is not compared, and a directory is no file.
+/// Compares an observed file with a known one. A file with another name is not compared, and a directory never matches.
 pub fn likeness(known: &FileFacts, look: &Listing) -> Likeness {
     match &look.found {
         Found::Present(entry) if look.at == known.name => {
@@ -192,7 +193,7 @@ pub fn likeness(known: &FileFacts, look: &Listing) -> Likeness {
 }
 
 fn size(expected: u64, entry: &Entry) -> Compared {
-    // A server may tell no kinds; what was read back to be hashed is a file.
+    // Some servers do not report an entry's kind. An entry that was read back for its checksum must be a file.
     if !matches!(entry.kind.as_str(), "file" | "unknown" | crate::api::DELIVERY | crate::api::COMPLETE_UPLOAD) {
         return Compared::Different;
     }
@@ -243,8 +244,10 @@ fn at_baseline(baseline: Option<&Listing>, since: SinceBaseline) -> Baseline {
     }
 }
 
-/// What became of a file that the baseline showed. Unchanged needs its size and, beside it, its time or its checksum,
-/// shown both times; times are the partner's own, and only a strictly greater one is newer.
+/// What became of a file that the baseline showed.
+///
+/// It is unchanged only if both observations show the same size, and also the same time or checksum. Times are by the
+/// partner's clock, and only a strictly greater one counts as newer.
 pub fn since(baseline: &Listing, now: &Listing) -> SinceBaseline {
     let (Found::Present(then), Found::Present(entry)) = (&baseline.found, &now.found) else {
         return match (&baseline.found, &now.found) {
@@ -287,8 +290,10 @@ fn temporary(record: &OnRecord<'_>, name: Option<&str>, receipts: &[&Receipt], s
     }
 }
 
-/// What is on record about our own removals of the temporary file, by the attempt itself or by a reconciler. A refusal answers
-/// an intention that is open then; one without an intention was asked for when nothing could be published any more.
+/// Whether we have removed the temporary file ourselves, in the attempt or in a reconciler.
+///
+/// A refused removal cancels one earlier `RemovalIntended` that has no reply yet. If there is none, that removal was
+/// requested when nothing could be published any more, and it is ignored.
 pub fn removal(evidence: &[Evidence]) -> Removal {
     let (mut intended, mut answered) = (0_usize, 0_usize);
     let mut unclear = false;
@@ -342,8 +347,9 @@ pub fn others(expected: &FileFacts, others: &[Option<FileFacts>]) -> CompetingAt
     }
 }
 
-/// What the partner said, by the acknowledgments that the host read with a [`Reader`](super::acknowledgment::Reader); also how a
-/// replacement asks about its original. What speaks against the delivery weighs more than what speaks for it.
+/// What the partner said, according to the acknowledgments that the host read with a
+/// [`Reader`](super::acknowledgment::Reader). A replacement also uses this for its original. What speaks against the
+/// delivery outweighs what speaks for it.
 pub fn acceptance(record: &OnRecord<'_>, acknowledged: &[&Acknowledged]) -> Acceptance {
     let mut strongest = Acceptance::None;
     for one in acknowledged {

@@ -1,7 +1,7 @@
-//! What became of an attempt: at its end, and at any later look.
+//! Concludes whether an attempt has delivered its file, at its end or at any later check of the partner's server.
 //!
-//! The order is that of the facts in the golden table: what the journal proves about the publish, what the partner said,
-//! what stands under the final name, the triggers, and only then what a listing may prove.
+//! The facts are considered in the same order as in the golden table: what is known about the publish request, what the
+//! partner said, what is under the final name, the trigger files, and only then what a listing may prove.
 
 use super::conclusion::Conclusion::{self, Completed, NotDelivered, Unknown};
 use super::conclusion::{NotDeliveredProof, Proof, WhyUnknown};
@@ -12,8 +12,9 @@ use super::facts::{
 
 /// Concludes what became of an attempt that passed the publish fence, or that still owns its job.
 ///
-/// For recovery and the reconciler at any look after its end; [`conclude_own`] for the worker at that end. Recovery's own
-/// takeover records only `Completed` or `OutcomeUnknown`, whatever this says.
+/// Recovery and the reconciler use this at any check after the attempt has ended. The worker uses [`conclude_own`] at
+/// the attempt's end. When recovery takes a job over, it records only `Completed` or `OutcomeUnknown`, whatever this
+/// says.
 pub const fn conclude(facts: &VerdictFacts) -> Conclusion {
     match facts.publish {
         Publish::NeverSent => never_sent(facts),
@@ -27,7 +28,7 @@ pub const fn conclude(facts: &VerdictFacts) -> Conclusion {
 /// return normally, because of a trap, a time limit, a lost session, or a failure of its own.
 ///
 /// The worker never completes an interrupted delivery whose publish was sent, or one whose publish got no reply,
-/// whatever it observed. Recovery and the reconciler weigh those facts at a look of their own. A proof that nothing was
+/// whatever it observed. Recovery and the reconciler decide those after a check of their own. A proof that nothing was
 /// published counts here too.
 pub const fn conclude_own(facts: &VerdictFacts, interrupted: bool) -> Conclusion {
     match conclude(facts) {
@@ -38,20 +39,21 @@ pub const fn conclude_own(facts: &VerdictFacts, interrupted: bool) -> Conclusion
     }
 }
 
-/// An attempt that has no publish fence on record.
+/// The facts about an attempt for which no publish fence may have been recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct UnfencedFacts {
     /// Its ownership ended: by a committed takeover, or by its own terminal write.
     pub lost: bool,
     /// `publish_intended_at` is set.
     pub fenced: bool,
-    /// The database is the one that the claim knew, on the same timeline, or a person said what was lost.
+    /// The database is the same as at the claim and on the same timeline, or a person has confirmed what was lost.
     pub database_unchanged: bool,
 }
 
 /// Concludes for an attempt that lost its job, from the absence of its publish fence alone.
 ///
-/// Whatever stands under the final name is somebody else's. The statement that records this reads the same facts again.
+/// Without a fence, any file under the final name is somebody else's. The statement that records this conclusion checks
+/// the same facts again.
 pub const fn without_fence(facts: UnfencedFacts) -> Conclusion {
     if facts.fenced {
         Unknown(WhyUnknown::Fenced)
@@ -64,8 +66,8 @@ pub const fn without_fence(facts: UnfencedFacts) -> Conclusion {
     }
 }
 
-/// A file under the final name is somebody else's, so no listing matters. A partner that speaks of the delivery does:
-/// it may have taken what was not meant for it yet.
+/// Concludes for a publish that was never sent. Any file under the final name is somebody else's, so listings do not
+/// matter. An acknowledgment does, because the partner may have taken a file that was not published yet.
 const fn never_sent(facts: &VerdictFacts) -> Conclusion {
     match facts.acceptance {
         Acceptance::None | Acceptance::KeyOnly { sole: false } => NotDelivered(NotDeliveredProof::NeverSent),
@@ -87,8 +89,9 @@ const fn contradicted(acceptance: Acceptance) -> Option<WhyUnknown> {
     }
 }
 
-/// A refusal never completes: the server itself said no. It proves the opposite only while everything is as before.
-/// Where a file was there before, that file is what stands there, so it is no contradiction that it is not ours.
+/// Concludes for a publish that the server refused. This never completes a delivery, and it proves "not delivered" only
+/// if everything is as it was before. If the baseline already showed a file, it is no contradiction that this file is
+/// still there and differs from ours.
 const fn refused(form: Form, facts: &VerdictFacts) -> Conclusion {
     if let Some(why) = contradicted(facts.acceptance) {
         return Unknown(why);
@@ -104,7 +107,7 @@ const fn refused(form: Form, facts: &VerdictFacts) -> Conclusion {
         (FinalName::Absent | FinalName::Present { .. }, _) => return Unknown(WhyUnknown::NotAsBefore),
     }
     let one_step = match form {
-        // There is no temporary that could show that nothing was written.
+        // There is no temporary file that could show that nothing was written.
         Form::ExclusiveCreate | Form::Dropped => return Unknown(WhyUnknown::TemporaryNotWhole),
         // A store keeps no part of an object that it refused.
         Form::CreateWhole => return NotDelivered(NotDeliveredProof::RefusedAndUnchanged),
@@ -120,7 +123,7 @@ const fn refused(form: Form, facts: &VerdictFacts) -> Conclusion {
     }
 }
 
-/// A publish that was acknowledged, or that may have taken effect.
+/// Concludes for a publish that the server confirmed (`acknowledged`), or that may have taken effect.
 const fn sent(form: Form, acknowledged: bool, facts: &VerdictFacts) -> Conclusion {
     if let Some(why) = contradicted(facts.acceptance) {
         return Unknown(why);
@@ -167,8 +170,9 @@ const fn sent(form: Form, acknowledged: bool, facts: &VerdictFacts) -> Conclusio
     }
 }
 
-/// The file has the expected checksum. It proves this delivery unless it may have been there before, or may be the
-/// same content of another attempt. An acknowledged publish settles both doubts, except where nothing changed.
+/// Concludes for a file with the expected checksum. That proves this delivery, unless the file may have been there
+/// before, or another attempt had the same content. The server's confirmation of the publish removes both doubts,
+/// except where the file is unchanged since the baseline.
 const fn by_checksum(acknowledged: bool, facts: &VerdictFacts) -> Conclusion {
     match facts.baseline {
         Baseline::Unknown => return Unknown(WhyUnknown::BaselineNotKnown),
@@ -186,8 +190,9 @@ const fn by_checksum(acknowledged: bool, facts: &VerdictFacts) -> Conclusion {
     }
 }
 
-/// A file was there before: of what a listing shows, only a time that the contract accepts tells them apart. Beside
-/// another attempt it takes the server's answer too, which only this attempt got.
+/// Concludes without a checksum when the baseline already showed a file. Only a newer modification time tells the two
+/// files apart, and only if the contract accepts that. If there is another attempt, the server must also have confirmed
+/// this attempt's publish.
 const fn by_time(
     form: Form,
     acknowledged: bool,
@@ -209,7 +214,7 @@ const fn by_time(
     }
 }
 
-/// The name was absent, and a file that nothing contradicts is there now.
+/// Concludes without a checksum when the name was absent at the baseline, and now has a file that may be ours.
 const fn by_listing(form: Form, acknowledged: bool, size: Compared, facts: &VerdictFacts) -> Conclusion {
     if !matches!(facts.others, CompetingAttempts::None) {
         if collected(form, acknowledged, facts) {
@@ -219,13 +224,14 @@ const fn by_listing(form: Form, acknowledged: bool, size: Compared, facts: &Verd
     }
     if matches!(size, Compared::Same) {
         let became_it = match form {
-            // Not published by link or rename, so `publishes_whole` does not speak of it.
+            // The file was not published by link or rename, so `publishes_whole` does not apply.
             Form::ExclusiveCreate | Form::Dropped => false,
-            // The answer is all that ties the file to this attempt: there is no temporary that is gone.
+            // There is no temporary file that could be gone, so only the server's reply links the file to this attempt.
             Form::CreateWhole => acknowledged,
-            // The temporary of a link stays until it is removed; the answer says that the link was made.
+            // After a link, the temporary file stays until we remove it. The server's reply says that the link was
+            // made.
             Form::Link if acknowledged => true,
-            // A server that says it renamed, while the temporary is still there, did not.
+            // If the temporary file is still there, the rename did not happen, whatever the server replied.
             Form::Rename { .. } | Form::Over { .. } if acknowledged => {
                 !matches!(facts.temporary, Temporary::Whole | Temporary::There)
             }
@@ -234,7 +240,7 @@ const fn by_listing(form: Form, acknowledged: bool, size: Compared, facts: &Verd
         if facts.promises.publishes_whole && became_it {
             return Completed(Proof::Listing);
         }
-        // Cut while the name was created exclusively, the file may not be whole yet.
+        // If an exclusive create was interrupted, the file may be incomplete.
         let may_identify = acknowledged || !matches!(form, Form::ExclusiveCreate | Form::Dropped);
         if facts.promises.name_and_size_identify && may_identify {
             return Completed(Proof::NameAndSize);
@@ -255,9 +261,9 @@ const fn by_listing(form: Form, acknowledged: bool, size: Compared, facts: &Verd
     Unknown(WhyUnknown::SizeNotShown)
 }
 
-/// The partner takes files at once, so that nothing has to be left under the final name. The server said yes: to the
-/// rename of a file that was read back whole and is gone from its temporary name, to a link that was then seen, or to a
-/// whole object.
+/// True if the delivery is proven although the partner takes files at once, so that nothing need remain under the final
+/// name. The server must have confirmed one of these: the rename of a file that was read back whole and is gone from
+/// its temporary name, a link that was then seen, or the creation of a whole object.
 const fn collected(form: Form, acknowledged: bool, facts: &VerdictFacts) -> bool {
     let whole = match form {
         Form::Rename { .. } => matches!(facts.temporary, Temporary::Gone { read_back: true }),

@@ -1,13 +1,14 @@
-//! What a later look says against an outcome that is already recorded.
+//! Finds out whether a later check contradicts an outcome that is already recorded.
 //!
-//! It changes no state: the record is one-shot, and only a named person corrects it. It is appended and alerts.
+//! A contradiction changes no state, because an outcome is recorded once and only a named person can correct it. It is
+//! appended to the evidence, and raises an alert.
 
 use super::facts::{Acceptance, Baseline, Compared, CompetingAttempts, FinalName, SinceBaseline, VerdictFacts};
 
 pub const ANOTHER_FILE: &str = "The file under the final name is not the one recorded as delivered.";
 pub const GONE_EARLY: &str = "The delivered file is gone, although the partner agreed to keep it for longer.";
 
-/// The contradiction of a Completed (`completed`) or Failed delivery, in words.
+/// Describes what contradicts a delivery that is recorded as Completed (if `completed`) or as Failed.
 pub const fn contradiction(completed: bool, facts: &VerdictFacts) -> Option<&'static str> {
     if completed { of_completed(facts) } else { of_failed(facts) }
 }

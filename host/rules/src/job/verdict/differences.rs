@@ -24,7 +24,7 @@ struct ReportedAcknowledgment {
     says: String,
 }
 
-/// The report that stands in a receipt, against what the host saw, read and did.
+/// Compares the plugin's report in a receipt with what the host saw, read and did.
 pub fn of_report(receipt: &Receipt) -> Vec<String> {
     let report = receipt.reported.as_ref().and_then(|reported| Report::deserialize(reported).ok());
     let Some(Report { listing, acknowledgment, auxiliary }) = report else { return Vec::new() };
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn plg_05_each_part_of_a_report_is_held_against_what_the_host_saw() {
+    fn plg_05_each_part_of_a_report_is_compared_with_what_the_host_saw() {
         let absent = serde_json::to_value(look(Found::Absent)).unwrap();
         for honest in [
             json!({}),
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn plg_05_an_acknowledgment_that_was_read_otherwise_is_named_without_the_guests_words() {
+    fn plg_05_an_acknowledgment_that_was_read_differently_is_named_without_the_plugins_text() {
         let told = |name: &str, says: &str| {
             let read = |name: &str, says: &str| Acknowledged {
                 name: name.to_owned(),

@@ -1,39 +1,40 @@
-//! The facts that [`super::conclude()`] weighs: each a small enum, so that every combination can be tried.
+//! The input of [`super::conclude()`]. Each fact is a small enum, so that tests can try every combination.
 
 /// One property of a file against what was expected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Compared {
     Same,
     Different,
-    /// The server did not show it. That is no match.
+    /// The server did not show it. This does not count as a match.
     NotShown,
 }
 
 /// How an attempt gives its file the final name, by what that means for evidence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Form {
-    /// A link, then the removal of the temporary: two steps always.
+    /// A link, followed by the removal of the temporary file. These are always two steps.
     Link,
-    /// A rename that refuses an existing name; `one_step` where the contract promises that the server renames so.
+    /// A rename that refuses an existing name. `one_step` is true if the contract promises that it is atomic.
     Rename { one_step: bool },
-    /// There is no temporary, and the name is there before the file is whole.
+    /// There is no temporary file, and the final name exists before the file is complete.
     ExclusiveCreate,
-    /// There is no temporary, and the name is there with the whole file or not at all.
+    /// There is no temporary file, and the final name appears with the whole file or not at all.
     CreateWhole,
-    /// Any form into a folder that shows nothing, where the contract has the server's yes count.
+    /// Any form into a drop box: a folder that shows no files, for which the contract accepts the server's
+    /// confirmation.
     Dropped,
     /// A rename that replaces, by agreement; `one_step` as above.
     Over { one_step: bool },
 }
 
-/// What the journal proves about the one publish request of an attempt.
+/// What is known about the one publish request of an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Publish {
     /// No request was sent, and none will be.
     NeverSent,
     Acknowledged(Form),
     Refused(Form),
-    /// Sent, or possibly sent, and no answer that can be trusted.
+    /// The request was or may have been sent, and there is no reply that can be trusted.
     Unanswered(Form),
 }
 
@@ -43,19 +44,20 @@ pub enum Acceptance {
     None,
     /// Accepted, and it names this attempt, or its content where no other authorized attempt had the same.
     Tied,
-    /// Accepted, and it names only the delivery key; `sole`: exactly one attempt of the key ever passed the fence.
+    /// Accepted, but it names only the delivery key. `sole` is true if exactly one attempt of the key ever passed the
+    /// fence.
     KeyOnly {
         sole: bool,
     },
     /// Accepted under this key, but with a checksum that no authorized attempt of the key had.
     OtherContent,
     Refused,
-    /// "We had this before."
+    /// The partner says that it already had this delivery.
     Duplicate,
 }
 
 impl Acceptance {
-    /// The partner accepted this delivery, as far as a record can tell it from others of the key.
+    /// True if the partner accepted this delivery, as far as the evidence can tell it from others with the same key.
     pub const fn is_of_the_delivery(self) -> bool {
         matches!(self, Self::Tied | Self::KeyOnly { sole: true })
     }
@@ -69,7 +71,7 @@ pub enum FinalName {
         size: Compared,
         checksum: Compared,
     },
-    /// The server does not let us see; not the same as absent.
+    /// The server does not show whether the file is there. This is not the same as absent.
     NotVisible,
     /// There was no observation, or it failed, or it came too early to count.
     Unknown,
@@ -101,7 +103,8 @@ pub enum SinceBaseline {
 /// What the host observed at the temporary name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Temporary {
-    /// Gone, and not by our removal; `read_back`: it was closed and its expected size read back before the publish.
+    /// The file is gone, and we did not remove it. `read_back` is true if it was closed and its expected size was read
+    /// back before the publish.
     Gone { read_back: bool },
     /// There, with the expected size.
     Whole,
@@ -171,7 +174,7 @@ impl Form {
 }
 
 impl VerdictFacts {
-    /// True where the publish on record, whatever became of it, was one that replaces a file.
+    /// True if the recorded publish was of a form that replaces a file, whatever its result.
     pub const fn publish_overwrites(&self) -> bool {
         match self.publish {
             Publish::NeverSent => false,

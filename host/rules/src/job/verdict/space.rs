@@ -1,7 +1,9 @@
-//! The whole input space of a verdict, for its tests: enumerated in a fixed order, and printed as a decision tree.
+//! Test support: enumerates every combination of a verdict's facts in a fixed order, and prints the results as a
+//! decision tree.
 //!
-//! A dimension is one fact with all its values. `for_all` visits every combination; `tree` prints one line a decision and
-//! leaves out every fact that makes no difference. `otherwise` stands for all values that no line above it names.
+//! A dimension is one fact with all its values. `for_all` visits every combination. `tree` prints one line for each
+//! decision, and leaves out every fact that makes no difference. In its output, `otherwise` means all values that no
+//! line above it names.
 
 use std::collections::HashMap;
 use std::fmt::{Debug, Display, Write as _};
@@ -95,7 +97,7 @@ struct Forest<A> {
     answers: Vec<A>,
     nodes: Vec<Node>,
     known: HashMap<Node, usize>,
-    /// Neighbours mostly have the same answer: the latest one and its node.
+    /// The latest answer and its node. They are cached because neighbouring combinations mostly have the same answer.
     latest: Option<(A, usize)>,
 }
 
@@ -152,7 +154,8 @@ impl<A: Copy + PartialEq + Display> Forest<A> {
         self.nodes.len() - 1
     }
 
-    /// One line a decision, the answer behind the last one; the widest group of a fact's values comes last.
+    /// Prints one line for each decision, with the answer after the last one. The largest group of a fact's values
+    /// comes last.
     fn print<F>(&self, dimensions: &[Dimension<F>], node: usize, depth: usize, printed: &mut String) {
         let Node::Split(dimension, children) = &self.nodes[node] else { return };
         let dimension = &dimensions[*dimension];

@@ -1,7 +1,8 @@
-//! The stricter of two contracts: the one that an attempt's claim recorded, and the one of now.
+//! Combines the contract that an attempt's claim recorded with the active one, taking the stricter of each term.
 //!
-//! A promise counts only if both make it. What demands more of a delivery (a trigger, a settling time) counts if either
-//! demands it. Acknowledgments are not joined: [`Reader`](super::acknowledgment::Reader) reads by both.
+//! A promise counts only if both make it. A demand on a delivery, such as a trigger or a settling time, counts if
+//! either makes it. Acknowledgments are not combined: [`Reader`](super::acknowledgment::Reader) reads them by both
+//! contracts.
 
 use crate::job::contract::{Auxiliary, Contract};
 
@@ -27,7 +28,8 @@ pub fn stricter(then: &Contract, now: &Contract) -> Contract {
         rename_one_step: both(|contract| contract.rename_one_step),
         one_name_space: both(|contract| contract.one_name_space),
         may_remove_temporaries: both(|contract| contract.may_remove_temporaries),
-        // A partner that collects in one of the two may have taken a file that the other one says is kept.
+        // If one contract says that the partner collects files, the partner may have taken a file that the other says
+        // is kept.
         keeps: if then.collects == now.collects {
             then.keeps.zip(now.keeps).map(|(then, now)| then.min(now))
         } else {
@@ -38,7 +40,7 @@ pub fn stricter(then: &Contract, now: &Contract) -> Contract {
         name_and_size_identify: both(|contract| contract.name_and_size_identify),
         time_proves_overwrite: both(|contract| contract.time_proves_overwrite),
         listing_hidden: both(|contract| contract.listing_hidden),
-        // A reused name proves less: a file under it may be another key's.
+        // A reused name is weaker evidence, because a file under it may belong to another key.
         names_reused: then.names_reused || now.names_reused,
         overwrites_last: now.overwrites_last.clone().filter(|_| agreed_equally),
         exclusive_create: both(|contract| contract.exclusive_create),
@@ -53,7 +55,8 @@ pub fn stricter(then: &Contract, now: &Contract) -> Contract {
     }
 }
 
-/// Every auxiliary file that either names; a trigger if either says so, before the publish or a receipt only if both do.
+/// Every auxiliary file that either contract names. It is a trigger if either says so. It is sent before the publish,
+/// or its removal confirms receipt, only if both say so.
 fn demanded(then: &[Auxiliary], now: &[Auxiliary]) -> Vec<Auxiliary> {
     let mut all: Vec<Auxiliary> = Vec::new();
     for (wanted, elsewhere) in then.iter().map(|one| (one, now)).chain(now.iter().map(|one| (one, then))) {

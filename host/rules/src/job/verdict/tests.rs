@@ -1,4 +1,5 @@
-//! The whole input space: one conclusion each, printed as golden tables, and the rules held as properties.
+//! Tests of `conclude` over every combination of facts: golden tables of the conclusions, and properties that must
+//! hold.
 
 use super::facts::Compared::{Different, NotShown, Same};
 use super::space::{Dimension, dimension, for_all, golden, size, tree};
@@ -140,7 +141,7 @@ fn vrd_01_every_combination_of_facts_has_the_conclusion_of_the_golden_table() {
 }
 
 #[test]
-fn vrd_01_completed_never_stands_without_evidence_of_a_kind_named() {
+fn vrd_01_completed_always_has_a_named_kind_of_evidence() {
     everywhere(|facts, conclusion| {
         let Conclusion::Completed(by) = conclusion else { return };
         let none_but_us = facts.others == CompetingAttempts::None;
@@ -190,7 +191,7 @@ fn vrd_01_completed_never_stands_without_evidence_of_a_kind_named() {
 }
 
 #[test]
-fn vrd_01_not_delivered_never_stands_without_a_proof_named() {
+fn vrd_01_not_delivered_always_has_a_named_proof() {
     everywhere(|facts, conclusion| {
         let Conclusion::NotDelivered(by) = conclusion else { return };
         let holds = match by {
@@ -312,7 +313,7 @@ fn vrd_02_a_contradiction_is_unknown_whatever_a_listing_shows() {
     everywhere(|facts, conclusion| {
         let partner =
             matches!(facts.acceptance, Acceptance::Refused | Acceptance::Duplicate | Acceptance::OtherContent);
-        // A file that stood there before is not ours, and says nothing against a publish that was refused or never sent.
+        // A file that was already there is not ours, and does not contradict a publish that was refused or never sent.
         let file = facts.final_name.differs()
             && match facts.publish {
                 Publish::NeverSent => false,

@@ -1,4 +1,4 @@
-//! The decision over its whole input space, and what it promises.
+//! Tests of `evaluate` over every combination of facts: a golden table, and properties that must hold.
 
 use std::sync::LazyLock;
 
@@ -221,7 +221,7 @@ fn clm_05_a_key_that_the_partner_does_not_accept_is_told_with_the_pattern() {
 }
 
 #[test]
-fn clm_06_what_waiting_or_a_person_can_mend_is_later_with_a_delay() {
+fn clm_06_what_waiting_or_a_person_can_fix_is_deferred_with_a_delay() {
     everywhere(|point, decision| {
         if let Decision::Later { after, .. } = &decision {
             assert!(*after >= LEAST && *after <= Duration::from_hours(24), "{point:?}: {decision:?}");

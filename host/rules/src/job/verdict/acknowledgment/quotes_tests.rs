@@ -24,7 +24,7 @@ fn weigh(terms: &str, name: &str, bytes: &str, fits: &[(&str, Fit)]) -> (Option<
 }
 
 #[test]
-fn a_word_ties_only_if_it_fits_this_delivery_alone() {
+fn an_identifier_matches_only_if_it_fits_this_delivery_alone() {
     for (group, word, known) in [
         ("serial", "0017", "serial 17"),
         ("reference", "007", "reference 007"),
@@ -50,7 +50,7 @@ fn a_word_ties_only_if_it_fits_this_delivery_alone() {
 }
 
 #[test]
-fn several_words_must_agree() {
+fn several_identifiers_must_agree() {
     let terms = "acknowledgment.name = '*.txt'\nacknowledgment.refuse = 'NO (?<serial>\\S+)'\n\
                  acknowledgment.accept = 'OK (?<serial>\\S+)(?: (?<reference>R\\S+))?(?: (?<sha256>[a-f]+))?'";
     let weigh = |bytes, serial| weigh(terms, "a.txt", bytes, &[("serial 1", serial), ("reference R1", Only)]);
@@ -61,7 +61,7 @@ fn several_words_must_agree() {
 }
 
 #[test]
-fn a_name_ties_by_our_files_name_or_by_the_serial_number() {
+fn a_name_matches_by_our_files_name_or_by_the_serial_number() {
     let by_name = |pattern: &str, name, fits: &[(&str, Fit)]| {
         weigh(&format!("acknowledgment.accept_name = '{pattern}'"), name, "", fits)
     };

@@ -31,7 +31,7 @@ fn read(contract: &Contract, bytes: &str) -> Result<Acknowledged, Disregarded> {
 }
 
 #[test]
-fn del_10_a_name_that_could_be_another_keys_ties_nothing() {
+fn del_10_a_name_that_could_belong_to_another_key_matches_nothing() {
     // `ack/k-1.txt` is a name for the key k-1, and `ack/k-1.1.txt` would be one for it too.
     assert_eq!(read(&contract("ack/{key}.*", "OK"), "OK"), Err(Disregarded::AboutAnother));
     assert_eq!(read(&contract("ack/{key}.txt", "OK"), "OK").unwrap().key.as_deref(), Some("k-1"));
@@ -173,7 +173,7 @@ fn an_acknowledgment_that_only_one_contract_knows_can_speak_only_against() {
     }
 }
 
-/// Both names, and a file of words beside them.
+/// A contract with `accept_name` and `refuse_name`, and also a file whose content is read.
 fn by_name() -> Contract {
     let mut contract = contract("ack/{key}.txt", "^OK");
     if let Some(agreed) = &mut contract.acknowledgment {
@@ -205,7 +205,7 @@ fn del_10_a_file_may_say_it_by_its_name_whatever_is_in_it() {
     assert_eq!(reader.read(file, PARTS).unwrap().says, "accepted", "and words beside the names still count");
     let other = File { name: "ack/contacts-k-2.csv.err", ..file };
     assert_eq!(reader.read(other, PARTS), Err(Disregarded::OtherName));
-    // Under a reused name the final name is every delivery's.
+    // A reused final name does not identify one delivery.
     let reused = Contract { names_reused: true, ..contract };
     let file = File { name: "ack/contacts-k-1.csv.err", ..file };
     let reader = Reader::new(&reused, &reused).unwrap();

@@ -1,7 +1,8 @@
-//! Files that fit the answers' pattern, say something, and are not about the delivery that is looked at.
+//! Unmatched ("untied") acknowledgments: files that fit the contract's pattern and have a result, but are not about the
+//! delivery that is being checked.
 //!
-//! Such a file is harmless if it is about another of our deliveries, whose own look will read it. Every other one may be a
-//! refusal that nobody would see, so it is shown to a person.
+//! Such a file is harmless if it is about another of our deliveries, whose own check will read it. Any other one may be
+//! a refusal that nobody would see, so it is shown to a person.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,7 @@ use super::{Captured, Described, Disregarded, Doubt, File, Quoted, Reader, Tie};
 use crate::job::names::{NamePattern, Parts};
 use crate::job::quotes::{Fit, Quote};
 
-/// Most characters of a partner's word that are quoted.
+/// The most characters of a partner's identifier that a message quotes.
 const QUOTED: usize = 80;
 
 /// An answer that is not about this delivery.
@@ -18,7 +19,7 @@ pub struct Untied {
     file: String,
     /// What it says, and the delivery key that it says it of.
     other_keys: BTreeSet<(&'static str, String)>,
-    /// Why no look at any delivery can tie it, where the file alone shows that.
+    /// Why the file cannot be matched to any delivery, if the file alone shows that.
     hopeless: Option<String>,
     is_shared: bool,
 }
@@ -38,7 +39,7 @@ impl Untied {
         Some(untied)
     }
 
-    /// Returns why no look can tie this statement, if that is so.
+    /// Examines one statement in the file. If it cannot be matched to any delivery, returns the reason.
     fn weigh(
         &mut self,
         described: &Described,
@@ -99,7 +100,8 @@ impl Untied {
         self.other_keys.iter().map(|(_, key)| key.as_str())
     }
 
-    /// The file in words, unless everything in it is about deliveries that exist. `known_keys` has those of [`Self::other_keys`].
+    /// Describes the file for a person, unless everything in it is about deliveries that exist. `known_keys` are those
+    /// of [`Self::other_keys`] that exist.
     pub fn sentence(&self, known_keys: &BTreeSet<String>) -> Option<String> {
         // A refusal sorts after the others, and is the one to show.
         let unknown = self.other_keys.iter().rev().find(|(_, key)| !known_keys.contains(key));

@@ -1,4 +1,4 @@
-//! Documents as recovery finds them, and the facts and conclusions that come of them.
+//! Tests of the facts and conclusions that follow from stored evidence, as recovery finds it.
 
 use super::*;
 use crate::job::contract::Auxiliary;
@@ -60,7 +60,7 @@ fn baseline(look: Listing) -> Evidence {
     }
 }
 
-/// A look that found this under the final name, and the temporary gone.
+/// A check that found this under the final name, and found the temporary file gone.
 fn receipt(look_at_final: Listing) -> Receipt {
     Receipt {
         look: Some(look_at_final),
@@ -183,7 +183,7 @@ fn vrd_05_what_a_plugin_reports_changes_no_fact() {
 }
 
 #[test]
-fn vrd_05_a_difference_between_report_and_look_is_named() {
+fn vrd_05_a_difference_between_report_and_observation_is_named() {
     assert!(of_listing(&present(100), &present(100)).is_empty());
     assert_eq!(of_listing(&present(100), &absent()), ["the host saw a file, the plugin reported no file"]);
     assert_eq!(of_listing(&present(100), &present(99)), ["the host saw 100 bytes, the plugin reported 99"]);
@@ -286,7 +286,7 @@ fn vrd_02_unchanged_needs_enough_to_tell_and_newer_is_strict() {
 }
 
 #[test]
-fn vrd_02_a_name_that_was_not_looked_at_is_not_known() {
+fn vrd_02_a_name_that_was_not_checked_is_unknown() {
     let elsewhere = Case {
         evidence: vec![
             baseline(absent()),
@@ -376,7 +376,8 @@ fn a_temporary_that_we_removed_ourselves_says_nothing() {
     }
 }
 
-/// One that answers no intention was asked for when nothing could be published any more, and says nothing of another's.
+/// A refused removal without an earlier intention was requested when nothing could be published any more. It says
+/// nothing about a removal that is intended later.
 #[test]
 fn fen_11_a_refused_removal_answers_only_an_intention_before_it() {
     let intended = || Evidence::RemovalIntended { temporary: "a.part".to_owned() };

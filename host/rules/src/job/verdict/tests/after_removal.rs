@@ -1,9 +1,9 @@
-//! The temporary-name fence: its table over the whole input space, and what must hold all over it.
+//! Tests of `after_removal` over every combination of facts: a golden table, and properties that must hold.
 
 use super::*;
 use crate::job::verdict::contradiction;
 
-/// Facts, and what is on record of our removal.
+/// The facts of a verdict, and what is recorded about our removal of the temporary file.
 #[derive(Clone, Copy)]
 struct Weighed {
     facts: VerdictFacts,
@@ -12,7 +12,7 @@ struct Weighed {
 
 const REMOVALS: [Removal; 3] = [Removal::Confirmed, Removal::Unclear, Removal::NotByUs];
 
-/// The facts that the fence itself asks about. The others only matter to `conclude`, whose own table has them.
+/// The facts that `after_removal` itself reads. The others only matter to `conclude`, whose own table has them.
 fn fence_dimensions() -> Vec<Dimension<Weighed>> {
     vec![
         dimension("removal", &REMOVALS, |weighed: &mut Weighed, value| weighed.removal = value),
@@ -79,7 +79,7 @@ fn fen_06_a_removal_proves_only_what_could_no_longer_have_been_published() {
 }
 
 #[test]
-fn fen_06_fen_08_nothing_is_removed_without_leave_or_beside_a_final_name() {
+fn fen_06_fen_08_nothing_is_removed_without_permission_or_beside_a_final_name() {
     let leaves = YES_NO.map(|may_remove_temporaries| {
         YES_NO.map(|one_name_space| RemovalPermission { may_remove_temporaries, one_name_space })
     });
@@ -105,7 +105,7 @@ fn fen_06_fen_08_nothing_is_removed_without_leave_or_beside_a_final_name() {
 }
 
 #[test]
-fn rec_04_what_contradicts_a_record_is_named_and_nothing_else_is() {
+fn rec_04_only_what_contradicts_a_recorded_outcome_is_reported() {
     let completed = VerdictFacts {
         publish: Publish::Acknowledged(Form::Link),
         final_name: FinalName::Present { size: Same, checksum: Same },

@@ -1,4 +1,4 @@
-//! Before sending: the whole input space as a table, and what must hold all over it.
+//! Tests of `before_sending` over every combination of facts: a golden table, and properties that must hold.
 
 use super::*;
 
@@ -91,7 +91,7 @@ fn vrd_01_an_original_is_never_taken_for_delivered_by_its_replacement_without_id
 }
 
 #[test]
-fn vrd_02_a_look_that_failed_is_not_a_go() {
+fn vrd_02_a_failed_check_does_not_allow_sending() {
     before_everywhere(|facts, before| {
         if facts.standing == FinalNameState::Unknown {
             assert!(matches!(before, SendDecision::CannotTell | SendDecision::OriginalDelivered), "{facts:?}");

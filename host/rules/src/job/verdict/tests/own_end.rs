@@ -1,4 +1,4 @@
-//! The worker at its own end: what an interruption takes away, and what it leaves.
+//! Tests of `conclude_own`: which conclusions an interrupted plugin call changes, and which it does not.
 
 use super::*;
 
