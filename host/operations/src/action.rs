@@ -38,22 +38,22 @@ pub enum Action {
     Cancel(JobRef),
     /// Says that nobody needs to act on a file that was not delivered.
     Dismiss(JobRef),
-    /// Ends a delivery, so that nothing of it leaves or blocks.
+    /// Abandons a delivery, so that nothing more of it is sent and it blocks no later one.
     GiveUp {
         #[serde(flatten)]
         job: JobRef,
         /// The person must say what becomes of its rows.
         has_rows: bool,
     },
-    /// Sends what was refused or not delivered beneath a set or a run, or builds a file again that was not approved.
+    /// Sends what was refused or not delivered in a set or a run, or builds a file again that was not approved.
     Retry(JobRef),
-    /// Lets all rows of a job's file leave again.
+    /// Marks all rows of a job's file to be sent again.
     ReleaseRows {
         #[serde(flatten)]
         job: JobRef,
         destination: Uuid,
     },
-    /// Says what a change of the receiver or the source means for the record of rows.
+    /// Says whether the ledger still applies after a change of the receiver or the source.
     AnswerQuestion {
         tenant: Uuid,
         destination: Uuid,
@@ -67,7 +67,7 @@ pub enum Action {
         tenant: Uuid,
         destination: Uuid,
     },
-    /// Lets a kept file or a small export leave, or a scheduled job use a changed query.
+    /// Allows a kept file or a small export to be sent, or a scheduled job to use a changed query.
     Approve {
         #[serde(flatten)]
         job: JobRef,
@@ -78,7 +78,7 @@ pub enum Action {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         by_second_person: bool,
     },
-    /// Lets later jobs pass.
+    /// Unblocks the jobs that wait behind this one in the delivery order.
     ReleaseTurn(JobRef),
     /// Declares that the file which this job failed on is ours to replace.
     Adopt(JobRef),
@@ -86,7 +86,7 @@ pub enum Action {
     Resend(JobRef),
     /// Sends the rows of a delivered file once more, with the values that they have now.
     ResendRows(JobRef),
-    /// Lets exactly those rows of a job's file leave again that the partner has refused.
+    /// Marks exactly those rows of a job's file to be sent again that the partner has refused.
     ReleaseRefusedRows {
         #[serde(flatten)]
         job: JobRef,
@@ -151,7 +151,7 @@ pub enum Action {
         tenant: Uuid,
         destination: Uuid,
     },
-    /// Says what a restored database lost.
+    /// Accepts the data loss of a restored database, which unblocks the jobs in recovery mode.
     AcceptLoss,
 }
 
@@ -174,7 +174,7 @@ pub enum Input {
     Checksum,
     /// What becomes of the rows of a delivery that is given up.
     Rows,
-    /// The person's word that they want what Waybill warns of.
+    /// The person's confirmation that they want to proceed despite a warning.
     Anyway,
     /// The name of one file of a set.
     FileOfSet,

@@ -1,4 +1,4 @@
-//! The audit's entries for people: what a filter was taken to mean, what a person stated, and the columns of an export.
+//! Presents the audit log to people: how a filter was interpreted, what a person stated, and the columns of an export.
 
 use waybill_rules::zone::Zone;
 use waybill_store::audit::{AuditEntry, AuditFilter};
@@ -8,7 +8,7 @@ use crate::times::TimeRange;
 pub const COLUMNS: [&str; 11] =
     ["When", "Who", "Request", "About", "Reason", "Answer", "Evidence", "Stated", "From", "Partner", "Destination"];
 
-/// Says back what a filter was taken to mean. `None` if it allows every entry.
+/// Describes how a filter was interpreted. `None` if it allows every entry.
 pub fn in_words(filter: &AuditFilter, zone: &Zone) -> Option<String> {
     let clauses = [
         filter.action.as_ref().map(|action| format!("of the action {action}")),

@@ -1,8 +1,9 @@
-//! Bundles and destinations as a host's operator sees them.
+//! The status of bundles and destinations, as a host's operator sees it.
 //!
-//! Three things can differ: what is in the directory, what the database has, and what a host serves. The first two are read here;
-//! the third follows from them. A sound bundle is served as it is here, even an older one. If a bundle is refused, running hosts
-//! continue with the previous version unless the change asks for more protection, and a host that starts does not serve it at all.
+//! Three things can differ: what is in the partners directory, what the database has, and what a host serves. This
+//! module reads the first two, and infers the third. A valid bundle is served as it is in the directory, even if it is
+//! older than the database's. If a bundle is refused, running hosts continue with the previous version unless the
+//! change asks for more protection, and a host that starts does not serve it at all.
 
 use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
@@ -122,7 +123,7 @@ impl Bundles {
         Ok(all)
     }
 
-    /// Like [`Self::statuses`], and adds who disabled a destination and why. Not every login may read that.
+    /// Like [`Self::statuses`], and adds who disabled a destination and why. Not every database role may read that.
     pub async fn statuses_with_reasons<'a>(
         &self,
         pool: &Pool,
@@ -139,7 +140,7 @@ impl Bundles {
     }
 }
 
-/// How a destination stands.
+/// The status of a destination.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DestinationStatus {
     pub destination: Uuid,
@@ -261,7 +262,7 @@ impl DestinationStatus {
     }
 }
 
-/// The fault because of which the bundle may lack this destination.
+/// The error in the bundle that may be the reason why it lacks this destination.
 fn fault_of<'a>(bundle: &'a ExaminedBundle, state: &DestinationState) -> Option<&'a BundleFault> {
     let own = bundle.refused.iter().find(|one| one.may_be(state.id, state.tenant, &state.name));
     let refused = own.or_else(|| bundle.refused.iter().find(|one| one.id.is_none()));

@@ -1,4 +1,7 @@
-//! A database that was restored or failed over: what is held back, and releasing it.
+//! Recovery mode after a database restore or failover: what it blocks, and how a person accepts the loss to unblock it.
+//!
+//! In the names here, the "hold" is recovery mode, a "held" job is blocked by it, and a "standing order" is an
+//! automatic retry.
 
 use std::collections::HashSet;
 
@@ -28,7 +31,7 @@ pub struct Automation {
     pub schedules: Vec<ScheduleInHold>,
     pub counters: Vec<CounterInHold>,
     pub standing_orders: Vec<OrderInHold>,
-    /// The destinations that withhold rows which have left.
+    /// The destinations whose ledger filters out rows that were already sent.
     #[serde(default)]
     pub rows: Vec<RowsInHold>,
 }
@@ -50,14 +53,15 @@ pub struct ScheduleInHold {
     pub waits: bool,
 }
 
-/// What an acceptance changes.
+/// What accepting the loss changes.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Effect {
-    /// Released jobs that are queued or running.
+    /// Unblocked jobs that are queued or running.
     pub will_be_sent: Vec<HeldJob>,
-    /// The other held jobs. They stay held, or they were interrupted and wait for evidence.
+    /// The other blocked jobs. They stay in recovery mode, or they were interrupted and wait for evidence.
     pub keep_waiting: Vec<HeldJob>,
-    /// Released keys that are not recorded as delivered. Your acceptance says that no replacement delivered them in the lost time.
+    /// Unblocked keys that are not recorded as delivered. By accepting, you confirm that no replacement delivered them
+    /// in the lost time.
     pub undelivered: Vec<HeldJob>,
     #[serde(flatten)]
     pub automation: Automation,
@@ -71,17 +75,17 @@ pub struct AutomationLine {
     pub text: String,
 }
 
-/// The database's identity, and how many jobs are held back.
+/// The database's identity, and how many jobs recovery mode blocks.
 pub async fn state(pool: &Pool) -> Result<DatabaseState, OperationError> {
     Ok(store::database_state(pool).await?)
 }
 
-/// Records that the database was restored, which holds back every job.
+/// Records that the database was restored. Recovery mode then blocks every job.
 pub async fn declare_restore(pool: &Pool, reason: &str, by: &str) -> Result<(), OperationError> {
     Ok(store::declare_restore(pool, reason, by).await?)
 }
 
-/// The effect of an acceptance, computed from the holds `before` and `after` it.
+/// The effect of accepting the loss, computed from the state of recovery mode `before` and `after` that.
 pub async fn effect(pool: &Pool, before: &Hold, after: &Hold) -> Result<Effect, OperationError> {
     let still_held: HashSet<Uuid> = after.jobs.iter().chain(&after.undelivered).map(|held| held.job).collect();
     let is_released = |held: &HeldJob| !still_held.contains(&held.job);
@@ -94,7 +98,8 @@ pub async fn effect(pool: &Pool, before: &Hold, after: &Hold) -> Result<Effect, 
     Ok(Effect { will_be_sent, keep_waiting, undelivered, automation: automation(pool, before, after).await? })
 }
 
-/// The schedules, counters, standing orders and records of rows that the hold `before` affects, each with its state in the hold `after`.
+/// The schedules, counters, automatic retries and ledgers that recovery mode affects in the state `before`, each with
+/// its status in the state `after`.
 pub async fn automation(pool: &Pool, before: &Hold, after: &Hold) -> Result<Automation, OperationError> {
     let tenants: Vec<_> = store::all_destinations(pool).await?.into_iter().map(|one| (one.id, one.tenant)).collect();
     let mut schedules = Vec::new();
@@ -252,7 +257,7 @@ fn named(items: &[String]) -> String {
     }
 }
 
-/// Sentences on what speaks against an acceptance, each with a space behind it. To say that failovers lose nothing is
+/// Warns about accepting the loss, in sentences that each end with a space. The claim that failovers lose nothing is
 /// refused if this one is known to have lost a delivery.
 pub async fn warnings(pool: &Pool, acceptance: &LossAcceptance) -> Result<String, OperationError> {
     let (only, standing) = match acceptance.of {

@@ -30,7 +30,7 @@ pub struct DestinationProfile {
     pub summary: DestinationSummary,
     /// 0 if `partner.toml` has none.
     pub revision: i32,
-    /// Which of `encryption`, `signing` and `approval` are in force. For one file of a set, it has `encryption of NAME`.
+    /// Which of `encryption`, `signing` and `approval` are active. For one file of a set, it has `encryption of NAME`.
     #[serde(default)]
     pub protection: Vec<String>,
     /// Who has signed the bundle of the active version. It is empty unless hosts require signatures.
@@ -57,7 +57,7 @@ pub struct DestinationProfile {
     pub output_mib: u64,
     pub takes_files: bool,
     pub numbered: bool,
-    /// A query has a `row_key`, and rows that have left are withheld.
+    /// A query has a `row_key`, and rows that were already sent are filtered out.
     #[serde(default)]
     pub withholds_rows: bool,
     /// When it expects a file from another program, in a sentence.
@@ -67,7 +67,7 @@ pub struct DestinationProfile {
     /// The queries that have a `row_key`, by their names.
     #[serde(default)]
     pub keyed_queries: BTreeMap<String, KeyedQuery>,
-    /// Why its jobs wait until a person confirms its record of rows.
+    /// Why its jobs wait until a person confirms its ledger.
     pub rows_wait: Option<RowsWait>,
     #[serde(default)]
     pub record_of_rows: RecordSummary,
@@ -141,7 +141,7 @@ impl DestinationProfile {
         self.builder != "builtin:file"
     }
 
-    /// A label and a text for each thing that its record of rows says.
+    /// A label and a text for each fact about its ledger.
     pub fn row_facts(&self) -> Vec<(&'static str, String)> {
         let record = &self.record_of_rows;
         let times = record.delivered_until.iter().map(|(query, time)| {
@@ -168,7 +168,7 @@ impl DestinationProfile {
             .collect()
     }
 
-    /// What a person must say before its jobs go on, with the facts behind it.
+    /// What a person must confirm before its jobs continue, with the facts behind it.
     pub fn rows_question(&self) -> Option<String> {
         self.rows_wait.map(|wait| {
             self.record_of_rows.change.iter().fold(wait.sentence().to_owned(), |text, change| text + " " + change)

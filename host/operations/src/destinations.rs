@@ -149,8 +149,8 @@ pub struct SwitchAnswer {
     pub woken: Option<i64>,
 }
 
-/// Enables a destination, if its server's last check agrees with its contract. One that has never had a check is as new, and
-/// its first attempt makes the check.
+/// Enables a destination, if its server's last check agrees with its contract. One that was never checked is treated
+/// like a new destination, whose first attempt makes the check.
 pub async fn enable(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Result<SwitchAnswer, OperationError> {
     let switch = switch(pool, tenant, request).await?;
     let (destination, absent) = (switch.destination, || not_found(tenant, &request.destination));
@@ -285,7 +285,8 @@ pub async fn existing(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Uuid, Op
     found.first().map(|one| one.id).ok_or_else(|| not_found(tenant, typed))
 }
 
-/// Records the `new` standing order, if there is one. Returns the order in force and its number.
+/// Records the `new` setting for automatic retries (a "standing order"), if there is one. Returns the active setting
+/// and its number.
 pub async fn standing_order(
     pool: &Pool,
     tenant: Uuid,

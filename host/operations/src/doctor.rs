@@ -1,4 +1,7 @@
-//! What is wrong with an installation, what that means, and what to do. The metrics count the same findings.
+//! `waybill doctor`: checks what is wrong with an installation, and says what that means and what to do.
+//!
+//! The metrics count the same findings. A "problem" is a delivery that needs attention, and a "concern" is anything
+//! else that waits for a person.
 
 pub mod acknowledge;
 mod concerns;
@@ -37,7 +40,7 @@ const MOST_FILES: u16 = 50;
 const CLOCK_TOLERANCE_SECONDS: f64 = 5.0;
 const LEAST_FREE_MIB: u32 = 1024;
 const EXPIRY_NOTICE: Duration = Duration::days(14);
-/// The kinds of concerns behind which jobs wait.
+/// The kinds of concerns that block jobs.
 const BLOCKING: [&str; 7] = [
     "unknown_outcomes",
     "undelivered",
@@ -129,7 +132,8 @@ impl Examination {
         diagnoses
     }
 
-    /// The findings that mail and chat tell of. Those about single files are left out, because their problems are told.
+    /// The findings to announce by mail and chat. Those about single files are left out, because their problems are
+    /// announced separately.
     pub(crate) fn findings_to_announce(&self) -> Vec<RecordedFinding> {
         let follows_from_a_problem =
             |check: &str| ["unknown_outcomes", "order_blocked", "unknown_file"].contains(&check);
@@ -144,7 +148,8 @@ impl Examination {
         all
     }
 
-    /// One cause is one item, so a long wait is left out beside the problem that it follows from.
+    /// True if a listed problem already explains this destination's long wait. The wait is then left out, so that one
+    /// cause gives one item.
     fn lists_cause_of_wait(&self, destination: Uuid) -> bool {
         self.long_waits.get(&destination).is_some_and(|(reason, _)| reason.follows_from_a_problem())
             && self.concerns.iter().any(|one| one.destination == destination && BLOCKING.contains(&one.kind.as_str()))
@@ -204,7 +209,8 @@ impl Examination {
                         && one.oldest_queued_seconds > QUEUED_TOO_LONG_SECONDS
                         && (one.paused || !one.has_windows))
                         .then(|| {
-                            // The figure of a finding is what follows its last colon.
+                            // A finding's identity ignores what follows its last colon, so the reason must not contain
+                            // one.
                             let why = self.long_waits.get(&one.id).map(|(_, wait)| wait.sentence.replace(": ", ", "));
                             let why = why.map(|why| format!(". {why}"));
                             format!("{} minutes{}", one.oldest_queued_seconds / 60, why.unwrap_or_default())

@@ -1,4 +1,4 @@
-//! Why an operation was not done.
+//! The errors of operations, and the refusals that clients get.
 
 use std::error::Error as _;
 

@@ -1,4 +1,5 @@
-//! Says what has changed since a ledger was written.
+//! Describes what has changed about a destination since its ledger was written, for the person who decides whether the
+//! ledger still applies.
 
 use uuid::Uuid;
 use waybill_rules::rows::RowsWait;

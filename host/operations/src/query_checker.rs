@@ -1,7 +1,8 @@
-//! Has the databases check the queries of each version that comes into force, so that a mistake shows before the next run.
+//! Has the source databases check the queries of each version that becomes active, so that a mistake shows before the
+//! next run.
 //!
-//! No query is run, and no job is stopped. Queries that fail are checked again, ever more rarely, until they have passed
-//! once. Destinations with the same queries and databases share one check.
+//! No query is run, and no job is stopped. Queries that fail are checked again at growing intervals, until they have
+//! passed once. Destinations with the same queries and databases share one check.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -69,7 +70,7 @@ impl QueryChecker {
     }
 }
 
-/// The first certain fault of the destination's queries, or else the first reason why one could not be checked.
+/// The first definite error in the destination's queries, or else the first reason why one could not be checked.
 pub(crate) fn fault_of(destination: &Destination, examined: &Examined) -> Option<QueryFault> {
     let faults = examined.iter().filter_map(|(described, _)| match &described.columns {
         Ok(_) => key_fault(described, &destination.version().rows).map(|fault| QueryFault {

@@ -1,4 +1,6 @@
-//! Says what a retirement leaves unfinished, and refuses new jobs in words. The rules are in `sql/settings/retirement.sql`.
+//! Describes what retiring a destination leaves unfinished, and why new jobs for it are refused.
+//!
+//! The rules are in `sql/settings/retirement.sql`.
 
 use uuid::Uuid;
 use waybill_store::retirements::{self, StillOwed};

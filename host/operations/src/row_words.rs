@@ -1,4 +1,4 @@
-//! Owed rows and sums of amounts, in words.
+//! Formats owed rows and sums of amounts for use in sentences.
 
 use std::collections::BTreeMap;
 
@@ -90,7 +90,8 @@ pub fn sums(sums: &[AmountSum]) -> Option<String> {
     (!sums.is_empty()).then(|| sums.iter().map(in_words).collect::<Vec<_>>().join("; "))
 }
 
-/// What a file's rows add up to, such as `174,689.23 EUR`. The sums of several queries may count the same money, so only the first has a say.
+/// What a file's rows add up to, such as `174,689.23 EUR`. The sums of several queries may count the same money, so
+/// only the first query is used.
 pub fn total(sums: &[AmountSum]) -> Option<String> {
     let query = &sums.first()?.query;
     let in_words = |one: &AmountSum| money(&one.sent, &one.currency);

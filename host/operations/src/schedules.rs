@@ -42,7 +42,7 @@ pub fn by_destination(all: &[ScheduleState]) -> impl Iterator<Item = &[ScheduleS
     all.chunk_by(|one, other| one.destination == other.destination)
 }
 
-/// Warnings about likely mistakes in the schedules that are in force at one destination.
+/// Warnings about likely mistakes in the active schedules of one destination.
 pub fn warnings(of_destination: &[ScheduleState]) -> Vec<Warning> {
     let in_force: Vec<Schedule> =
         of_destination.iter().filter(|state| !state.removed).map(|state| state.schedule.0.clone()).collect();

@@ -1,4 +1,7 @@
-//! How a delivery stands with its partner, in words. A file that was only received, or taken in part, is never called accepted.
+//! Describes the overall result of the partner's answers to a delivery, which the code calls its `Standing`.
+//!
+//! A file that was only received, or accepted in part, is never called accepted. "Silence" is the agreement that what
+//! the partner has not refused within a period counts as accepted.
 
 use std::collections::HashMap;
 
@@ -13,7 +16,7 @@ use crate::words::{at, bounded, counted, grouped};
 pub(crate) const ACCEPTED_THEN_REFUSED: &str = "The partner accepted a file and later refused it, so ask which of its \
     rows they processed. Retry only if they processed none. Otherwise send the missing rows with `waybill row \
     resend`, then give this job up and write off the rest.";
-/// Why the refused rows of a file from before a restore are not released together, and what to do instead.
+/// Why the refused rows of a file from before a restore are not sent again all at once, and what to do instead.
 pub(crate) const AFTER_A_LOSS: &str = "The database lost data after this file was sent, so its refused rows may already have been sent again. Ask \
      the partner which rows are still missing, resend those by key, and give up this job.";
 
@@ -32,17 +35,17 @@ impl Standings {
         Ok(Self(by_job))
     }
 
-    /// The standing of the job's own file.
+    /// The result for the job's own file.
     pub fn of_file(&self, job: Uuid) -> Option<&Standing> {
         self.of_file_in(job, job)
     }
 
-    /// The standing of one file of the job's set.
+    /// The result for one file of the job's set.
     pub fn of_file_in(&self, job: Uuid, file: Uuid) -> Option<&Standing> {
         self.0.get(&job)?.iter().find(|one| one.job == file).map(|one| &one.standing)
     }
 
-    /// The standing of the job's file, or the sum over its set if it is the set's own job.
+    /// The result for the job's file, or the sum over its set if it is the set's own job.
     pub fn of(&self, job: Uuid) -> Option<Standing> {
         let files = self.0.get(&job)?;
         let sum =
@@ -156,7 +159,7 @@ fn summary(standing: &Standing) -> String {
     }
 }
 
-/// True if the answers leave no row to silence.
+/// True if the answers decide every row, so that none is left to be accepted by silence.
 fn is_decided(standing: &Standing) -> bool {
     let decided = standing.accepted_rows.unwrap_or_default() + standing.refused_rows;
     standing.result == Some(AnswerResult::Accepted)
@@ -226,7 +229,7 @@ pub const fn result_in_words(result: AnswerResult) -> &'static str {
     }
 }
 
-/// The standing in whole sentences. They quote nothing from the partner's file.
+/// The result in whole sentences. They quote nothing from the partner's file.
 pub fn sentences(standing: &Standing) -> String {
     let first = match (standing.result, standing.awaited_until) {
         _ if standing.silence.is_some() && !is_decided(standing) => format!("The result: {}.", standing.summary),

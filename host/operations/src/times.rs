@@ -1,4 +1,4 @@
-//! Days and times as people type them into a search or a filter, and how they are said back.
+//! Parses days and times as people type them into a search or a filter, and describes how they were interpreted.
 
 use jiff::ToSpan as _;
 use jiff::civil::{Date, DateTime, Time};
@@ -149,8 +149,8 @@ mod tests {
 
     use super::*;
 
-    /// Reads the bounds on a Saturday in Berlin, and says them back.
-    fn said_back([on, since, before]: [&str; 3]) -> String {
+    /// Parses the bounds on a Saturday in Berlin, and describes the range.
+    fn described([on, since, before]: [&str; 3]) -> String {
         let zone = "Europe/Berlin".to_owned().try_into().unwrap();
         let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let typed = TypedRange { on: given(on), since: given(since), before: given(before) };
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_said_back_or_refused() {
+    fn a_range_is_described_or_refused() {
         for (typed, said) in [
             (["tuesday", "", ""], "on Tuesday 22 December 2026 (Europe/Berlin)"),
             (["2026-03-29", "", ""], "on Sunday 29 March 2026"),
@@ -175,7 +175,7 @@ mod tests {
             (["2026-12-01T06:00", "", ""], "is not a valid day"),
             (["today", "2h", ""], "cannot be combined"),
         ] {
-            assert!(said_back(typed).contains(said), "{typed:?}: {}", said_back(typed));
+            assert!(described(typed).contains(said), "{typed:?}: {}", described(typed));
         }
     }
 }

@@ -1,7 +1,7 @@
-//! What people call a delivery, such as `acme, Tuesday's orders at 06:00 CET`.
+//! Makes a readable title for a delivery, such as `acme, Tuesday's orders at 06:00 CET`.
 //!
-//! A key that a person chose is a good name, and stays. A key that Waybill made is put into words.
-//! Such a title is for reading only: several deliveries can share it, and it changes as the days pass.
+//! A key that a person chose is a good name, and is kept. A key that Waybill generated is put into words. Such a title
+//! is for reading only: several deliveries can share it, and it changes as the days pass.
 
 use time::macros::format_description;
 use time::{OffsetDateTime, PrimitiveDateTime};

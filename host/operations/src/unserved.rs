@@ -1,4 +1,4 @@
-//! Loads bundles outside a host's registry, and finds the faults that show only when their plugins run.
+//! Loads bundles outside a host's registry, and finds the errors that show only when their plugins run.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -65,7 +65,7 @@ pub async fn connectable(
     Ok(loaded.map_err(refused)?.with_diagnosed_signing(destination.clone()))
 }
 
-/// Adds those faults to the bundles that no host has accepted as they are.
+/// Adds those errors to the bundles that no host has accepted in their present form.
 pub(crate) async fn add_faults(
     all: &mut [ExaminedBundle],
     known: &[DestinationState],

@@ -54,7 +54,7 @@ pub(crate) fn first_sentence(waits: JobWaits) -> Option<String> {
 #[derive(Default)]
 pub(crate) struct WaitReader {
     destinations: HashMap<Uuid, Option<PolicyFacts>>,
-    /// Whether the broker is away, and what the hosts refuse.
+    /// Whether the broker is unavailable, and which changed settings the hosts refuse.
     of_hosts: Option<(bool, RefusedChanges)>,
 }
 

@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_words_are_one_bounded_line() {
+    fn foreign_text_becomes_one_bounded_line() {
         assert_eq!(bounded("a\u{1b}[2Jb\nc", 80), "a [2Jb c");
         assert_eq!(bounded("abcdef", 3), "abc…");
         assert_eq!(bounded("äöü", 3), "äöü");
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn cli_01_others_words_get_one_mark_and_no_second_one() {
+    fn cli_01_quoted_text_ends_with_exactly_one_punctuation_mark() {
         for (text, said) in [
             ("it is off", "it is off."),
             ("off.", "off."),

@@ -1,4 +1,4 @@
-//! A person hands in an answer's file, or records what an answer says.
+//! Lets a person upload an answer file, or record by hand what the partner has answered.
 
 use futures::StreamExt as _;
 use schemars::JsonSchema;
@@ -28,7 +28,7 @@ pub struct AnswerAddition<'a> {
     pub uploads: &'a Uploads,
     pub by: &'a str,
     pub reason: &'a str,
-    /// The id of the unreadable answer whose place it takes, or the beginning of that.
+    /// The id or id prefix of the unreadable answer that it replaces.
     pub stands_for: Option<&'a str>,
 }
 
@@ -73,7 +73,8 @@ impl AnswerAddition<'_> {
         added(adding::hand_in(self.pool, &answer).await?, &upload, &[])
     }
 
-    /// Lets a statement count at once. Also returns how the job then stands, in sentences.
+    /// Records an answer that a person states, which takes effect at once. Also returns the job's resulting status, in
+    /// sentences.
     pub async fn record(&self, job: JobRef, stated: StatedAnswer<'_>) -> Result<(AddedAnswer, String), OperationError> {
         let destination = jobs::find(self.pool, job).await?.destination;
         stated.check()?;
@@ -122,7 +123,7 @@ impl AnswerAddition<'_> {
         })
     }
 
-    /// The sweep removes the content again if no answer comes to have it.
+    /// Stores the content. If no answer ends up referring to it, the sweep removes it again.
     async fn store(&self, content: Content, most_bytes: u64) -> Result<Upload, OperationError> {
         Box::pin(self.uploads.receive(self.pool, Uuid::new_v4(), content, most_bytes)).await.map_err(|error| {
             let (kind, code, why) = match error {
@@ -180,7 +181,8 @@ impl StatedAnswer<'_> {
     }
 }
 
-/// The name that the file would have had at the partner, because that chooses its reader and may quote the delivery.
+/// The name that the file would have had on the partner's server. That name selects its reader, and may identify the
+/// delivery.
 fn name_in_folder(readers: &[AnswerRules], given: &str) -> Result<String, OperationError> {
     let name = given.rsplit(['/', '\\']).next().unwrap_or_default();
     if name.trim().is_empty() || name.chars().count() > LONGEST_NAME || name.contains(char::is_control) {
@@ -196,7 +198,7 @@ fn name_in_folder(readers: &[AnswerRules], given: &str) -> Result<String, Operat
         })
         .collect();
     fitting.dedup();
-    // If it fits several folders, each reader gets its turn.
+    // If the name fits several folders, leave the folder out, so that each reader tries the file.
     Ok(fitting.pop().filter(|_| fitting.is_empty()).unwrap_or_else(|| name.to_owned()))
 }
 

@@ -1,4 +1,4 @@
-//! A person ties or dismisses an answer, or asks for a round at the partner's folder.
+//! Lets a person match an answer to a job (`answer tie`), dismiss an answer, or have the partner's answers fetched now.
 
 use uuid::Uuid;
 use waybill_store::Pool;
@@ -21,7 +21,7 @@ pub struct TieRequest<'a> {
     pub reason: &'a str,
 }
 
-/// Returns the answer's id, and what the tie means in sentences.
+/// Matches an answer to a job. Returns the answer's id, and the consequences in sentences.
 pub async fn tie(pool: &Pool, request: TieRequest<'_>) -> Result<(Uuid, String), OperationError> {
     let TieRequest { answer, part, job, by, reason } = request;
     let answer = find(pool, job.tenant, answer).await?.answer;
@@ -32,7 +32,7 @@ pub async fn tie(pool: &Pool, request: TieRequest<'_>) -> Result<(Uuid, String),
         decisions::tie(pool, &tie).await.map_err(|error| OperationError::of_write(error, Action::Explain(job)))?;
     let (code, why) = match outcome {
         TieOutcome::Tied => {
-            // The tie is written, so a failure to read must not look like a refusal.
+            // The match is already committed, so a failure to read must not look like a refusal.
             let standing = Standings::read(pool, &[job.id]).await.ok().and_then(|standings| standings.of(job.id));
             let stands = standing.map_or("See the job's explanation for its status.".to_owned(), |one| sentences(&one));
             return Ok((answer, format!("The answer is now matched to the delivery “{key}”. {stands}")));

@@ -1,4 +1,4 @@
-//! Where a destination's answers are fetched, and how that went last.
+//! Describes where a destination's answers are fetched from, and the result of the latest fetch.
 
 use std::time::Duration;
 

@@ -21,7 +21,7 @@ use crate::{ids, jobs};
 
 /// The most parts of an answer, or answers to a job, that are listed.
 const MOST_LISTED: u16 = 500;
-/// So much of a converted text is shown without a download.
+/// The most bytes of a converted text that are shown without a download.
 const SHOWN_BYTES: usize = 64 << 10;
 const SHOWN_LINES: usize = 20;
 const SHOWN_CHARACTERS: usize = 400;
@@ -31,9 +31,9 @@ const SHOWN_CHARACTERS: usize = 400;
 pub struct AnswerDetails {
     #[serde(flatten)]
     pub answer: FetchedAnswer,
-    /// How it stands, in words.
+    /// Its status, in words.
     pub sentence: String,
-    /// At most 500. Those that are not tied come first.
+    /// At most 500. Those that are not matched come first.
     pub parts: Vec<AnswerPart>,
 }
 
@@ -42,11 +42,11 @@ pub struct AnswerDetails {
 pub struct AnswersOfJob {
     #[serde(flatten)]
     pub job: JobRef,
-    /// Null if no reader reads this partner's answers, or if the file has not left.
+    /// Null if no reader reads this partner's answers, or if the file has not been sent.
     pub standing: Option<Standing>,
-    /// The standing in words.
+    /// The overall result, in words.
     pub sentence: String,
-    /// The parts of answers that are tied to it: the oldest first, and at most 500.
+    /// The parts of answers that are matched to it: the oldest first, and at most 500.
     pub answers: Vec<AnswerPart>,
     /// The parts that may be about it, such as possible returns, and wait for a person to match or dismiss them.
     #[serde(default)]

@@ -11,7 +11,7 @@ use crate::words::{bounded, counted, grouped, sentence, stopped};
 /// The most characters that are quoted from a partner or a person.
 pub(super) const WORDS: usize = 200;
 
-/// How an answer stands, in whole sentences.
+/// An answer's status, in whole sentences.
 pub fn state_in_words(answer: &FetchedAnswer) -> String {
     let own = match (answer.state, answer.untied_parts, answer.part_count) {
         (AnswerState::Reading, ..) => "The answer is being read.".to_owned(),
@@ -80,7 +80,7 @@ pub fn result_of_part(part: &AnswerPart) -> String {
         .unwrap_or("no decision".to_owned())
 }
 
-/// How a part was tied, or why it is not, in a sentence.
+/// How a part was matched to a job, or why it is not, in a sentence.
 pub fn part_in_words(part: &AnswerPart) -> String {
     if let Some((by, why)) = part.decided_by.as_ref().zip(part.decided_because.as_ref()) {
         return stopped(&format!("{} matched it: {}", bounded(by, WORDS), bounded(why, WORDS)));
@@ -177,7 +177,7 @@ fn in_parentheses(code: &str) -> String {
     if code.is_empty() { String::new() } else { format!(" ({})", bounded(code, WORDS)) }
 }
 
-/// True of records that must not be called refusals before a person has decided so.
+/// True for a record in an answer that must not be called a refusal until a person has decided that it is one.
 const fn is_undecided(why: Option<WhyUntied>) -> bool {
     matches!(
         why,

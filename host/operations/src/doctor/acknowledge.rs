@@ -1,4 +1,4 @@
-//! A person says that a finding is known, so that it is quiet for a time.
+//! Snoozes ("acknowledges") findings of the doctor, so that they raise no alerts or notifications for a time.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::diagnosis::Diagnosis;
 use crate::error::OperationError;
 use crate::message::Message;
 
-/// These checks report what Waybill cannot know or do, so a person can accept their findings for good.
+/// These checks report what Waybill cannot know or do, so a person can snooze their findings permanently.
 const LASTING: [&str; 6] =
     ["balance_failed", "no_balance", "deletions_unsent", "jobs_lost", "answer_overdue", "unclear_answer"];
 
@@ -19,13 +19,13 @@ pub struct Acknowledging<'a> {
     pub check: &'a str,
     /// Only the findings that contain this text, or have it as their identity.
     pub matching: Option<&'a str>,
-    /// No time at all withdraws an acknowledgment.
+    /// A duration of zero cancels the snooze.
     pub time: Duration,
     pub person: &'a str,
     pub reason: &'a str,
 }
 
-/// Acknowledges what a check finds now, and returns those findings. What it finds later is not covered.
+/// Snoozes what a check finds now, and returns those findings. What it finds later is not covered.
 pub async fn acknowledge(
     pool: &Pool,
     diagnoses: &[Diagnosis],

@@ -1,4 +1,4 @@
-//! The checks for single files, answers and destinations that wait for a person.
+//! The doctor's checks for concerns: single files, answers and destinations that wait for a person.
 
 use std::collections::{HashMap, HashSet};
 

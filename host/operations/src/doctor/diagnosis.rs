@@ -1,4 +1,4 @@
-//! What one check found, and which of its findings people have acknowledged.
+//! The result of one of the doctor's checks, and which of its findings people have snoozed ("acknowledged").
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -34,7 +34,7 @@ const CHECKS_WITH_A_FIGURE: [&str; 16] = [
 /// One check, and what it found.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Diagnosis {
-    /// Stable.
+    /// The check's stable name.
     pub check: String,
     /// Empty if all is well, or if all that it found is acknowledged.
     pub findings: Vec<String>,
@@ -62,7 +62,7 @@ pub struct AcknowledgedFinding {
 }
 
 impl Diagnosis {
-    /// Files and rows that are owed are delivered or given up, and not merely put off.
+    /// False for checks about owed files and rows. Those must be delivered or given up, and cannot be snoozed.
     pub fn can_be_acknowledged(&self) -> bool {
         self.check != "rows_missed" && CHECKS_OF_FILES.iter().all(|(check, _)| *check != self.check)
     }

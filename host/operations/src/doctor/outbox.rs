@@ -8,7 +8,8 @@ use super::{Examination, some, storage};
 
 const UNDRAINED_TOO_LONG_SECONDS: u32 = 300;
 const UNSENT_TOO_LONG_SECONDS: u32 = 900;
-/// This many reclaimed outbox entries in an hour are more than two pages of the default size.
+/// The number of outbox entries reclaimed in an hour that counts as frequent. It is more than two pages of the default
+/// size.
 const FREQUENT_RECLAIMS: u32 = 25;
 
 impl Examination {

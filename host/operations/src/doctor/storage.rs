@@ -12,7 +12,7 @@ pub const DATABASE_DISK_ADVICE: &str = "Enlarge the disk. Do not delete any of P
      finding clears a few minutes after the last failed write. To slow the database's growth, set [retention] and \
      run `waybill purge` daily.";
 
-/// A journal covers no older backup, with or without a gap.
+/// How long a gap in a journal is reported. A journal covers no backup older than this, with or without a gap.
 const JOURNAL_KEPT_FOR: Duration = Duration::days(35);
 
 pub(super) fn diagnoses(hosts: &[Host], now: OffsetDateTime) -> Vec<Diagnosis> {
@@ -46,7 +46,8 @@ pub(crate) async fn full_disk(pool: &Pool, hosts: &[Host]) -> Result<Option<Reco
     Ok(diagnosis.apart_from(&Snoozes::read(pool).await?).recorded().next())
 }
 
-/// Dispatchers cannot finish their claims while the database's disk is full, and reclaims are counted for an hour.
+/// True if a full disk explains frequent reclaims of outbox entries. Dispatchers cannot finish their claims while the
+/// database's disk is full, and reclaims are counted for an hour.
 pub(super) fn explains_reclaims(hosts: &[Host], now: OffsetDateTime) -> bool {
     hosts.iter().filter_map(|host| host.report.database_full_at).any(|at| now - at.0 < Duration::minutes(70))
 }

@@ -1,4 +1,4 @@
-//! Findings of the latest look that a person should read first. They come before the status and the advice.
+//! Alerts from the latest check of the partner's server, which a person should read before a job's status and advice.
 
 use waybill_rules::job::facts::Listing;
 use waybill_rules::job::model::Job;
@@ -27,8 +27,8 @@ pub enum Alert {
 }
 
 impl Alert {
-    /// `overdue` says whether the last look for an acknowledgment is still outstanding after its time. It is `None` if no
-    /// acknowledgment is awaited.
+    /// `overdue` says whether the final check for an acknowledgment is past its time and has not happened. It is `None`
+    /// if no acknowledgment is awaited.
     pub(crate) fn of(job: &Job, events: &[AttemptEvent], overdue: Option<bool>) -> Option<Self> {
         let own = events.iter().filter(|event| Some(event.attempt) == job.attempt);
         let mut receipts: Vec<_> = own.filter_map(|event| evidence(event)?.look().cloned()).collect();

@@ -1,4 +1,4 @@
-//! What a partner's API has said against a delivery, in its own words.
+//! The message with which a partner's API has refused a delivery, or reported that its import failed.
 
 use waybill_rules::api::ApiRefusal;
 use waybill_rules::job::evidence::{Answer, Evidence};
@@ -8,7 +8,7 @@ use waybill_rules::stored_text::{parse_failed_import, parse_partners_words};
 use super::Record;
 use super::evidence::evidence;
 
-/// The partner's own words about a file that it has not taken.
+/// The partner's own text about a file that it has not accepted.
 pub(super) enum ApiWords {
     /// The API has refused the file, and has kept nothing.
     Refused(String),

@@ -1,8 +1,8 @@
-//! Why a job's file was not delivered, or not surely, in one short sentence.
+//! Says in one short sentence why a job's file was not delivered, or may not have been.
 //!
-//! The errors of a tenant's database are recorded without a row's values. Other texts can quote one: a plugin's message,
-//! from which the host removes only the values that it recognizes; a server's reply after the upload; a partner's reason
-//! for a refusal; and a person's words. [`cause_without_values`] leaves those out.
+//! The errors of a tenant's database are recorded without a row's values. Other texts can quote one: a plugin's
+//! message, from which the host removes only the values that it recognizes; a server's reply after the upload; a
+//! partner's reason for a refusal; and text that a person wrote. [`cause_without_values`] leaves those out.
 
 use waybill_remote::Refusal;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
@@ -83,7 +83,7 @@ impl Cause {
         Self { sentence: sentence.to_owned(), without_values: sentence.to_owned() }
     }
 
-    /// Our own words, followed by those of somebody else.
+    /// Our own text, followed by a quotation from somebody else.
     fn quoting(own: &str, quoted: Option<&str>) -> Self {
         let quoted = quoted.filter(|text| !text.trim().is_empty());
         let quoted = quoted.map(|text| format!(": {}", literal(&shortened(text, MOST_WORDS)))).unwrap_or_default();
@@ -140,7 +140,7 @@ fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
         .clone()
         .find_map(|document| if let Evidence::Receipt(receipt) = document { receipt.call } else { None });
     let told = documents.find_map(|document| match document {
-        // Only the statuses of HTTP are that high. Unless the route names the API's reason, the plugin has it.
+        // Only HTTP has statuses that high. Unless the route names the API's reason, the plugin has it.
         Evidence::Publish { answer: Answer::Refused { code: Some(status @ 100..), text }, .. } => {
             let words = parse_partners_words(&text).map(str::to_owned).or(call.as_deref().map(error_text::in_full));
             Some(Cause::quoting(
@@ -217,7 +217,7 @@ fn because_of(status: Option<u32>) -> &'static str {
     }
 }
 
-/// The reason of the newest conclusion, since a later look may have found another one than the attempt did.
+/// The reason of the newest conclusion, since a later check may have found another one than the attempt did.
 fn unknown(job: &Job, events: &[AttemptEvent]) -> Cause {
     let mut codes = events.iter().rev().filter(|event| Some(event.attempt) == job.attempt).filter_map(conclusion);
     let why = codes.find_map(|code| WhyUnknown::ALL.iter().copied().find(|why| why.as_str() == code));

@@ -1,4 +1,4 @@
-//! What a job's deadline, size and place in the order add to its explanation.
+//! What a job's deadline, size and position in the delivery order add to its explanation.
 
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;

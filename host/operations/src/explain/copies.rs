@@ -1,4 +1,4 @@
-//! The other copies of a file: the first delivery and its resends. They carry the same rows.
+//! Finds the other copies of a file, which are its first delivery and its resends. They all have the same rows.
 
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;

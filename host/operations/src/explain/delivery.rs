@@ -1,7 +1,7 @@
-//! The state of a whole delivery: a key with all its jobs, its other files, and the standing order that may add a job.
+//! The state of a whole delivery: a key with all its jobs, its other files, and the automatic retry that may add a job.
 //!
-//! One job's state can mislead. A failed job may have a replacement that delivered the file, or be about to get one, and
-//! whoever then creates a new job sends the data twice. So everything that reports on a job also reports this.
+//! One job's state can mislead. A failed job may have a replacement that delivered the file, or be about to get one,
+//! and whoever then creates a new job sends the data twice. So everything that reports on a job also reports this.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ pub struct Delivery {
     pub state: DeliveryState,
     /// The job of the key that this state comes from.
     pub job: Uuid,
-    /// The number of the standing order that it awaits.
+    /// The number of the automatic retry setting that it awaits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standing_order: Option<i64>,
     /// What the state of the job that was asked about does not tell.

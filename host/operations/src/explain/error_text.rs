@@ -1,7 +1,7 @@
 //! Turns the error texts that attempts have recorded into plain sentences.
 //!
-//! The record keeps each text as it was written, also by earlier releases, so the rewording happens when it is read. A text
-//! that this module does not recognize is shown unchanged.
+//! The database keeps each text as it was written, also by earlier releases, so the rewording happens when it is read.
+//! A text that this module does not recognize is shown unchanged.
 
 use waybill_rules::stored_text::{
     IN_LINE, PLUGIN_FAILED, PLUGIN_TRAPPED, PLUGIN_VIOLATED, QUERY_FAILED, QUERY_REFUSED, parse_missing_parameter,

@@ -1,7 +1,7 @@
-//! Renders `DeliveryEvidence` events as sentences: the baseline, the reply to the publish, receipts and looks.
+//! Renders `DeliveryEvidence` events as sentences: the baseline, the reply to the publish, receipts and later checks.
 //!
-//! A new kind of evidence is one more arm in [`of_evidence`]. A document that this version cannot read is shown as it is,
-//! up to a limit.
+//! A new kind of evidence needs one more arm in [`of_evidence`]. A document that this version cannot read is shown as
+//! it is, up to a limit.
 
 use waybill_rules::api;
 use waybill_rules::job::answers::ReportedAnswer;
@@ -65,7 +65,7 @@ pub(super) fn is_stored_with_an_error(events: &[AttemptEvent]) -> bool {
         && documents.iter().filter_map(|found| found.look()?.look.as_ref()).any(api::shows_only_a_size)
 }
 
-/// True if the worker or a later look has found that the partner may have taken a file that was never published.
+/// True if the worker or a later check has found that the partner may have taken a file that was never published.
 pub(super) fn is_taken_without_publish(events: &[AttemptEvent]) -> bool {
     events.iter().any(|event| conclusion(event) == Some(WhyUnknown::TemporaryTaken.as_str()))
 }
@@ -287,7 +287,7 @@ pub(super) fn evidence(event: &AttemptEvent) -> Option<Evidence> {
     }
 }
 
-/// The code of the conclusion in an event of a worker, of recovery, or of a look.
+/// The code of the conclusion in an event of a worker, of recovery, or of a later check.
 pub(super) fn conclusion(event: &AttemptEvent) -> Option<&str> {
     text(event, "/proof/code").or_else(|| text(event, "/proof/conclusion")).or_else(|| text(event, "/conclusion"))
 }
@@ -297,7 +297,7 @@ pub(super) fn text<'a>(event: &'a AttemptEvent, pointer: &str) -> Option<&'a str
     event.detail.as_ref()?.pointer(pointer)?.as_str()
 }
 
-/// True if the latest look may have left a temporary file that the contract lets a host remove.
+/// True if the latest check may have left a temporary file that the contract lets a host remove.
 pub(crate) fn needs_cleanup(job: &Job, events: &[AttemptEvent]) -> bool {
     let latest =
         events.iter().rev().find_map(|event| evidence(event)?.look().filter(|look| look.temporary.is_some()).cloned());
@@ -312,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn evidence_of_a_newer_kind_is_shown_as_it_stands_and_bounded() {
+    fn evidence_of_a_newer_kind_is_shown_raw_and_truncated() {
         let newer = json!({ "evidence": "moon_phase", "phase": "full", "more": "x".repeat(5_000) });
         let said = of_document(Some(&newer), "run-7");
         assert!(said.contains("run-7 recorded evidence of a kind") && said.contains("moon_phase"), "{said}");

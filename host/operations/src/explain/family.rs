@@ -1,5 +1,6 @@
-//! The jobs of one delivery key: an original and its replacements. The partner knows only the delivery, so an explanation
-//! must consider all of them.
+//! The "family" of a job: all jobs with its delivery key, which are an original and its replacements.
+//!
+//! The partner knows only the delivery, so an explanation must consider all of them.
 
 use std::collections::HashMap;
 
@@ -30,7 +31,8 @@ pub struct Family {
     events: HashMap<Uuid, Vec<AttemptEvent>>,
     /// The jobs whose file may have arrived.
     arrivals: Vec<Uuid>,
-    /// Read only if one of the jobs has failed.
+    /// What an automatic retry would do, and whether a newer delivery has the name. It is read only if one of the jobs
+    /// has failed.
     outlook: Option<DeliveryOutlook>,
     /// The files under a reused name on which these jobs failed, newest first.
     blocking_files: Vec<BlockingFile>,
@@ -60,7 +62,7 @@ pub(super) struct Key {
 pub(super) enum Beside {
     /// There is no other job, or none sent anything.
     Nothing,
-    /// Another job will send the file, or a standing order may create one.
+    /// Another job will send the file, or an automatic retry may create one.
     ToCome,
     /// Another job may have delivered the file.
     MayHave,
@@ -75,8 +77,9 @@ impl Family {
     pub async fn read(pool: &Pool, job: &Job) -> Result<Self, StoreError> {
         let filter = JobFilter { delivery_key: Some(job.delivery_key.clone()), ..JobFilter::default() };
         let search = filter.into();
-        // The two reads must agree on the latest job, or a replacement that came between them would be in neither. They
-        // disagree only if that job has just moved on, which it does a bounded number of times.
+        // Repeat both reads until they agree on the latest job. Otherwise a replacement that was created between them
+        // would be in neither. They disagree only if that job has just changed its state, which happens a bounded
+        // number of times.
         let (jobs, outlook) = loop {
             let jobs = store::list_jobs(pool, job.tenant, &search, None, LARGEST_PAGE).await?.jobs;
             if jobs.iter().all(|job| job.status != Status::Failed) {
@@ -145,18 +148,18 @@ impl Family {
         self.outlook.as_ref().map(|outlook| outlook.latest)
     }
 
-    /// The latest job, if a standing order created it.
+    /// The latest job, if an automatic retry created it.
     pub fn created_by_order(&self) -> Option<&Job> {
         let outlook = self.outlook.as_ref().filter(|outlook| outlook.is_by_order)?;
         self.jobs.iter().find(|job| job.id == outlook.latest)
     }
 
-    /// What the destination's standing order does about the failure of the latest job.
+    /// What the destination's automatic retry will do about the failure of the latest job.
     pub fn order(&self) -> Option<OrderOutlook> {
         self.outlook.as_ref()?.order
     }
 
-    /// Like [`Self::order`], but only if the order will replace the job or may still do so.
+    /// Like [`Self::order`], but only if the automatic retry will replace the job or may still do so.
     pub fn pending_order(&self) -> Option<OrderOutlook> {
         self.order().filter(|order| order.verdict.is_pending())
     }
@@ -209,8 +212,8 @@ impl Family {
             || self.blocking_file(original).is_some_and(|file| file.adopted_by.is_some())
     }
 
-    /// Like [`Self::is_replaceable`], but a set can be completed only under its names, so its files are also retried once
-    /// a stranger's file is removed.
+    /// Like [`Self::is_replaceable`], but also true for a file of a set whose name was occupied. A set can be completed
+    /// only under its own names, so the file is retried once the foreign file is removed.
     pub fn accepts_retry(&self, original: &Job) -> bool {
         self.is_replaceable(original)
             || (original.failure_reason == Some(FailureReason::FinalNameOccupied)
@@ -228,12 +231,12 @@ impl Family {
         PartnerAnswer::with_standing(about, self.events(about.id), self.standings.of_file(about.id))
     }
 
-    /// What the answers that a reader has read say of a job, or of all files of its set.
+    /// The overall result of the partner's answers to a job, or to all files of its set.
     pub fn standing(&self, job: &Job) -> Option<Standing> {
         self.standings.of(job.id)
     }
 
-    /// The same without the other files of its set.
+    /// Like [`Self::standing`], without the other files of its set.
     pub fn standing_of_file(&self, job: &Job) -> Option<&Standing> {
         self.standings.of_file(job.id)
     }
@@ -243,20 +246,20 @@ impl Family {
         self.standing_of_file(job).is_some_and(|one| one.is_disputed || one.was_accepted)
     }
 
-    /// The file that the newest look of any job of the key found under this job's final name.
+    /// The file that the newest check for any job of the key found under this job's final name.
     pub fn seen_file(&self, job: &Job) -> Option<SeenFile> {
         let mut events: Vec<&AttemptEvent> = self.events.values().flatten().collect();
         events.sort_by_key(|event| event.id);
         SeenFile::of(job.expected.as_ref().or(self.original(job).expected.as_ref())?, events)
     }
 
-    /// True if a later job of the key was cleared to publish. A file under the final name may then be that job's.
+    /// True if a later job of the key was authorized to publish. A file under the final name may then be that job's.
     pub fn was_followed(&self, job: &Job) -> bool {
         self.jobs.iter().any(|other| other.created_at > job.created_at && other.publish_intended_at.is_some())
     }
 
-    /// What a person has to weigh before replacing this job. `None` if nothing of its key can have reached the partner,
-    /// and nothing speaks against sending it now.
+    /// The risk that a person has to consider before replacing this job. `None` if nothing of its key can have reached
+    /// the partner, and nothing speaks against sending it now.
     pub async fn risk_of_replacing(&self, pool: &Pool, job: &Job) -> Result<Option<&'static str>, StoreError> {
         Ok(if self.newer().is_some() || self.adopted_file().is_some_and(|file| file.overtaken) {
             Some("A retry would overwrite a newer file with older data.")

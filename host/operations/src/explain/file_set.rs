@@ -1,7 +1,7 @@
 //! What a set of files adds to the explanation of a job.
 //!
-//! The state of a set's own job tells only of its last file. So whatever is said of that job begins with how many files
-//! the partner has, and the advice is that for the first file that is missing.
+//! The state of a set's own job covers only its last file. So its explanation begins with how many files the partner
+//! has, and gives the advice for the first file that is missing.
 
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
@@ -30,7 +30,7 @@ pub(super) const REST_CAN_FOLLOW: &str = "This set cannot be completed. Ask the 
 pub(crate) const REFUSED_MANIFEST: &str = "The partner refused the last file of this set, so they may have discarded \
      all its rows. Settle that file as not delivered. You can then retry it, or give the set up and send its rows again.";
 
-/// The story of a job. If it is the job of a set, the story tells of all files.
+/// The explanation of a job. For the job of a set, it covers all files.
 pub(super) fn story(record: &Record) -> Story {
     let mut story = Story::of_own_file(record);
     if record.held || record.key_in_doubt() || record.purged_at.is_some() {
@@ -91,7 +91,8 @@ pub(crate) fn member_in_the_way(job: &Job, conditions: &Conditions) -> Option<uu
         .then_some(file.job)
 }
 
-/// The member of a begun set whose turn it is, while it is in the queue. Its explanation says what it waits for.
+/// The member that is to be sent next in a set that has begun, while it is in the queue. Its explanation says what it
+/// waits for.
 pub(super) fn queued_member(job: &Job, conditions: &Conditions) -> Option<uuid::Uuid> {
     let file = incomplete(conditions)
         .filter(|_| job.status == Status::Queued && conditions.file_to_approve().is_none())?

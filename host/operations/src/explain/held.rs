@@ -1,4 +1,6 @@
-//! Explains a job that is held back after a restore or failover. Its state says nothing about its file.
+//! Explains a job that recovery mode blocks ("holds") after a restore or failover.
+//!
+//! The database may have lost what happened to the job, so its state does not show whether its file was sent.
 
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;

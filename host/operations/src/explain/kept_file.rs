@@ -78,7 +78,7 @@ pub(super) fn is_superseded(job: &Job, conditions: &Conditions) -> bool {
         && conditions.resent_by.iter().any(|later| !is_unsent(later.status))
 }
 
-/// The job before this replacement that was authorized last. Both have a file on record.
+/// The job that was last authorized before this replacement. An expected file is recorded for both.
 fn earlier_file<'a>(job: &Job, family: &'a Family) -> Option<&'a Job> {
     job.expected.as_ref()?;
     family.jobs().iter().find(|other| other.created_at < job.created_at && other.expected.is_some())
@@ -121,7 +121,7 @@ pub(super) fn adjust_steps(job: &Job, conditions: &Conditions, steps: &mut Vec<S
         });
         return;
     }
-    // A cancellation would come too late. It can give up a set only where a file has failed or is not approved.
+    // Canceling a set that has begun would come too late, unless its next file has failed or awaits an approval.
     let goes_on =
         |set: &&FileSet| set.missing().is_some_and(|file| file.status != Status::Failed && !file.kept.awaits_approval);
     if conditions.set.as_ref().filter(goes_on).is_some_and(|set| set.has_begun) {

@@ -1,4 +1,7 @@
-//! When the next look is due, and until when a host waits for an acknowledgment. Only `read` uses the database.
+//! Says when the partner's server is next checked for a job (a "look"), and how long a host waits for an
+//! acknowledgment.
+//!
+//! Only `read` uses the database.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

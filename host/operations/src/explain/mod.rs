@@ -1,26 +1,38 @@
-//! A job in plain sentences, from its row, its events, what people asked for, and the other jobs of its key.
+//! Explains a job in plain sentences, from its row, its events, people's requests, and the other jobs of its key.
 //!
-//! - `brief`: the headline and the recommended action; `receipt`: of a delivered file; `sending`: where and when it went
-//! - `cause`: why a file was not delivered, in one sentence; `error_text`: recorded errors in plain words
-//! - `api_words`: the headline when an API has said no in its own words
-//! - `timeline`: a line for each thing that happened; `evidence`: the documents of partners' answers and checks
-//! - `status_text`: what is true to say of a state, to operators and partners; `next`: what a person can do in it
-//! - `queue_reason`: why a queued job waits; `partner_side`: what is recorded of the partner's answer and files;
-//!   `trigger`: the files that the partner waits for; `later_looks`: when their server is checked again; `family`: the other jobs
-//!   of the key; `delivery`: the state of the key as a whole
-//! - `held`: a job after a restore; `adoption`: a job that failed on a file that we do not know
-//! - `kept_file`: approvals and resends; `file_set`: a delivery with several files; `pieces`: a run;
-//!   `rows`: a query with a `row_key`
+//! [`Record`] is everything that is read from the database about the job, and [`Story`] is the explanation made from
+//! it. Only the `async` functions read from the database.
+//!
+//! The parts of an explanation:
+//!
+//! - `brief`: the headline and the recommended action
+//! - `receipt`, `sending`: the receipt of a delivered file, and where and when it was sent
+//! - `cause`, `error_text`, `api_words`: why a file was not delivered, from recorded errors or an API's message
+//! - `timeline`, `evidence`: a line for each event, including the partner's acknowledgments and checks of its server
+//! - `status_text`: the job's status, for operators and for partners
+//! - `next`, `step`: the steps that a person can take, each with its condition and consequences
+//! - `story`, `plain_text`: all of this put together, and its layout for a terminal
+//!
+//! The facts behind them:
+//!
+//! - `family`, `delivery`: the other jobs of the delivery key, and the state of the key as a whole
+//! - `queue_reason`: why a queued job waits
+//! - `partner_side`, `trigger`: the partner's answer and files, and the trigger files that the partner waits for
+//! - `later_looks`, `settling`: when the server is checked again, and whether only a person can settle an outcome
+//! - `requests`: the last decision of a person, and the result of a check that a person asked for
+//! - `verb_facts`: the input for the plan of a verb, such as retry
+//!
+//! Special cases:
+//!
+//! - `held`: a job in recovery mode after a restore
+//! - `adoption`: a job that failed because an unknown file has its name
+//! - `kept_file`: approvals and resends
+//! - `file_set`, `pieces`: a delivery with several files, and a run that is divided into pieces
+//! - `rows`: a query with a `row_key`
 //! - `partly_accepted`: a file of which the partner has refused some rows
-//! - `requests`: the last decision of a person, and the result of a check that one asked for
-//! - `verb_facts`: what the plan of a verb needs to know; `settling`: whether only a person can settle an outcome
-//! - `step`: a possible step, with its condition and consequence; `story`: all of this put together; `plain_text`: the
-//!   layout for a terminal
 //!
-//! Only the `async` functions read from the database; the rest is pure.
-//!
-//! Every sentence says only what is recorded: never "canceled" of a job that was asked to stop, never "delivered" without the
-//! evidence that completed it, never "not delivered" without its proof.
+//! Every sentence says only what is recorded. A job that was only asked to stop is never called "canceled". "Delivered"
+//! needs the evidence that completed the job, and "not delivered" needs its proof.
 
 pub(crate) mod adoption;
 pub(crate) mod alert;
@@ -97,7 +109,7 @@ use crate::destinations::disabled_by;
 use crate::waiting::{JobWaits, Wait, waits_of};
 use crate::{standing, tenants};
 
-/// A job's story.
+/// The explanation of a job.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Story {
     pub job: String,
@@ -177,7 +189,7 @@ pub struct Record {
     pub(crate) conditions: Conditions,
     unrefused_copy: Option<String>,
     changed_query: Option<changed_query::ChangedQuery>,
-    /// What a person has to weigh before replacing the job.
+    /// The risk that a person has to consider before replacing the job.
     risk_of_replacing: Option<&'static str>,
     problem: Option<ProblemOfDelivery>,
     pub(crate) family: Family,
@@ -352,7 +364,7 @@ impl Record {
         ))
     }
 
-    /// When the next look is due. `None` if nothing of the job can be at the partner.
+    /// When the next check of the partner's server is due. `None` if nothing of the job can be at the partner.
     pub fn later_looks(&self) -> Option<LaterLooks> {
         self.partner.later_looks
     }
@@ -377,7 +389,7 @@ pub(crate) fn delivered_at(job: &Job, events: &[AttemptEvent]) -> Option<OffsetD
 }
 
 async fn problem_of(pool: &Pool, job: &Job, conditions: &Conditions) -> Result<Option<ProblemOfDelivery>, StoreError> {
-    // The problem of a member stands under the key of its set.
+    // A member's problem is recorded under the delivery key of its set.
     let key =
         conditions.set.as_ref().and_then(|set| set.files.last()).map_or(&job.delivery_key, |own| &own.delivery_key);
     let problem = problems::of_delivery(pool, job.tenant, key).await?;

@@ -1,4 +1,4 @@
-//! What a person can do with a job in its current state, and what each step would mean. Only steps that the state allows.
+//! Lists the steps that a person can take with a job in its current state, and what each would mean.
 
 mod offers;
 mod replacement;
@@ -114,7 +114,7 @@ fn refused(job: &Job, family: &Family, partner: &PartnerSide, record: Step) -> V
     steps.push(record);
     match replace(job, family) {
         Some(replace) => steps.push(replace),
-        // The record has to be corrected first.
+        // The recorded outcome has to be corrected first.
         None if original.id == job.id || original.status.is_replaceable(original.failure_reason) => steps.push(
             once_more(original, "Retry the delivery.")
                 .when(Condition::PreviousStepDone)
@@ -132,7 +132,8 @@ fn unknown(job: &Job, family: &Family, partner: &PartnerSide) -> Vec<Step> {
                 reconcile(job, Outcome::NotDelivered, "Record it as not delivered, so that the host stops checking.")
                     .when(Condition::RefusedAndClosed);
             let mut steps = refused(job, family, partner, record);
-            // The store refuses to complete a job whose file cannot have arrived. A file that is found then is somebody else's.
+            // The database refuses to complete a job whose file cannot have arrived. A file that is found then is
+            // somebody else's.
             if family.may_have_arrived(job) {
                 steps.push(
                     reconcile(job, Outcome::Completed, "Record it as delivered.").when(Condition::AcceptedAfterAll),
@@ -378,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn rpl_02_while_another_holds_the_slot_only_a_look_at_it_is_offered() {
+    fn rpl_02_while_another_replacement_exists_only_showing_it_is_offered() {
         let original = job(Status::OutcomeUnknown, None, true, true);
         let failed = replacement(7, Status::Failed, Some(FailureReason::NotDelivered));
         let holder = replacement(8, Status::Queued, None);

@@ -26,7 +26,7 @@ pub(super) fn steps(job: &Job, partner: &PartnerSide) -> Vec<Step> {
     })]
 }
 
-/// The one thing to do. `None` once all refused rows are released.
+/// The one thing to do. `None` once all refused rows are marked to be sent again.
 pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
     match &partner.standing {
         Some(standing) if standing.has_doubtful_labels => Some(Step::elsewhere(

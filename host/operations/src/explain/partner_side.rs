@@ -39,7 +39,7 @@ pub struct PartnerSide {
     pub awaited: Option<Awaited>,
     /// The unconfirmed triggers, if they are why the outcome is unknown.
     pub triggers: Option<Unconfirmed>,
-    /// When the next look is due. `None` if nothing of the job can be at the partner.
+    /// When the next check of the partner's server is due. `None` if nothing of the job can be at the partner.
     pub later_looks: Option<LaterLooks>,
 }
 
@@ -52,7 +52,7 @@ pub enum AnswerKind {
     Accepted,
     /// They have accepted some of its rows, and not others.
     PartlyAccepted,
-    /// Accepted something, by a digest that is not our file's.
+    /// They have accepted a file whose checksum is not that of ours.
     OtherContent,
     Duplicate,
     Refused,
@@ -77,7 +77,7 @@ pub struct PartnerAnswer {
     pub contradicts_the_record: bool,
 }
 
-/// What the newest look on record found under the final name.
+/// What the newest recorded check found under the final name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SeenFile {
     pub kind: SeenKind,
@@ -207,7 +207,8 @@ impl PartnerAnswer {
         weightiest
     }
 
-    /// Like [`Self::of`]. A reader's answers are ahead of the events, which get them only at the next look.
+    /// Like [`Self::of`], but also considers the answers that a reader has read (`standing`). Those are newer than the
+    /// events, which get them only at the next check.
     pub(crate) fn with_standing(job: &Job, events: &[AttemptEvent], standing: Option<&Standing>) -> Option<Self> {
         let read = standing.and_then(|standing| {
             let kind = match standing.result? {
@@ -250,7 +251,7 @@ impl PartnerAnswer {
         format!("(answer {}, seen {}{reason})", self.file, self.seen_at)
     }
 
-    /// A short form for a table: what the partner said, and whether the record says otherwise.
+    /// A short form for a table: what the partner said, and whether the recorded outcome says otherwise.
     pub fn in_few_words(&self) -> String {
         let against = if self.contradicts_the_record { ", which contradicts the recorded outcome" } else { "" };
         format!("{} {}{against}", self.kind.verb(), self.source())
@@ -258,7 +259,8 @@ impl PartnerAnswer {
 }
 
 impl SeenFile {
-    /// The file that the newest look in `events` found under the expected name. A later publish makes that finding obsolete.
+    /// The file that the newest check in `events` found under the expected name. A later publish makes that finding
+    /// obsolete.
     pub fn of<'a>(expected: &FileFacts, events: impl IntoIterator<Item = &'a AttemptEvent>) -> Option<Self> {
         let (mut newest, mut got_an_error) = (None, false);
         for event in events {
@@ -267,7 +269,7 @@ impl SeenFile {
             }
             let evidence = evidence(event);
             got_an_error |= api::commit_got_an_error(evidence.as_slice());
-            // The bytes of a failed import stay under the upload's own id, where they are in no retry's way.
+            // The bytes of a failed import stay under the upload's own id, where they do not obstruct a retry.
             let is_leftover = |look: &Listing| {
                 let has_own_id = matches!(&look.found, Found::Present(entry) if entry.name != look.at);
                 got_an_error && has_own_id && api::shows_only_a_size(look)
@@ -407,7 +409,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn rpl_01_the_newest_look_counts_and_none_from_before_a_publish() {
+    fn rpl_01_the_newest_check_counts_and_none_from_before_a_publish() {
         let file = job(Status::Completed, None, true, true).expected.unwrap();
         let seen = |events: &[AttemptEvent]| SeenFile::of(&file, events).map(|seen| seen.kind);
         let publish = event(2, EventKind::PublishIntended, json!({}));

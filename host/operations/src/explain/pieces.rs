@@ -1,5 +1,7 @@
-//! What pieces add to an explanation. A run has no file, so its story is about its pieces. A piece is an ordinary job,
-//! but one that keeps its rows when it fails.
+//! What pieces add to an explanation.
+//!
+//! A run has no file, so its explanation is about its pieces. A piece is an ordinary job, except that its rows stay
+//! reserved for it when it fails.
 
 use waybill_rules::job::status::Status;
 use waybill_rules::pieces::{Pieces, RunStep, piece_key};
@@ -81,7 +83,7 @@ impl Record {
     }
 }
 
-/// Takes out of the story of a run or a piece what holds only for other jobs.
+/// Removes from the explanation of a run or a piece whatever applies only to other jobs.
 pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
     if record.keeps_rows_of_piece() {
         // A new job would leave out the rows that this piece keeps.

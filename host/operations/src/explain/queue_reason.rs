@@ -31,7 +31,7 @@ pub(super) struct QueueReason<'a> {
     pub returned: Option<Returned>,
 }
 
-/// How the job's last attempt ended, where it was returned to the queue with nothing sent.
+/// How the job's last attempt ended, if the job went back to the queue with nothing sent.
 #[derive(Debug, Clone)]
 pub(super) struct Returned {
     at: OffsetDateTime,

@@ -1,5 +1,6 @@
-//! The receipt of a delivery: when the file went where, and what proves that. It names only evidence that is on record,
-//! and it carries whatever speaks against the delivery.
+//! The receipt of a delivery: when and where the file was delivered, and what proves that.
+//!
+//! It names only recorded evidence, and includes whatever speaks against the delivery.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -41,7 +42,7 @@ pub struct DeliveryReceipt {
     pub delivery_key: String,
     pub partner: String,
     pub destination_name: String,
-    /// This and the facts of the file are null if a person recorded a delivery that a restored database has forgotten.
+    /// This and the facts of the file are null if a person recorded a delivery that was lost in a restore.
     pub delivered_at: Option<Timestamp>,
     /// The zone of the time in `sentence`: the destination's, or UTC.
     pub time_zone: String,
@@ -56,13 +57,13 @@ pub struct DeliveryReceipt {
     pub sums: Vec<AmountSum>,
     pub bytes: Option<u64>,
     pub sha256: Option<String>,
-    /// The word by which the partner quotes the file, such as a message id.
+    /// The reference by which the partner's answers name the file, such as a message id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
     /// For a set: all its files that were delivered, in their order. The facts above are then those of the last one, apart from the sums.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<ReceiptFile>,
-    /// Who let the file leave, if it needed an approval.
+    /// Who approved the file, if it needed an approval.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub approved_by: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -148,7 +149,8 @@ impl DeliveryReceipt {
             None => counted(sent.file.bytes, "byte"),
         }));
         let answered = answered(answer.as_ref(), standing.as_ref());
-        // An answer that completed the job need not have accepted the file, so it is called what it is.
+        // An answer that completed the job may only have confirmed receipt, so it is not always described as an
+        // acceptance.
         let proven = last.and_then(proven_by).filter(|proof| proof != ACKNOWLEDGED || answered.is_none());
         facts.extend(proven.map(|proof| if files.len() > 1 { format!("{proof} (last file)") } else { proof }));
         facts.extend(answered);

@@ -14,7 +14,7 @@ impl Story {
         let jobs: Vec<_> = record.family.jobs().iter().map(|job| job.id).collect();
         let all = decisions::about(pool, &jobs).await?;
         self.last_decision = all.iter().rfind(|one| one.kind != DecisionKind::Checked).cloned();
-        // A check from before the last decision no longer says what to do.
+        // Only a check that was requested after the last decision is still relevant.
         let check = all.last().filter(|one| one.kind == DecisionKind::Checked && one.job == record.job.id);
         self.check_result = check.and_then(|check| result_of(record, check));
         let is_gone = record.partner.seen_file.is_some_and(|seen| seen.kind == SeenKind::Nothing);

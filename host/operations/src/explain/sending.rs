@@ -1,4 +1,4 @@
-//! Where and when a job's file was sent, by the record of its own attempt. Today's settings may name another folder.
+//! Where and when a job's file was sent, as its own attempt recorded it. The current settings may name another folder.
 
 use time::OffsetDateTime;
 use waybill_rules::job::evidence::{Answer, Evidence};
@@ -21,7 +21,7 @@ const NO_SERVER: &str = "file://";
 #[derive(Debug)]
 pub(super) struct Sending {
     pub file: FileFacts,
-    /// When the server confirmed the publish, or else when the attempt was cleared to publish.
+    /// When the server confirmed the publish, or else when the attempt was authorized to publish.
     pub at: OffsetDateTime,
     pub rows: Option<u64>,
     pub server: Option<String>,
@@ -30,8 +30,8 @@ pub(super) struct Sending {
 }
 
 impl Sending {
-    /// `None` unless the job's outcome is that of an attempt which was cleared to publish. After a restore, a person can
-    /// record a delivery that the database has forgotten, and the job's row does not describe that file.
+    /// `None` unless the job's outcome is that of an attempt which was authorized to publish. A person can record a
+    /// delivery that was lost in a restore, and the job's row does not describe that file.
     pub fn of(job: &Job, events: &[AttemptEvent]) -> Option<Self> {
         let (file, fenced_at) = job.expected.clone().zip(job.publish_intended_at)?;
         let attempt = events.iter().rev().find(|event| concludes(event.kind)).map(|event| event.attempt);
@@ -40,7 +40,7 @@ impl Sending {
         if authorized.is_none() && !events.is_empty() {
             return None;
         }
-        // A worker that was frozen records the server's reply late, after another host has concluded.
+        // A worker that was suspended may record the server's reply late, after another host has concluded the attempt.
         let confirmed = own()
             .take_while(|event| !concludes(event.kind))
             .find(|event| matches!(evidence(event), Some(Evidence::Publish { answer: Answer::Acknowledged, .. })));

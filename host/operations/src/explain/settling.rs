@@ -1,4 +1,4 @@
-//! Whether anything but a person can still settle an unknown outcome.
+//! Decides whether an unknown outcome can still be settled automatically, or only by a person.
 
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;

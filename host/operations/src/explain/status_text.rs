@@ -1,7 +1,8 @@
-//! What is true to say of a job: its status, and what the partner can be told.
+//! The sentences for a job's status, and for what the partner can be told.
 //!
-//! Pure, and every state is covered: `golden/status_text.txt` prints them all, for people to review. What is never said: "not
-//! delivered" of an outcome that is not known, "delivered" of a delivery in progress, "canceled" of a file that may have left.
+//! These functions are pure and cover every state. `golden/status_text.txt` prints them all, for people to review. They
+//! never say "not delivered" of an unknown outcome, "delivered" of a delivery in progress, or "canceled" of a file that
+//! may have been sent.
 
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::job::evidence::Evidence;
@@ -22,7 +23,7 @@ use crate::words::{at, bounded, period, quoted, sentence, stopped};
 /// The most characters that are quoted from a person.
 const WORDS: usize = 400;
 
-/// What is true to say of a cancellation's outcome.
+/// Describes the outcome of a cancellation, and claims no more than is known.
 pub fn cancellation(outcome: CancellationOutcome, found: Status) -> String {
     match outcome {
         CancellationOutcome::CanceledWhileQueued => {
@@ -52,8 +53,8 @@ pub fn cancellation(outcome: CancellationOutcome, found: Status) -> String {
     }
 }
 
-/// The job's status together with the partner's acknowledgment, which comes first if it contradicts the record. `because`
-/// is the reason that the last conclusion gave.
+/// The job's status together with the partner's acknowledgment, which comes first if it contradicts the recorded
+/// outcome. `because` is the reason that the last conclusion gave.
 pub(super) fn status(job: &Job, because: Option<&str>, queue: &QueueReason<'_>, partner: &PartnerSide) -> String {
     let triggers = partner.triggers.as_ref().map(Unconfirmed::sentences).filter(|said| !said.is_empty());
     let recorded = recorded(job, because, queue) + &triggers.map(|said| format!(" {said}")).unwrap_or_default();
@@ -142,7 +143,7 @@ pub fn because(events: &[AttemptEvent]) -> Option<String> {
         return Some(why_exhausted(last));
     }
     let detail = last.detail.as_ref()?;
-    // These say more than the recorded conclusion, and a look can find them after it.
+    // These say more than the recorded conclusion, and a later check can find them.
     if detail.get("evidence_ref").is_none() {
         if super::evidence::is_taken_without_publish(events) {
             return Some(WhyUnknown::TemporaryTaken.sentence().to_owned());
@@ -166,7 +167,7 @@ pub fn because(events: &[AttemptEvent]) -> Option<String> {
     }
 }
 
-/// How the last attempt of a job that was given up has ended.
+/// How the last attempt ended, for a job that has used up its attempts.
 pub(super) fn why_exhausted(event: &AttemptEvent) -> String {
     match super::evidence::text(event, "/why") {
         Some(why) => format!("The last one failed: {}", stopped(&bounded(&error_text::in_full(why), WORDS))),
@@ -272,7 +273,7 @@ pub(super) fn to_the_partner(job: &Job, key: Key, partner: &PartnerSide) -> Stri
     format!("\"{it} {says}{trigger}{awaited}\"")
 }
 
-/// What the partner's answers add up to, if that is more than the word for the file.
+/// The combined counts from the partner's answers, if they say more than the result for the whole file.
 fn counts(partner: &PartnerSide) -> String {
     let Some(standing) = partner.standing.as_ref().filter(|one| one.result != Some(AnswerResult::Refused)) else {
         return String::new();

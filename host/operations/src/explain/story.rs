@@ -1,4 +1,4 @@
-//! Puts a job's story together from its record.
+//! Assembles a job's explanation (`Story`) from everything that is recorded about it (`Record`).
 
 use super::{
     DeliveryReceipt, LooksInWords, Recommendation, Record, Story, brief, conditions, family, file_set, held, next,

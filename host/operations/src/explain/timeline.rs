@@ -1,4 +1,4 @@
-//! The timeline of a job: a line for each thing that happened: the creation, the attempts' events, edits, cancellation requests.
+//! The timeline of a job, with a line each for its creation, its attempts' events, its edits and requests to cancel it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Reads the facts from which `waybill_rules::verbs` makes a plan.
+//! Reads the facts from which `waybill_rules::verbs` plans a verb, such as retry or give up.
 
 use serde_json::Value;
 use uuid::Uuid;
@@ -167,7 +167,8 @@ impl Record {
             && self.purged_at.is_none()
             && !kept_file::is_superseded(job, conditions)
             && partly_accepted::job_in(family).is_none();
-        // The request knows best why a single failed job cannot be replaced.
+        // A single failed job is passed on even if it cannot be replaced, because the request's own refusal explains
+        // that best.
         let is_single_failure = job.status == Status::Failed && conditions.piece_of.is_none();
         is_replaceable.then_some(original.id).or(is_single_failure.then_some(job.id))
     }
@@ -203,7 +204,7 @@ impl Record {
         self.conditions.must_be_rebuilt() && !self.key_in_doubt()
     }
 
-    /// True of a piece whose name, by the pattern in force, follows from its value alone.
+    /// True of a piece whose name, by the active pattern, depends only on its value.
     fn has_fixed_name(&self, terms: &RegisteredTerms) -> bool {
         let pattern = terms.manifest.pointer("/builder/members/0/name").and_then(Value::as_str);
         let Some(((before, after), kept)) =

@@ -1,4 +1,4 @@
-//! A named person declares that the file which a job found under its reused name is ours to replace.
+//! Lets a named person adopt the file that a job found under its reused name, which declares that we may overwrite it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

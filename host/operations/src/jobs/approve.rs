@@ -1,4 +1,4 @@
-//! A person lets a job go on that waits for an approval: of its kept file, of its small export, or of a changed query.
+//! Approves what a job waits for: its kept file, its small export, or a changed query.
 
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::policy::Conditions;

@@ -1,6 +1,6 @@
-//! Requests a cancellation, and says truthfully what came of it for the job and for its whole delivery.
+//! Requests a cancellation, and reports its result for the job and for its whole delivery.
 //!
-//! Every recorded cancellation takes the job's key out of standing orders, also one that is refused as too late.
+//! Every recorded cancellation excludes the delivery key from automatic retries, even one that is refused as too late.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ pub struct CancelAnswer {
 /// What a cancellation means for the other jobs of the key. A refusal has the same fields.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct CanceledDelivery {
-    /// The destination has a standing order, and it will not replace this delivery.
+    /// The destination has automatic retries, and they will not replace this delivery.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub out_of_standing_orders: bool,
     /// Another job of the key has sent the file, may have sent it, or may still send it.
@@ -57,7 +57,7 @@ pub struct CanceledDelivery {
     pub replacement_state: Option<String>,
 }
 
-/// A request that comes too late is recorded too, and answered as a refusal.
+/// Cancels the job. A request that comes too late is recorded too, and answered with a refusal.
 pub async fn cancel(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result<CancelAnswer, OperationError> {
     let job = job_of_set(pool, job).await?;
     let recorded = record(pool, job, request).await?;
@@ -133,8 +133,8 @@ pub async fn cancel_one_of_many(
     audited(pool, job, request, cancel(pool, job, request), |answer| answer.outcome).await
 }
 
-/// Stops the rest of the delivery after a cancellation was recorded. A replacement that a standing order has already
-/// created is canceled too. A replacement that a person created is that person's decision, and is only named.
+/// Stops the rest of the delivery after a cancellation was recorded. A replacement that an automatic retry has already
+/// created is canceled too. One that a person created is that person's decision, and is only mentioned.
 async fn cancel_delivery(
     pool: &Pool,
     job: JobRef,

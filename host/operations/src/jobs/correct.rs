@@ -1,4 +1,4 @@
-//! A named person corrects a recorded outcome, once per attempt.
+//! Lets a named person correct a recorded outcome, once per attempt.
 
 use uuid::Uuid;
 use waybill_rules::job::model::Job;

@@ -1,4 +1,4 @@
-//! A new job for one export.
+//! Creates a job for one export.
 
 use std::time::Duration;
 
@@ -34,7 +34,8 @@ pub struct CreateRequest {
     pub from: store::CreationDetails,
 }
 
-/// A request that is repeated with its idempotency key gets its first answer, whatever has changed since.
+/// Creates the job. A request that is repeated with its idempotency key gets its first response, whatever has changed
+/// since.
 pub async fn create(
     pool: &Pool,
     tenant: Uuid,

@@ -1,4 +1,5 @@
-//! What settling and correcting share: a named person decides about an outcome, and can see the record first.
+//! What settling and correcting an outcome share: a named person decides, and can first see what is recorded about the
+//! job.
 
 use uuid::Uuid;
 use waybill_rules::job::status::EventKind;
@@ -20,7 +21,7 @@ pub struct DecisionRequest {
     pub evidence: String,
 }
 
-/// A decision that is complete and not written yet, with the record that it is about.
+/// A decision that is complete but not yet written, with what is recorded about its job.
 #[derive(Debug)]
 pub struct PendingDecision {
     pub record: explain::Record,
@@ -41,7 +42,7 @@ impl PendingDecision {
     }
 }
 
-/// Reads the record and checks the person's words. Nothing is written.
+/// Reads what is recorded about the job, and validates the person's input. Nothing is written.
 pub async fn prepare_decision(
     pool: &Pool,
     job: JobRef,
@@ -53,7 +54,7 @@ pub async fn prepare_decision(
     let decision = OutcomeDecision::new(&request.by, &request.reason, &request.evidence).map_err(|missing| {
         OperationError::conflict("WordsMissing", Message::new(words::sentence(&missing.to_string())))
     })?;
-    // A restore may have erased the attempt that delivered a held job. The nil id stands for that attempt.
+    // A restore may have erased the attempt that delivered a job in recovery mode. The nil id represents that attempt.
     let Some(attempt) = request.attempt.or(record.job.attempt).or(record.held.then(Uuid::nil)) else {
         let state = words::state(record.job.status, record.job.failure_reason);
         let text = format!("The job is {state} and has never started, so there is no outcome to settle.");

@@ -1,4 +1,6 @@
-//! One step after which nothing of a delivery leaves or blocks. It can be repeated, also after it was interrupted.
+//! Gives a delivery up, so that nothing more of it is sent and it blocks no later one.
+//!
+//! The operation can be repeated, also after it was interrupted.
 
 use std::time::Duration;
 
@@ -27,7 +29,8 @@ use crate::verbs::wording;
 /// How long it waits for a running job to stop, or for the rest of a set to end.
 const END_WITHIN: Duration = Duration::from_secs(15);
 
-/// Why a dismissal or a release of this job is refused, if it would send or drop rows unasked.
+/// Why it is refused to dismiss this job or to unblock the jobs behind it, if that would send or drop rows without a
+/// decision.
 pub async fn undecided_rows(pool: &Pool, job: &Job) -> Result<Option<Message>, OperationError> {
     if store::job_conditions(pool, job.id).await?.keyed.queries.is_empty() {
         return Ok(None);
@@ -87,7 +90,7 @@ async fn close(pool: &Pool, found: &Record, request: &GiveUpRequest) -> Result<(
     }) {
         found.refuse_run()?;
     }
-    // The rows of a resend that has not left are those of the first copy, and stay as they are.
+    // The rows of a resend that was not sent belong to the first copy, and stay as they are.
     let has_own_rows = conditions.resends.is_none() || found.job.status == Status::Completed;
     let facts = Box::pin(found.facts(pool, Reach::OwnFiles)).await?;
     let asked = if has_own_rows { request.rows } else { Some(RowsDecision::Owed) };
@@ -131,7 +134,7 @@ async fn close(pool: &Pool, found: &Record, request: &GiveUpRequest) -> Result<(
         decisions::hold_rows_of(pool, job.id, false).await?;
     }
     ended?;
-    // These rows stay on hold until all are released, so that no build takes only some of them.
+    // These rows stay on hold until all are marked to be sent again, so that no build takes only some of them.
     while resends_rows && decisions::release_unconfirmed(pool, job.id, by, reason).await? {}
     if let Some(decision) = if resends_rows { Some(RowsDecision::Owed) } else { decision } {
         let only_stuck = found.state_with_rows() == Some(FileState::RowsOwed);
@@ -172,7 +175,8 @@ async fn write_off_refusals(
         decisions::note_refusals_written_off(pool, file.job, file.refusal == Some(Refusal::WholeFile), by, reason)
             .await?;
     }
-    // A refused file hides the refused rows of another, whose problem opens when its own is closed.
+    // If one file was refused whole and another in part, the second problem opens only when the first is closed. Both
+    // must be dismissed.
     let has_both =
         state == Some(FileState::Contradicted) && facts.files().any(|file| file.refusal == Some(Refusal::SomeRows));
     for _ in 0..=usize::from(has_both) {
@@ -279,7 +283,7 @@ async fn end(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result<(), Op
         problems::dismiss(pool, job.tenant, id, &request.by, request.reason.as_deref().unwrap_or_default()).await
     };
     let status = find(pool, job).await?.status;
-    // A dismissal that comes first keeps the state from saying "canceled" of a file that was sent and failed.
+    // Dismiss before canceling. Otherwise a file that was sent and failed would be shown as "canceled".
     if status.is_terminal() {
         dismiss(job.id).await?;
     }

@@ -42,7 +42,7 @@ pub struct GivenUp {
     #[serde(flatten)]
     pub job: JobRef,
     pub dry_run: bool,
-    /// Null if the destination withholds no rows.
+    /// Null if the destination does not filter out rows that were already sent.
     pub decision: Option<RowsDecision>,
     /// How many rows the decision is about.
     pub rows: u64,

@@ -134,7 +134,7 @@ pub(super) fn delivered_part(facts: &Delivery, resends_rows: bool) -> String {
     }
 }
 
-/// What a release means for the job's serial number. It is empty, or begins with a blank.
+/// What unblocking later jobs means for this job's serial number. It is empty, or begins with a blank.
 pub fn serial_after(release: &TurnRelease) -> String {
     match release.serial {
         None => String::new(),

@@ -1,4 +1,5 @@
-//! Searches the partner's server for the file of a job that is held back after a restore, and closes such a job as delivered.
+//! Jobs that recovery mode blocks ("holds") after a restore: searches the partner's server for such a job's file, and
+//! closes the job as delivered.
 
 use waybill_bundle::Manifest;
 use waybill_remote::{RemoteError, Session, SessionLimits};
@@ -31,7 +32,7 @@ pub struct NamesFound {
     pub names_show_the_key: bool,
 }
 
-/// Refuses a change to a held job with an explanation, before the database would refuse it without one.
+/// Refuses a change to a job in recovery mode with an explanation, before the database would refuse it without one.
 pub async fn require_released(pool: &Pool, job: &Job) -> Result<(), OperationError> {
     if !explain::held::history_unknown(pool, job).await? {
         return Ok(());
@@ -58,14 +59,15 @@ pub(super) async fn close(pool: &Pool, pending: &PendingDecision, outcome: Outco
 /// Closes the job as delivered. Returns false if no restore allows that.
 pub(super) async fn try_close(pool: &Pool, pending: &PendingDecision) -> Result<bool, OperationError> {
     let job = &pending.record.job;
-    // A failed attempt did not deliver the key. The nil id stands for the attempt that did, which the restore erased.
+    // A failed attempt did not deliver the key. The nil id represents the attempt that did, which the restore erased.
     let attempt = job.attempt.filter(|_| !pending.record.key_in_doubt()).unwrap_or_default();
     let closed = store::close_held(pool, job.tenant, job.id, attempt, &pending.decision).await;
     closed.map_err(|error| OperationError::of_write(error, Action::Explain(job.into())))
 }
 
-/// Lists the files and acknowledgments at the partner whose names fit the job's key. An ordinary look needs a recorded
-/// final name, which a held job may lack, so this logs in by itself. It writes nothing, neither here nor at the partner.
+/// Lists the files and acknowledgments at the partner whose names fit the job's key. An ordinary check needs a recorded
+/// final name, which a job in recovery mode may lack, so this opens its own session. It writes nothing, either here or
+/// at the partner.
 pub async fn look_for_held(pool: &Pool, bundles: &Bundles, job: &Job) -> Result<NamesFound, OperationError> {
     let served = bundles.all.iter().filter(|bundle| bundle.problems.is_empty()).find_map(|bundle| {
         bundle.manifest.as_ref().zip(bundle.destinations.iter().find(|one| one.id == job.destination))

@@ -1,4 +1,6 @@
-//! Requests a look at the partner's server. This only makes the look due; a running host carries it out.
+//! Requests a check of the partner's server for a job's file (a "look").
+//!
+//! This only makes the check due. A running host carries it out.
 
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, ComingLook, Pool};
@@ -25,7 +27,7 @@ pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<(), Oper
             Message::new(text).see(Action::ListDestinations { tenant: job.tenant }),
         ));
     }
-    // A job without an attempt has no look.
+    // A job without an attempt has nothing to check.
     match store::request_look(pool, job.tenant, job.id, before.job.attempt.unwrap_or_default(), by).await {
         Ok(true) => Ok(()),
         Ok(false) => Err(refusal(&record(pool, job).await?)),
@@ -33,7 +35,7 @@ pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<(), Oper
     }
 }
 
-/// Explains from the job's current state why no look was made due.
+/// Explains from the job's current state why no check was made due.
 fn refusal(now: &explain::Record) -> OperationError {
     let job = &now.job;
     let (state, explain) = (words::state(job.status, job.failure_reason), Action::Explain(job.into()));

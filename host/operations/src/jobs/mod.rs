@@ -1,4 +1,4 @@
-//! What can be done with a tenant's jobs. Each file asks the store for one transition, and says what came of it.
+//! The operations on a tenant's jobs. Each file asks the store for one transition, and reports the result.
 
 mod adopt;
 mod approve;

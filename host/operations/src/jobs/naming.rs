@@ -1,9 +1,10 @@
-//! Which job a person means: by its id, by the beginning of its id, by its delivery key, or by its file's name.
+//! Resolves which job a person means: by its id, an id prefix, its delivery key, or its file's name.
 //!
-//! For reading, a key names its latest job. For a change it must leave no doubt, so it counts only while it has one job and
-//! is not also the beginning of another job's id. A repeated `job retry KEY` therefore never replaces the replacement.
+//! For reading, a key means its latest job. For a change it must be unambiguous, so it is accepted only while it has
+//! one job and is not also the prefix of another job's id. A repeated `job retry KEY` therefore never replaces the
+//! replacement.
 //!
-//! `within` has the destinations to which a token is limited. The jobs of other destinations then look like missing ones.
+//! `within` has the destinations to which a token is limited. The jobs of other destinations then appear not to exist.
 
 use uuid::Uuid;
 use waybill_store::{self as store, Pool};
@@ -75,7 +76,8 @@ pub async fn named(pool: &Pool, tenant: Uuid, within: Option<&[Uuid]>, typed: &s
     })
 }
 
-/// A file's name shows the latest job that had it. It changes no job, because other deliveries may use the name too.
+/// Finds the latest job that had this file name. The result is only for reading, because other deliveries may use the
+/// name too.
 async fn by_file_name(
     pool: &Pool,
     tenant: Uuid,

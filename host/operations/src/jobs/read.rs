@@ -1,4 +1,4 @@
-//! Reading jobs: one, its whole record, or a list.
+//! Reads jobs: the summary of one, everything that is recorded about it, or a list.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -246,7 +246,7 @@ pub struct JobSummary {
     pub state: String,
     pub status: String,
     pub failure_reason: Option<String>,
-    /// How its delivery stands, as on the day's page. Absent if another job shows that, or if `status` says it all.
+    /// The state of its delivery, as on the day's page. Absent if another job shows that, or if `status` says it all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file_state: Option<FileState>,
     /// It waits until a person approves it.
@@ -291,7 +291,7 @@ pub struct JobSummary {
     /// What a person should know before relying on the state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alert: Option<String>,
-    /// It has failed, and a standing order will replace it or may still do so.
+    /// It has failed, and an automatic retry will replace it or may still do so.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_standing_order: bool,
     /// What has become of its delivery key as a whole. It is left out of lists.
@@ -328,7 +328,7 @@ pub struct JobSummary {
     /// While its kept file awaits an approval: its total, beside those of the last files. It is left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub comparison: Option<Comparison>,
-    /// The word by which the partner quotes its file, such as a message id. It is left out of lists.
+    /// The reference by which the partner's answers name its file, such as a message id. It is left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
     /// What the partner's API has replied, such as its own id for the import. It is left out of lists.

@@ -1,4 +1,4 @@
-//! A named person settles an unknown outcome, once per attempt.
+//! Lets a named person settle an unknown outcome, once per attempt.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::error::OperationError;
 use crate::explain;
 use crate::message::Message;
 
-/// This long after the decision, a look checks whether an acknowledgment contradicts it, and removes temporary files.
+/// This long after the decision, a host checks whether an acknowledgment contradicts it, and removes temporary files.
 const LOOK_AFTER: Duration = Duration::from_mins(1);
 
 pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome) -> Result<(), OperationError> {

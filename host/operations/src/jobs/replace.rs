@@ -1,4 +1,4 @@
-//! A named person's decision to deliver a key again.
+//! Creates a replacement: a job that delivers the same delivery key again, on a named person's decision.
 
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
@@ -29,7 +29,7 @@ pub struct ReplaceRequest {
     pub overwrite_agreement: Option<String>,
     /// The partner has removed the file that was last seen under the final name.
     pub file_removed: bool,
-    /// Refuse if there is anything for a person to weigh.
+    /// Refuse if there is any risk for a person to consider.
     pub only_if_unsent: bool,
     /// Refuse while the outcome of a job of the key is unknown.
     pub only_if_settled: bool,

@@ -1,4 +1,4 @@
-//! A named person's decision to send a delivered file once more. The first delivery stays as it is.
+//! Sends a delivered file once more, on a named person's decision. The first delivery stays as it is.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -38,7 +38,7 @@ pub struct CreatedResend {
     pub delivery_key: String,
     /// The original job of the delivery that is repeated.
     pub resends: Uuid,
-    /// The names under which the files leave.
+    /// The names under which the files are sent.
     pub files: Vec<String>,
     /// The checksum that a second person must approve first.
     pub checksum_to_approve: Option<String>,

@@ -94,7 +94,7 @@ async fn unscheduled(
     }
     let terms = store::registered_terms(pool, tenant, destination).await?;
     let rows = terms.map(|terms| RowRules::from_stored(&terms.rules)).transpose()?.unwrap_or_default();
-    let contents = contents_by_record(&rows, &[]).unwrap_or(ALL_ROWS).to_owned();
+    let contents = contents_by_ledger(&rows, &[]).unwrap_or(ALL_ROWS).to_owned();
     let answer = RunNowAnswer { contents, ..RunNowAnswer::default() };
     if request.dry_run {
         return Ok(answer);
@@ -153,7 +153,7 @@ async fn scheduled(
         schedule: Some(schedule.name.clone()),
         period_start: Some(start.into()),
         period_end: Some(end.into()),
-        contents: contents_by_record(&state.rows, &used).map_or_else(
+        contents: contents_by_ledger(&state.rows, &used).map_or_else(
             || contents(PERIOD.map(|bound| used.iter().any(|name| name == bound)), start, next),
             str::to_owned,
         ),
@@ -187,8 +187,8 @@ async fn scheduled(
     }
 }
 
-/// What is in the file if the record of rows decides that, and not the period alone.
-fn contents_by_record(rows: &RowRules, parameters: &[String]) -> Option<&'static str> {
+/// Describes what is in the file if the ledger decides that, and not the period alone.
+fn contents_by_ledger(rows: &RowRules, parameters: &[String]) -> Option<&'static str> {
     rows.ignores_periods(parameters).then(|| {
         if rows.withholds() {
             "The file contains the rows that the query returns now, except those already sent or in another file. \

@@ -14,7 +14,7 @@ use crate::{ids, words};
 const QUALIFIERS: [&str; 10] =
     ["partner:", "destination:", "state:", "on:", "since:", "before:", "key:", "by:", "revision:", "builder:"];
 const MOST_BYTES: usize = 1000;
-/// The most destinations or states that are said back by name. There are no more states than that.
+/// The most destinations or states that the description of a search names. There are no more states than that.
 const MOST_NAMED: usize = 9;
 
 /// A job must match every kind of qualifier. Among several states, and among several partners and destinations, one match
@@ -77,7 +77,7 @@ pub fn parse(
     Ok(search)
 }
 
-/// Says back what a search was taken to mean.
+/// Describes how a search was interpreted.
 pub fn in_words(search: &JobSearch, destinations: &[DestinationState], zone: &Zone) -> String {
     let any_of = |names: Vec<&str>| match names.as_slice() {
         [] => None,

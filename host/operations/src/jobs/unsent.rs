@@ -1,4 +1,5 @@
-//! Replaces all failed deliveries of a destination that cannot have arrived. Repeating it replaces what is left.
+//! Retries all failed deliveries of a destination that cannot have arrived. Repeating the request retries those that
+//! are left.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

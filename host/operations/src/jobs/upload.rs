@@ -1,4 +1,4 @@
-//! A new job with a finished file.
+//! Creates a job for a finished file that the caller uploads.
 
 use uuid::Uuid;
 use waybill_rules::job::facts::Sha256;
@@ -20,7 +20,8 @@ pub struct SentFile {
     pub name: Option<String>,
 }
 
-/// The job is created only once its whole file is durable, and has the digest that was named.
+/// Stores the file and creates its job. The job is created only once the whole file is durable, and has the digest that
+/// was named.
 pub async fn create_with_file(
     pool: &Pool,
     uploads: &Uploads,

@@ -1,4 +1,7 @@
-//! Everything that needs a person now, whichever day it is from.
+//! Collects everything that needs a person now, whichever day it is from.
+//!
+//! A "problem" is a file that is owed and was not delivered. A "concern" is anything else that waits for a person, and
+//! a "finding" is a result of one of the doctor's checks.
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -1,4 +1,4 @@
-//! Collects the facts about destinations, and puts each condition that does not hold into words.
+//! Collects the facts about destinations, and describes each violation that `waybill_rules::status` finds in them.
 
 use std::collections::HashMap;
 
@@ -17,7 +17,7 @@ use crate::words::at;
 /// The most files that one item names.
 const NAMED_FILES: usize = 3;
 
-/// The conditions that do not hold at these destinations.
+/// The violations at these destinations, as concerns.
 pub(crate) async fn concerns(
     pool: &Pool,
     tenants: Option<&[Uuid]>,
@@ -27,7 +27,7 @@ pub(crate) async fn concerns(
     if checked.is_empty() {
         return Ok(Vec::new());
     }
-    // The schedules come first, so that no run is seen without its job.
+    // Read the schedules first, so that no run is seen without its job.
     let all_schedules = waybill_store::schedules::list_among(pool, None, Some(&checked)).await?;
     let schedules_of: HashMap<_, _> =
         schedules::by_destination(&all_schedules).filter_map(|own| Some((own.first()?.destination, own))).collect();
@@ -95,8 +95,8 @@ fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFa
     }
 }
 
-/// Tells the violations of one kind at one destination apart. Where a snooze accepts a situation for good, this names
-/// that situation, so that the next one is reported.
+/// Distinguishes the violations of one kind at one destination. Where a snooze accepts a situation permanently, this
+/// identifies that situation, so that the next one is reported.
 fn subject_id(stored: &StoredFacts, violation: &Violation) -> String {
     match violation {
         Violation::DueWhileDisabled => String::new(),

@@ -299,7 +299,8 @@ async fn fill_in_causes(pool: &Pool, files: &mut [&mut DueFile]) -> Result<(), O
     Ok(())
 }
 
-/// The recorded cause is the one that was mailed, so it lacks a plugin's own words.
+/// True if the cause must be read from the job. The recorded cause is the one that was mailed, so it lacks a plugin's
+/// own text.
 pub(super) fn needs_cause(state: FileState, recorded: Option<&str>) -> bool {
     match state {
         FileState::Overdue | FileState::Replacing | FileState::Waiting => true,

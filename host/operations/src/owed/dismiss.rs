@@ -1,4 +1,4 @@
-//! A person says that nobody needs to act on a file that was not delivered. No job is changed by that.
+//! Dismisses an undelivered file: a person decides that nobody needs to act on it. This changes no job.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -88,7 +88,7 @@ const fn why_stopped(missing: &[HostRole]) -> &'static str {
 }
 
 impl About<'_> {
-    /// The job that it is about. An answer that needs a person stands for itself.
+    /// The job that it is about. An answer that needs a person is an item of its own.
     pub fn job(self) -> Option<Uuid> {
         match self {
             Self::File(problem) => problem.job,

@@ -1,4 +1,5 @@
-//! Whether partners have what they are owed: the files of a day, what needs a person, and the watcher that announces it.
+//! Reports whether partners have what they are owed: the files of a day, what needs a person, and the watcher that
+//! announces it.
 
 pub mod attention;
 pub mod conditions;

@@ -1,4 +1,5 @@
-//! Puts the concerns that the database lists into words.
+//! Describes the concerns in the view `open_concerns`: everything that needs a person, apart from the problems of
+//! single files.
 
 use uuid::Uuid;
 use waybill_rules::rows::RowsWait;

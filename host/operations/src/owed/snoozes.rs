@@ -12,7 +12,7 @@ use waybill_store::{Pool, StoreError};
 /// An identity is a key of an index, which has a limit.
 const LONGEST_IDENTITY: usize = 1000;
 
-/// The snoozes in force, by their checks and identities.
+/// The active snoozes, by their checks and identities.
 #[derive(Debug, Default)]
 pub(crate) struct Snoozes(HashMap<String, HashMap<String, Acknowledgment>>);
 

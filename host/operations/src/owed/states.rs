@@ -13,7 +13,7 @@ use waybill_rules::zone::Zone;
 use crate::jobs::JobSummary;
 use crate::words::counted;
 
-/// The colour of a state. The most alarming is the least.
+/// The colour of a state. The most alarming one sorts first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tone {
     /// The partner lacks something, or cannot be served.
@@ -101,7 +101,7 @@ pub fn detail_of_job(job: &JobSummary) -> Option<&'static str> {
     if facts.is_replaced { Some("Another job replaced it.") } else { detail(facts.state) }
 }
 
-/// What stands beside the name of a file's state: its detail, and then its cause.
+/// The text beside the name of a file's state: its detail, and then its cause.
 pub fn reason(state: FileState, cause: Option<&str>) -> Option<String> {
     // The causes of these states include their detail.
     let is_included = cause.is_some()

@@ -20,13 +20,14 @@ use crate::standing::Standings;
 
 /// The most problems that one run announces, so that a large outage does not delay a shutdown.
 const MOST_PROBLEMS: u16 = 500;
-/// An incident that keeps growing is announced after this many quiet times, and so is a finding that lasts that long.
+/// An incident that keeps growing is announced after this many times [`Watcher::quiet`], and so is a finding that lasts
+/// that long.
 const LONGEST_WAIT: u32 = 4;
 const NOT_AGAIN: &str = "Do not send the file again: they may have processed some of its rows.";
 
 #[derive(Clone)]
 pub struct Watcher {
-    /// Recovery's pool.
+    /// The pool of the database role for recovery.
     pub pool: Pool,
     /// An incident is announced once no problem has joined it for this long.
     pub quiet: Duration,
@@ -92,7 +93,8 @@ impl Watcher {
         Ok(())
     }
 
-    /// The sentence leaves the installation by mail and chat, so it quotes no value of a row, and no person but an approver.
+    /// The cause of a problem, for its announcement. It is sent by mail and chat, so it quotes no value of a row, and
+    /// no person except an approver.
     async fn cause(&self, problem: &Unannounced, job: Option<&Job>) -> Result<String, StoreError> {
         let own = match (job, problem.due_at) {
             (Some(_), _) if problem.state.0 == FileState::Overdue => None,
@@ -109,7 +111,7 @@ impl Watcher {
             (Some(job), _) => {
                 let of_job = explain::cause_without_values(job, &store::events_of(&self.pool, job.id).await?);
                 let against = problem.contradiction.clone().filter(|_| problem.state.0 == FileState::Contradicted);
-                // The cause of a failure is not what speaks against that failure.
+                // If evidence contradicts a failure, report that evidence and not the cause of the failure.
                 if job.failure_reason.is_some() { against.or(of_job) } else { of_job.or(against) }
             }
             (None, due_at) => {
@@ -129,7 +131,7 @@ fn common_cause(state: FileState, why: &str, job: Option<&Job>) -> String {
     }
     let names = job.into_iter().flat_map(|job| [job.expected.as_ref().map(|file| &file.name), Some(&job.delivery_key)]);
     let names: Vec<_> = names.flatten().collect();
-    // A key such as `a` is also found within ordinary words, so it counts only between other characters than letters.
+    // A key such as `a` also occurs within ordinary words, so it counts only where no letter is next to it.
     let has_name = |word: &str, name: &str| {
         word.split_once(name).is_some_and(|(before, after)| {
             !before.ends_with(char::is_alphabetic) && !after.starts_with(char::is_alphabetic)

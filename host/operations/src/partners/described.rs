@@ -1,4 +1,4 @@
-//! A bundle in people's words: what was agreed, what it is made of, and what is wrong with it.
+//! Describes a bundle for people: what was agreed, what it is made of, and what is wrong with it.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub struct Described {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub other_answers: Vec<AnswerTerms>,
     pub components: Vec<Component>,
-    /// Empty if there is no `destinations.toml`, or if it has a fault.
+    /// Empty if there is no `destinations.toml`, or if it has an error.
     pub destinations: Vec<DescribedDestination>,
     /// Settings that are allowed, but usually a mistake.
     pub notes: Vec<String>,
@@ -57,7 +57,7 @@ impl Component {
     }
 }
 
-/// One destination as a host reads it, without any text that might be a secret.
+/// One destination as a host reads it, without any text that might be a credential.
 #[derive(Debug, Serialize)]
 pub struct DescribedDestination {
     pub name: String,

@@ -84,7 +84,8 @@ fn not_found(bundles: &Bundles, asked: &str, ids: &BTreeSet<Uuid>, unread: Vec<S
         .with("unread", unread)
 }
 
-/// A server is not checked against a refused bundle, because the result would be mistaken for that of the contract in force.
+/// A server is not checked against a refused bundle, because the result would be mistaken for that of the active
+/// contract.
 fn refused(bundle: &ExaminedBundle, status: &DestinationStatus) -> OperationError {
     let part = if bundle.problems.is_empty() && !bundle.refused.is_empty() { "a part of " } else { "" };
     let (id, why) = (status.destination, status.why.as_deref().unwrap_or_default());

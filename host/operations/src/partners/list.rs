@@ -18,7 +18,7 @@ pub struct PartnerSummary {
     pub destinations: Vec<DestinationStatus>,
     /// What is wrong with it, each one sentence.
     pub problems: Vec<String>,
-    /// A sentence for each faulty destination that is refused by itself.
+    /// A sentence for each destination that is refused by itself because of an error.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused_destinations: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! The bundles of a partners directory: listed, described, and their queries and files tried.
+//! Lists and describes the bundles of a partners directory, and tries out their queries and files.
 
 mod described;
 mod find;

@@ -1,4 +1,4 @@
-//! A destination's real file, built and named as for a delivery, and then thrown away.
+//! Previews a destination's file: builds and names it as for a delivery, and then discards it.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ pub struct Preview {
     /// All files of a set, in their order. Only the first part of a split member has lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<PreviewedFile>,
-    /// The members leave together, in one archive.
+    /// The members are sent together, in one archive.
     #[serde(default)]
     pub is_archive: bool,
     /// The members are pieces, each of which is a delivery of its own.
@@ -58,9 +58,9 @@ pub struct Preview {
     pub scope: BTreeMap<String, String>,
     /// How many rows were left out, because another file has them or a person has skipped them. Null without a `row_key`.
     pub withheld_rows: Option<u64>,
-    /// Why the destination's jobs wait until a person confirms its record of rows.
+    /// Why the destination's jobs wait until a person confirms its ledger.
     pub rows_wait: Option<RowsWait>,
-    /// The bundle's `row_key` or `send` is not in force yet, so a job may take other rows.
+    /// The bundle's `row_key` or `send` is not active yet, so a job may take other rows.
     #[serde(default)]
     pub has_other_row_rules: bool,
 }

@@ -1,4 +1,4 @@
-//! The first rows of a query, before any is withheld.
+//! Reads the first rows of a query, without filtering out those that were already sent.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ pub struct Sample {
     pub columns: Vec<String>,
     /// Each value as text, cut after 200 characters.
     pub rows: Vec<Vec<Option<String>>>,
-    /// The query has a `row_key`, so a file would lack those of these rows that have left.
+    /// The query has a `row_key`, so a file would lack those of these rows that were already sent.
     #[serde(default)]
     pub may_be_withheld: bool,
 }

@@ -1,4 +1,4 @@
-//! What a destination's bundle says about its server, queries and keys. No secret is part of it.
+//! What a destination's bundle says about its server, queries and keys. It includes no credential.
 
 use std::collections::BTreeMap;
 use std::path::Path;

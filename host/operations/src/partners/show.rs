@@ -1,4 +1,4 @@
-//! One bundle in full.
+//! Shows one bundle in full.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ pub struct PartnerDetails {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DestinationDetails {
     pub stands: DestinationStatus,
-    /// Where the secret of its login is kept, never the secret itself.
+    /// Where its credential is kept, never the credential itself.
     pub secret: Option<String>,
     pub host_keys: Option<Vec<String>>,
     pub queries: Option<Vec<String>>,

@@ -1,4 +1,4 @@
-//! The imagined job for which a sample reads rows and a preview builds a file. It is recorded nowhere.
+//! The hypothetical job for which a sample reads rows and a preview builds a file. It is not recorded anywhere.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,12 +34,12 @@ pub struct Trial {
     pub(super) schedule: Option<String>,
     pub(super) key: String,
     pub(super) at: OffsetDateTime,
-    /// The database with the record of rows. A partner that is being added has none.
+    /// The database with the ledger. A partner that is being added has none.
     pub(super) pool: Option<Pool>,
 }
 
 impl Trial {
-    /// Reads where the destination's schedules and its serial numbers stand, and changes neither.
+    /// Reads the position of the destination's schedules and its next serial number, and changes neither.
     pub async fn read(pool: &Pool, destination: &Destination, request: TrialRequest) -> Result<Self, OperationError> {
         let states = store::schedules::list(pool, Some(destination.tenant)).await?;
         Self::at(pool, destination, &states, request).await

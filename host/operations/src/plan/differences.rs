@@ -1,6 +1,7 @@
-//! The keys that differ between two versions of a destination.
+//! Lists the settings that differ between two versions of a destination.
 //!
-//! The database has only digests of free text, because that might hold a secret. The text comes from the caller's files.
+//! The database has only digests of free text, because that might contain a credential. The text comes from the
+//! caller's files.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Puts a proposal in force in a transaction, reads what follows, and rolls it back.
+//! Activates the proposed settings in a transaction, reads their consequences, and rolls the transaction back.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What becomes of the jobs that wait. Policy judges each of them as it would after the change.
+//! Predicts what a change of settings does to queued jobs. Policy judges each of them as it would after the change.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

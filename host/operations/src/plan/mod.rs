@@ -2,9 +2,10 @@
 //!
 //! 1. The bundles are loaded as a host loads them.
 //! 2. A registrar admits them, in a transaction that is rolled back. `runs` and `jobs` judge what was read inside it.
-//! 3. With no lock held, `sources` has the queries checked, `rows` counts what would leave again, and `next_file` builds.
+//! 3. With no lock held, `sources` has the queries checked, `rows` counts the rows that would be sent again, and
+//!    `next_file` builds the next file.
 //!
-//! It never contacts a partner. It describes one moment: jobs and rows go on changing.
+//! It never contacts a partner. It describes one moment, and jobs and rows go on changing.
 
 mod differences;
 mod dry_run;
@@ -46,7 +47,7 @@ struct Change<'a> {
     new: &'a ServedDestination,
     /// What the database has of it now.
     before: Option<&'a InForce>,
-    /// The version in force, if its files are at hand.
+    /// The active version, if its files are available.
     old: Option<&'a ServedDestination>,
 }
 

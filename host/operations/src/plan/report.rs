@@ -1,4 +1,4 @@
-//! A plan as scripts read it.
+//! The plan for a change of settings, as scripts read it.
 
 use serde::Serialize;
 use uuid::Uuid;
@@ -60,7 +60,7 @@ pub(super) struct NextRun {
 #[derive(Debug, Serialize)]
 pub(super) struct Effect {
     pub level: Level,
-    /// Stable.
+    /// A stable code.
     pub code: &'static str,
     pub sentence: String,
     /// The number of rows or jobs that it is about.
@@ -80,7 +80,7 @@ pub enum Level {
 }
 
 impl Plan {
-    /// A refusal counts as a fault.
+    /// A refusal counts as [`Level::Fault`].
     pub fn count(&self, level: Level) -> u64 {
         let refusals = self.refusals.iter().map(|_| Level::Fault);
         let effects = self.destinations.iter().flat_map(|one| &one.effects).map(|effect| effect.level);

@@ -1,4 +1,4 @@
-//! What becomes of the record of rows, and how many rows would leave a second time.
+//! Predicts what a change of settings does to the ledger, and how many rows would be sent a second time.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub(super) fn compare(change: &Change<'_>, tried: &DryRun, plan: &mut Destinatio
     Ok(())
 }
 
-/// Runs each query whose rows the change concerns, and compares them with the record in force.
+/// Runs each query whose rows the change concerns, and compares them with the active ledger.
 pub(super) async fn count(
     pool: &Pool,
     change: &Change<'_>,
@@ -63,7 +63,7 @@ pub(super) async fn count(
             from_the_start: !keeps_record || wait == Some(RowsWait::OtherReceiver),
         };
         if let Err(why) = count_query(pool, change, search, new, wait, plan).await {
-            // Under another key, the query need not return the former one.
+            // With another `row_key`, the query need not return the columns of the former key.
             let level = if keeps_record { Level::Unchecked } else { Level::Note };
             plan.say(
                 level,
@@ -96,7 +96,7 @@ async fn count_query(
         (Some(new), None) => {
             let mut present = Repeats::default();
             if let Some(old) = change.old {
-                // The query in force may be the broken one. Then every changed row is put down to the change.
+                // The active query may be the broken one. Then every changed row is attributed to the change.
                 present =
                     bounded(pool, RepeatSearch { destination: &old.destination, ..search }).await.unwrap_or(present);
             }
@@ -124,7 +124,8 @@ async fn count_query(
     Ok(())
 }
 
-/// How many rows that the record knows have given way to rows that it does not know.
+/// Estimates how many keys have changed their spelling: the rows known to the ledger that the new query replaces with
+/// unknown ones.
 fn respelt(found: Repeats, present: Repeats) -> u64 {
     let unknown = |rows: Repeats| rows.returned - rows.recorded;
     present.recorded.saturating_sub(found.recorded).min(unknown(found).saturating_sub(unknown(present)))
@@ -141,13 +142,14 @@ fn new_wait(change: &Change<'_>, tried: &DryRun) -> Option<RowsWait> {
     (change.before.and_then(|known| known.rows_wait) != Some(after)).then_some(after.0)
 }
 
-/// The queries that withhold rows now.
+/// The active queries for which the ledger filters out rows that were already sent.
 fn withholding(change: &Change<'_>) -> serde_json::Result<Vec<(String, KeyedQuery)>> {
     let rules = change.before.map(|known| RowRules::from_stored(&known.rules)).transpose()?.unwrap_or_default();
     Ok(rules.queries.into_iter().filter(|(_, rule)| rule.withholds()).collect())
 }
 
-/// The query that takes the place of this one, with its rule if it withholds rows. An only query may have been renamed.
+/// The query that takes the place of this one, with its rule if it filters out already sent rows. A destination's only
+/// query may have been renamed.
 fn successor<'a>(change: &Change<'a>, name: &str) -> Option<(&'a str, Option<&'a KeyedQuery>)> {
     let new = &change.new.destination;
     let query = new.queries.iter().find(|query| *query == name || new.queries.len() == 1)?;

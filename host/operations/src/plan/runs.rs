@@ -1,4 +1,4 @@
-//! What becomes of a destination's next runs, and of the periods between them.
+//! Predicts what a change of settings does to a destination's next runs, and to the periods between them.
 
 use time::OffsetDateTime;
 use waybill_store::schedules::ScheduleState;

@@ -56,7 +56,7 @@ impl<'a> Sources<'a> {
             Entry::Vacant(new) => new.insert(destination.examine_queries(query_checker::WITHIN).await),
         };
         let Some(fault) = query_checker::fault_of(destination, examined) else { return true };
-        // The hosts may have a secret that this command lacks.
+        // The hosts may have a credential that this command lacks.
         let lacks_address = examined.iter().any(|(one, _)| matches!(one.columns, Err(SourceError::Address { .. })));
         if fault.is_certain && !lacks_address {
             plan.say(Level::Fault, "query_fails", sentence(&fault.why));

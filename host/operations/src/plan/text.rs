@@ -1,4 +1,4 @@
-//! A plan as people read it.
+//! Renders the plan for a change of settings as text for people.
 
 use std::collections::HashMap;
 

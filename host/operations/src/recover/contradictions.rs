@@ -1,4 +1,4 @@
-//! Says whether a host's journal shows that a release of held jobs would send something twice.
+//! Checks whether a host's journal shows that unblocking the jobs in recovery mode would send something twice.
 
 use std::collections::HashSet;
 
@@ -7,7 +7,7 @@ use waybill_store::{HeldJob, Pool};
 
 use crate::error::OperationError;
 
-/// `unsent` are the jobs that the release would treat as never published. With `denies_any_loss`, the person says that no
+/// `unsent` are the jobs that would be unblocked as never published. With `denies_any_loss`, the person claims that no
 /// publish was lost at all.
 pub async fn against_release(
     pool: &Pool,

@@ -1,4 +1,5 @@
-//! Lists the files in the partners' folders that have names like ours. One that no journal has shows that a journal is missing.
+//! Lists the files in the partners' folders that have names like ours. If no journal mentions such a file, a journal is
+//! missing.
 
 use std::time::Duration;
 

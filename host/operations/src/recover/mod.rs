@@ -1,4 +1,4 @@
-//! Recovers from a restore by the evidence: the hosts' journals, the partners' folders and their answers.
+//! Recovers from a database restore with the evidence in the hosts' journals, the partners' folders and their answers.
 
 pub mod contradictions;
 mod folders;

@@ -30,7 +30,8 @@ pub struct RecoveryPlan {
     pub unread_folders: Vec<String>,
     /// The open jobs that no journal shows as published.
     pub will_be_sent: Vec<HeldJob>,
-    /// A sentence for each schedule, counter, standing order and record of rows that needs a person although the hold ends.
+    /// A sentence for each schedule, counter, automatic retry and ledger that needs a person although recovery mode
+    /// ends.
     pub keep_waiting: Vec<String>,
 }
 

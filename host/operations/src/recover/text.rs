@@ -71,7 +71,7 @@ impl RecoveryPlan {
         sentences.join(" ")
     }
 
-    /// What a person says by confirming the plan.
+    /// What a person attests by confirming the plan.
     pub fn statement(&self) -> Option<String> {
         let since = self.evidence.known_until;
         self.evidence.ends_hold.then(|| {

@@ -1,4 +1,4 @@
-//! Checks a destination's record against its source, on request or each day.
+//! The balance: compares a destination's ledger with its source, on request or each day.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub struct BalancedRows {
     pub queries: Vec<BalancedQuery>,
     /// All rows that the destination owes now, also those that the query no longer returns.
     pub owed: BTreeMap<WhyOwed, u64>,
-    /// Some of them do not leave until a person acts.
+    /// Some of them are not sent until a person acts.
     pub needs_person: bool,
     /// The status lists sent rows whose amounts have changed, or whose keys were reused.
     #[serde(default)]
@@ -161,7 +161,8 @@ fn figures(balanced: &BalancedQuery) -> BalanceFigures {
     BalanceFigures { subject: subject.join(", "), horizon: balanced.horizon, shares, notes: sentences }
 }
 
-/// Without `reach`, it looks as far back as the destination's rules say. `within` is its time limit.
+/// Runs a balance. `reach` is its lookback, which defaults to the one in the destination's rules. `within` is its time
+/// limit.
 pub async fn balance(
     pool: &Pool,
     destination: &Destination,

@@ -1,4 +1,4 @@
-//! Finds rows by what people call them, and says how each one stands.
+//! Finds rows by their key, label or another column, and reports the status of each.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -41,13 +41,13 @@ pub struct FoundRow {
     pub destination_name: String,
     pub query: String,
     pub row_key: Vec<String>,
-    /// The query has another `row_key` now, or none, so this record withholds nothing.
+    /// The query has another `row_key` now, or none, so this ledger filters out no rows.
     pub is_retired: bool,
     pub standing: Option<RowStanding>,
     /// Its amount in its last file, such as `12.50 EUR`. Only the role downloader gets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub amount: Option<String>,
-    /// How the row stands, in words.
+    /// The row's status, in words.
     pub sentence: String,
     /// Two deliveries had the same row, and nobody had asked for that. A corrected outcome can bring this to light.
     pub arrived_twice: bool,
@@ -61,7 +61,7 @@ pub struct FoundRow {
 }
 
 impl FoundRow {
-    /// The jobs about whose rows it quotes a partner or a builder. Only the role downloader may see those words.
+    /// The jobs about whose rows it quotes a partner or a builder. Only the role downloader may see those texts.
     pub fn jobs_with_content(&self) -> impl Iterator<Item = Uuid> {
         let in_history = self.history.iter().filter(|event| event.has_content()).filter_map(|event| event.job);
         in_history.chain(self.story.iter().filter(|entry| entry.quoted.is_some()).filter_map(|entry| entry.job))
@@ -166,7 +166,7 @@ async fn by_other_names<'a>(
     Ok(found)
 }
 
-/// `None` if the ledger has forgotten the row.
+/// `None` if the ledger no longer has the row.
 async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, OperationError> {
     let Candidate { record, id, name, key } = row;
     let facts = search::facts(pool, id).await?;

@@ -1,4 +1,4 @@
-//! The files that have carried a row, and the skips and releases of it.
+//! The history of a row: the files that have contained it, and people's decisions to skip it or send it again.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -17,20 +17,20 @@ use crate::words::{self, counted};
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct RowEvent {
     pub state: RowState,
-    /// When the file left, when the row was put into a file that has not left, or when the person decided.
+    /// When the file was sent, when the row was put into a file that is still unsent, or when the person decided.
     pub at: Timestamp,
     pub job: Option<Uuid>,
     pub delivery_key: Option<String>,
     pub file: Option<String>,
-    /// The person who skipped or released the row.
+    /// The person who skipped the row, or marked it to be sent again.
     pub by: Option<String>,
     pub reason: Option<String>,
-    /// What the partner has answered about the row in this file, and their word for it.
+    /// What the partner has answered about the row in this file, and their code for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verdict: Option<AnswerResult>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partner_code: Option<String>,
-    /// That word is a notice: it refuses nothing, but asks a person to look at the row.
+    /// That answer is a notice: it refuses nothing, but asks a person to look at the row.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_notice: bool,
     /// Their reason. Only the role downloader gets it.
@@ -44,7 +44,7 @@ pub struct RowEvent {
 }
 
 impl RowEvent {
-    /// True if it has words out of an answer, which only the role downloader may see.
+    /// True if it has text from an answer, which only the role downloader may see.
     pub fn has_content(&self) -> bool {
         let is_quoted =
             |record: &UnmatchedRecord| record.reason.is_some() || record.quoted.iter().flatten().count() > 0;
@@ -65,9 +65,9 @@ pub enum RowState {
     Delivered,
     /// Its file may have arrived.
     Unknown,
-    /// Its file has not left yet, or is leaving.
+    /// Its file has not been sent yet, or is being sent.
     Waiting,
-    /// Its file did not arrive, so the row is free for another.
+    /// Its file did not arrive, so the row is owed again.
     Returned,
     Skipped,
     Released,
@@ -87,7 +87,7 @@ pub(super) fn events(entries: &[RowEntry]) -> Vec<RowEvent> {
     history
 }
 
-/// How the row stands, in sentences that begin with `subject`. `None` if it has no history.
+/// The row's status, in sentences that begin with `subject`. `None` if it has no history.
 pub(super) fn summary(
     subject: &str,
     history: &[RowEvent],
@@ -174,7 +174,8 @@ pub(super) fn result_in_words(verdict: &VerdictOfRow) -> Option<String> {
     Some(format!("The partner {says}{code}."))
 }
 
-/// A resend, a release, a new version and `send = "all"` repeat a row on purpose.
+/// True if the row arrived twice by accident. A resend, a decision to send it again, a new version of the row and
+/// `send = "all"` repeat it on purpose.
 pub(super) fn has_arrived_twice(entries: &[RowEntry]) -> bool {
     let arrivals = entries.iter().filter_map(|entry| {
         Some((entry, entry.carriers.iter().find(|one| one.status == "Completed" && !one.is_resend)?))

@@ -46,7 +46,7 @@ pub(super) fn some_of(all: impl ExactSizeIterator<Item = String>) -> String {
     if more == 0 { named } else { format!("{named} and {}", counted(more as u64, "other")) }
 }
 
-/// The keys that were typed or stand in a file, sorted and each once, with their digests.
+/// The keys that were typed or given in a file, sorted and without duplicates, with their digests.
 pub(crate) fn named_rows(
     record: &Record,
     words: &[String],
@@ -95,7 +95,7 @@ pub(super) fn in_file(row_key: &[String], text: &str) -> Result<Vec<Key>, Operat
         return Err(refuse(format!("has more than {} MiB, so split it", MOST_KEY_BYTES >> 20)));
     }
     let text = text.trim_start_matches('\u{feff}');
-    // A file that has quotes says by them which blanks belong to a value.
+    // In a file that uses quotes, the quotes decide which blanks belong to a value.
     let trim = if text.contains('"') { Trim::None } else { Trim::All };
     let lines = |separator| {
         let mut reader = ReaderBuilder::new();
@@ -110,7 +110,8 @@ pub(super) fn in_file(row_key: &[String], text: &str) -> Result<Vec<Key>, Operat
         Some((separator, row_key.iter().map(place).collect::<Option<Vec<_>>>()?, header.len()))
     });
     let has_header = with_header.is_some();
-    // Whole lines of a table would be taken for keys. A key that has a separator itself can stand under a header.
+    // Without a header, whole lines of a table would be mistaken for keys. A key that contains a separator needs a
+    // header.
     let is_table =
         |separator| lines(separator).take(20).filter(|line| line.as_ref().is_ok_and(|line| line.len() > 1)).count() > 1;
     if !has_header && row_key.len() == 1 && SEPARATORS.into_iter().any(is_table) {

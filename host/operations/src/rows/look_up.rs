@@ -1,4 +1,4 @@
-//! How many rows stand, for a program that marks them in its own books.
+//! Looks up the status of many rows at once, for a program that copies it into its own database.
 
 use uuid::Uuid;
 use waybill_store::Pool;

@@ -1,4 +1,4 @@
-//! A person's decision about the rows that a balance has found and that no run would take.
+//! Sends or writes off missed rows: those that a balance has found, and that no run would pick up.
 
 use uuid::Uuid;
 use waybill_rules::verbs::Rows;

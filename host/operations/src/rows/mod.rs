@@ -1,4 +1,4 @@
-//! What people ask of the record of rows, and decide about it.
+//! Queries and decisions about the ledger of rows. The store's type for one query's ledger is called `Record`.
 //!
 //! The values of keys are the users' data. The database gets their digests, and the values only of some owed rows.
 

@@ -110,7 +110,7 @@ impl ProblemTable {
     pub fn of(rows: &ProblemRows) -> Self {
         let mut columns = Vec::new();
         for values in &rows.values {
-            // Today's amount may differ from the one that was sent, so it keeps a column of its own then.
+            // The current amount may differ from the one that was sent. In that case it keeps a column of its own.
             let has_new_amount = |row: &RowVerdict| {
                 let now = row.id.and_then(|id| {
                     values

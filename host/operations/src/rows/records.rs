@@ -1,4 +1,4 @@
-//! Which record a person means, and a person's word that the records are complete.
+//! Finds the ledger (`Record`) that a person means, and records a person's confirmation that the ledgers are complete.
 
 use uuid::Uuid;
 use waybill_rules::rows::{RowsWait, SendRule};
@@ -10,7 +10,7 @@ use crate::action::Input;
 use crate::error::OperationError;
 use crate::message::Message;
 
-/// The destination's records in force, or only that of one query. There is at least one.
+/// The destination's active ledgers, or only that of one query. There is at least one.
 pub(super) async fn records_in_force(
     pool: &Pool,
     tenant: Uuid,
@@ -32,7 +32,7 @@ pub(super) async fn records_in_force(
     Ok(all)
 }
 
-/// The record of the named query, or else the destination's only one.
+/// The ledger of the named query, or else the destination's only one.
 pub async fn record_in_force(
     pool: &Pool,
     tenant: Uuid,
@@ -55,7 +55,7 @@ fn names(records: &[Record]) -> String {
 pub struct ConfirmRequest {
     /// The answer, if jobs wait for a question.
     pub is_yes: Option<bool>,
-    /// Confirm although a delivery is known whose rows the record lacks.
+    /// Confirm although a delivery is known whose rows the ledger lacks.
     pub anyway: bool,
     pub by: String,
     pub reason: String,

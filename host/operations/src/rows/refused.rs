@@ -1,4 +1,4 @@
-//! Releases exactly the rows that the partner has refused.
+//! Marks exactly the rows that the partner has refused to be sent again ("releases" them).
 
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
@@ -13,7 +13,7 @@ use crate::message::Message;
 use crate::standing::{AFTER_A_LOSS, Standings, advice_on_differences, has_accepted};
 use crate::words::counted;
 
-/// Returns how many rows of the job's file or set are released, which is at least one, and what was left out.
+/// Returns how many rows of the job's file or set are marked, which is at least one, and what was left out.
 pub(super) async fn release(
     pool: &Pool,
     job: JobRef,
@@ -76,7 +76,7 @@ fn not_released(done: &RefusedRows) -> Vec<String> {
     of_file.map(str::to_owned).into_iter().chain(of_rows).collect()
 }
 
-/// Refuses to release the rows of a refused file while the partner may have accepted another copy of it.
+/// Refuses to send the rows of a refused file again while the partner may have accepted another copy of it.
 pub(super) async fn require_no_other_copy(pool: &Pool, job: JobRef) -> Result<(), OperationError> {
     let job = crate::jobs::find(pool, job).await?;
     let conditions = waybill_store::job_conditions(pool, job.id).await?;
@@ -91,8 +91,8 @@ pub(super) async fn require_no_other_copy(pool: &Pool, job: JobRef) -> Result<()
     Err(OperationError::conflict("OtherCopy", Message::new(text).input(Input::Anyway).text(".")))
 }
 
-/// Refuses to release all rows of a file of which the partner has accepted a part. Where the answers count no accepted row,
-/// a person who has asked the partner can insist.
+/// Refuses to send all rows of a file again if the partner has accepted a part of it. Where the answers count no
+/// accepted row, a person who has asked the partner can insist.
 pub(super) async fn require_nothing_accepted(
     pool: &Pool,
     job: JobRef,

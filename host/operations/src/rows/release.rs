@@ -1,4 +1,4 @@
-//! A person lets rows leave again.
+//! Marks sent rows to be sent again ("releases" them), on a person's decision.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -17,7 +17,7 @@ use crate::error::OperationError;
 use crate::message::Message;
 use crate::words::counted;
 
-/// Builds wait while a statement releases rows, so each has only this many.
+/// Builds wait while a statement marks rows, so each statement takes at most this many.
 const CHUNK_KEYS: usize = 10_000;
 
 pub struct ReleaseRequest<'a> {
@@ -33,9 +33,9 @@ pub struct ReleaseRequest<'a> {
     pub only_refused: bool,
     /// Of the job's rows, only those with these ids.
     pub selected: Option<&'a [Uuid]>,
-    /// The job of a set stands only for its own file.
+    /// For the job of a set, only the rows of its own file are meant.
     pub only_own_file: bool,
-    /// Release all rows of a file that is refused in part, because the partner confirms that they have taken none.
+    /// Send all rows of a partly refused file again, because the partner confirms that they have processed none.
     pub anyway: bool,
     /// Who decides, and why. A dry run has none, and writes nothing.
     pub decision: Option<(String, String)>,
@@ -45,13 +45,13 @@ pub struct ReleaseRequest<'a> {
 pub struct ReleasedRows {
     pub destination: Uuid,
     pub dry_run: bool,
-    /// How many rows were released, or would be.
+    /// How many rows were marked to be sent again, or would be.
     pub released: u64,
     /// The keys of the deliveries that have some of these rows, and whose outcome is unknown.
     pub unknown_deliveries: BTreeSet<String>,
-    /// The named keys that the record does not withhold, each with the values of its columns.
+    /// The named keys that do not count as sent, each with the values of its columns.
     pub not_withheld: Vec<Vec<String>>,
-    /// With `refused`: sentences about the refused rows that are not among the released.
+    /// With `refused`: sentences about the refused rows that are not sent again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_out: Vec<String>,
 }
@@ -77,7 +77,7 @@ impl ReleasedRows {
     }
 }
 
-/// Checks all rows before it releases any. If it fails after that, it can be repeated.
+/// Checks all rows before it marks any. If it fails after that, it can be repeated.
 pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<ReleasedRows, OperationError> {
     let ReleaseRequest { tenant, destination, query, job, .. } = request;
     let mut answer = ReleasedRows { destination, dry_run: request.decision.is_none(), ..ReleasedRows::default() };
@@ -99,7 +99,7 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
     if let Some(id) = job {
         let conditions = waybill_store::job_conditions(pool, id).await?;
         crate::explain::pieces::refuse_run(&conditions)?;
-        // The job of a set stands for all its files, unless the partner has refused its own.
+        // The job of a set means all its files, unless the partner has refused its own.
         if let Some(set) = conditions.set {
             is_refused_part = !request.anyway
                 && (request.only_own_file || crate::jobs::record(pool, JobRef { tenant, id }).await?.is_refused());
@@ -177,7 +177,8 @@ fn named_keys(record: &Record, request: &ReleaseRequest<'_>) -> Result<(Vec<Key>
     Ok((named, digests))
 }
 
-/// Those of the rows that count as sent, because of these files if any are named. It refuses if one is in a file that can still leave.
+/// Those of the rows that count as sent, because of these files if any are named. It refuses if one is in a file that
+/// can still be sent.
 async fn withheld(
     pool: &Pool,
     tenant: Uuid,

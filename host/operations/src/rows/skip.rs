@@ -1,4 +1,4 @@
-//! A person records what a query returns now as sent.
+//! Skips rows: records what a query returns now as sent, without sending it.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub struct SkipRequest {
     /// Who decides, and why. A dry run has none, and writes nothing.
     pub decision: Option<(String, String)>,
     pub within: Duration,
-    /// The person's word that every row which the query returns has left.
+    /// The person's confirmation that every row which the query returns was already sent.
     pub all: bool,
     /// The person states that the unknown keys are right.
     pub anyway: bool,
@@ -50,11 +50,11 @@ pub struct SkippedRows {
     pub skipped: u64,
     /// How many of those are in files that are not settled.
     pub unsettled: u64,
-    /// How many rows were on record as sent before.
+    /// How many rows the ledger already had as sent.
     pub already_sent: u64,
     /// How many of the named keys the query did not return. They count as sent all the same. Null without named keys.
     pub not_returned: Option<u64>,
-    /// The destination's jobs wait until a person confirms its record.
+    /// The destination's jobs wait until a person confirms its ledger.
     pub awaits_confirmation: bool,
     /// The named keys that neither the query nor the ledger has, each with the values of its columns.
     #[serde(default)]
@@ -145,7 +145,7 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
     let has_own_end = scope.contains_key(end);
     let record = record_in_force(pool, destination.tenant, destination.id, query.as_deref()).await?;
     let mut scope = Trial::read(pool, destination, TrialRequest { scope, ..TrialRequest::default() }).await?.scope;
-    // The next run's period reaches into the future, where nothing has left.
+    // The next run's period extends into the future, for which nothing can have been sent.
     if let Some(end) = scope.get_mut(end).filter(|_| !has_own_end && only.is_none()) {
         *end = destination.rules.time_zone.clone().unwrap_or_default().rfc_3339(waybill_store::clock(pool).await?);
     }

@@ -1,4 +1,5 @@
-//! The story of one row: its files, the partner's answers and people's decisions in their order, and then the next step.
+//! The timeline ("story") of one row: its files, the partner's answers and people's decisions in order, and then the
+//! next step.
 
 use std::collections::HashMap;
 
@@ -88,7 +89,7 @@ pub(super) struct Sources<'a> {
     /// The job that has the row's latest version.
     pub job: Option<Uuid>,
     pub facts: &'a RowFacts,
-    /// Its files, skips and releases, without the partner's answers.
+    /// Its files, and the decisions to skip it or send it again, without the partner's answers.
     pub history: &'a [RowEvent],
     pub verdicts: &'a HashMap<Uuid, VerdictOfRow>,
     pub standings: &'a Standings,
@@ -104,7 +105,8 @@ impl Sources<'_> {
             story.extend(self.unmatched(job));
         }
         if let Some(owed) = self.facts.owed.as_ref().filter(|owed| owed.why == WhyOwed::Bad || story.is_empty()) {
-            // A row that was released and is invalid now keeps the batch of its first file, whose time would be too early.
+            // A row that was to be sent again and is invalid now keeps the batch of its first file, whose time would be
+            // too early.
             let at = story.iter().map(|entry| entry.at).fold(owed.found_at, Timestamp::max);
             let sentence = format!("It was found, but not sent, because it is {}.", why_owed(owed.why));
             story.push(StoryEntry {

@@ -1,4 +1,4 @@
-//! The findings about the folder of a partner's answers, and about the keys that open them.
+//! The part of a server check that tests the folder of a partner's answers, and the keys that decrypt and verify them.
 
 use time::OffsetDateTime;
 use waybill_bundle::AnswerTerms;

@@ -1,5 +1,7 @@
-//! What the databases say about a destination's queries, as findings. A wrong query fails its jobs; if its database could not be
-//! reached, nothing is known about it, and its jobs return to the queue.
+//! Turns what the source databases say about a destination's queries into findings.
+//!
+//! A wrong query fails its jobs. If its database could not be reached, nothing is known about the query, and its jobs
+//! go back to the queue.
 
 use waybill_remote::{Finding, FindingStatus};
 use waybill_rules::rows::{KeyedQuery, RowRules};

@@ -16,7 +16,7 @@ use crate::error::OperationError;
 use crate::message::Message;
 use crate::words;
 
-/// A recorded check, as it reads under the contract of now.
+/// A recorded check, compared with the current contract.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CheckSummary {
     pub finished_at: waybill_store::Timestamp,
@@ -110,8 +110,8 @@ pub fn findings_text(findings: &[Finding]) -> String {
     lines.join("\n")
 }
 
-/// The id of the last check of the destination's current server, if there is one. It refuses a check that does not agree with
-/// the contract in force.
+/// The id of the last check of the destination's current server, if there is one. It refuses a check that does not
+/// agree with the active contract.
 pub async fn agreeing_check(
     pool: &Pool,
     tenant: Uuid,

@@ -27,8 +27,8 @@ const QUERY_WITHIN: Duration = Duration::from_secs(20);
 pub struct CheckReport {
     pub destination: Uuid,
     pub partner: String,
-    /// `Agrees`, `Contradicts` or `NotPossible`. If only a query is at fault, it is `QueryRefused`, or `QueryNotAsked` if
-    /// the query's database could not be reached.
+    /// `Agrees`, `Contradicts` or `NotPossible`. If only a query has a problem, it is `QueryRefused`, or
+    /// `QueryNotAsked` if the query's database could not be reached.
     pub outcome: &'static str,
     /// False if no host has registered this destination yet, so that the check could not be recorded.
     pub recorded: bool,
@@ -90,7 +90,7 @@ pub async fn check(
         let of_files = super::keys::zip_password(&own).into_iter().chain(super::keys::finding(&own));
         of_files.chain(answers::keys(&own, &terms)).collect::<Vec<_>>()
     });
-    // These are no terms of the contract, so a fault makes the check fail without contradicting it.
+    // These are not terms of the contract, so an error makes the check fail without contradicting the contract.
     for finding in keys.await?.into_iter().chain(folder) {
         if finding.stands == FindingStatus::Contradicts && report.refusal.is_none() {
             (report.outcome, report.refusal, report.problem) =

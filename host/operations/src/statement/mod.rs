@@ -1,6 +1,7 @@
 //! A destination's statement for a month: its files, rows, sums and approvers.
 //!
-//! A file belongs to the month in which it left. Whatever the record cannot know is said in a note, and never guessed.
+//! A file belongs to the month in which it was sent. Whatever the database cannot know is said in a note, and never
+//! guessed.
 
 mod tables;
 
@@ -33,7 +34,7 @@ pub struct Statement {
     pub time_zone: String,
     /// One for each kind of arrival that the month has.
     pub totals: Vec<StatedTotal>,
-    /// The oldest first. Files that have not left, or are known not to have arrived, are left out.
+    /// The oldest first. Files that were not sent, or are known not to have arrived, are left out.
     pub deliveries: Vec<StatedDelivery>,
     /// What the totals do not show, in sentences. Never show the totals without these.
     pub notes: Vec<String>,

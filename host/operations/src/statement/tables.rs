@@ -1,4 +1,4 @@
-//! The cells of a statement, for a page, a terminal and a spreadsheet.
+//! Lays out a monthly statement as tables, for a page, a terminal and a spreadsheet.
 
 use waybill_rules::status::delivery::DeliveryStatus;
 use waybill_store::rows::of_job::AmountSum;

@@ -1,4 +1,5 @@
-//! A retry is recommended only if its plan sends something.
+//! Checks a job's recommended action against the plan of its verb. A retry is recommended only if its plan sends
+//! something.
 
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::status::Status;
@@ -22,7 +23,7 @@ const fn is_retry(action: &Action) -> bool {
     )
 }
 
-/// The story of a job, with advice that its verb will follow.
+/// The explanation of a job, with advice that agrees with what the verb would do.
 pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> {
     let record = jobs::record(pool, job).await?;
     let mut story = Story::of(&record);
@@ -87,7 +88,8 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
         }
         Ok(_) | Err(_) => {}
     }
-    // A set cannot be given up while its last file may have arrived, and that decides on refusals only if it is complete.
+    // A set cannot be given up while its last file may have arrived. Giving it up decides about refused rows only if
+    // the set is complete.
     let last = record.conditions.set.as_ref().and_then(|set| set.files.last());
     let is_unknown = last.is_some_and(|last| last.status == Status::OutcomeUnknown && last.job == ended.id);
     let is_incomplete = whole_set.is_some() && last.is_some_and(|last| last.status != Status::Completed);

@@ -1,4 +1,5 @@
-//! What surrounds the plan of a verb: its words, and the recommendation that rests on it.
+//! Describes the plan of a verb (retry, resend, settle, give up or resume), and makes the recommendation that rests on
+//! it.
 //!
 //! `explain::Record::facts` reads the facts, `waybill_rules::verbs` makes the plan, and `waybill_api` carries it out.
 

@@ -1,4 +1,4 @@
-//! The recommended command, with names in place of ids wherever a name can mean nothing else.
+//! Renders the recommended command, with names in place of ids wherever a name is unambiguous.
 
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! The short form of an explanation: one headline, a few notes, and one recommended action.
 //!
-//! It leaves out the protocol, codes and ids. It never leaves out a refusal by the partner, a contradiction, a hold, or
-//! that the file may have arrived.
+//! It leaves out the protocol, codes and ids. It always mentions a refusal by the partner, a contradiction, recovery
+//! mode, and that the file may have arrived.
 
 mod commands;
 mod recommendation;
@@ -102,7 +102,8 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
     (headline, notes)
 }
 
-/// What ends a delivery that is no longer needed. A dismissal does only if nothing of it can leave, blocks or is owed.
+/// The action that ends a delivery which is no longer needed. Dismissing is enough only if nothing of it can still be
+/// sent, blocks other jobs or is owed.
 pub(super) fn way_out(record: &Record) -> Option<Action> {
     let (job, status) = ((&record.job).into(), record.job.status);
     let awaits_approval = status == Status::Queued && record.conditions.file_to_approve().is_some();
@@ -151,8 +152,8 @@ fn file_name(record: &Record) -> FileName {
     FileName { subject, object }
 }
 
-/// The headline if the partner's answer speaks against the delivery or against the record. An answer to a job that a
-/// delivered or open one has followed is only a note.
+/// The headline if the partner's answer speaks against the delivery or against its recorded outcome. If a later job of
+/// the key is delivered or still open, an answer to the earlier job is only a note.
 fn answered(record: &Record, file: &FileName) -> Option<String> {
     let (partner, file) = (record.destination_name(), &file.object);
     let deciding = record.deciding_job();
@@ -231,7 +232,7 @@ fn reasons(record: &Record) -> Vec<String> {
     [
         sending.map(|sending| sending.sentence(&record.zone, record.conditions.now)),
         cause(job, events),
-        // The recorded text says so where the database's own message was withheld.
+        // The recorded text says so where the database's own message was left out.
         (events.last().and_then(|event| text(event, "/cause")).filter(|cause| cause.contains(SERVER_LOG))).map(|_| {
             "See the source database's log for details. They are omitted here because they may contain row data."
                 .to_owned()
@@ -256,7 +257,7 @@ fn reasons(record: &Record) -> Vec<String> {
     .collect()
 }
 
-/// What the other jobs of the key and a standing order add.
+/// Notes about the other jobs of the key, and about an automatic retry.
 fn other_jobs(record: &Record) -> Vec<String> {
     let (job, deciding, state) = (&record.job, record.deciding_job(), record.recorded_state());
     let cause_of = |job: &Job| cause(job, record.family.events(job.id)).filter(|_| record.purged_at.is_none());

@@ -31,7 +31,7 @@ pub struct Recommendation {
     /// The action as a request, if it is one of the verbs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request: Option<crate::http::VerbRequest>,
-    /// True if the action is a replacement with nothing to weigh, so that it can be requested with `only_if_unsent`.
+    /// True if the action is a replacement without any risk, so that it can be requested with `only_if_unsent`.
     pub is_first_sending: bool,
 }
 
@@ -283,7 +283,7 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     }))
 }
 
-/// The advice to replace the job, with whatever the person has to weigh.
+/// The advice to replace the job, with the risks that the person has to consider.
 fn replace(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let action = steps.find(|action| matches!(action, Action::Replace { .. }))?.action.clone();
     let advice = if matches!(action, Some(Action::Replace { file_removed: true, .. })) {

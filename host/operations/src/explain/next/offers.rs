@@ -7,7 +7,7 @@ use crate::action::{Action, JobRef, Outcome};
 use crate::explain::step::{Consequence, Step};
 use crate::words::is_generated_key;
 
-/// The step that releases a queued job whose destination waits for a person.
+/// The step that unblocks a queued job whose destination waits for a person.
 pub(super) fn held_up(job: &Job, state: Option<&DestinationState>) -> Option<Step> {
     let (state, tenant, destination) = (state?, job.tenant, job.destination);
     if !state.enabled {
@@ -38,7 +38,7 @@ pub(super) enum Scope {
     Another,
 }
 
-/// Offers a look now, if there is something to look for and no look is due.
+/// Offers to check the partner's server now, if there is something to look for and no check is due.
 pub(super) fn look(job: &Job, looks: Option<LaterLooks>, instruction: &str) -> Option<Step> {
     matches!(looks?.next, ComingLook::At(_) | ComingLook::Never)
         .then(|| Step::new(Action::Look(job.into()), instruction))

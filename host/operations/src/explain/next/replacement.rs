@@ -47,7 +47,7 @@ fn replacing(original: &Job, file_removed: bool) -> Action {
     Action::Replace { job: original.into(), file_removed, is_unknown: original.status == Status::OutcomeUnknown }
 }
 
-/// Says what a replacement would do while the final name holds a file that may be the original's.
+/// Says what a replacement would do while the final name has a file that may be the original's.
 pub fn in_the_way(seen: SeenFile) -> String {
     let can = if matches!(seen.kind, SeenKind::OfOurSize | SeenKind::Unmeasured) { "may" } else { "can" };
     format!(

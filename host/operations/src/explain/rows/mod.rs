@@ -1,4 +1,5 @@
-//! What a `row_key` adds to the explanation of a job: which rows it took, and what has become of them.
+//! What the ledger adds to the explanation of a job whose query has a `row_key`: which rows it took, and what became of
+//! them.
 
 pub(super) mod owed;
 mod twice;
@@ -167,8 +168,8 @@ fn later_delivery(record: &Record) -> Option<&LaterDelivery> {
     with_own_rows(rows).next()?.followed_by.as_ref().filter(|_| is_made_up_for)
 }
 
-/// The delivery that followed a build which broke off. Without a watermark it proves nothing, because the query may select
-/// by today's date.
+/// The delivery that followed a build which was interrupted. Without a watermark it proves nothing, because the query
+/// may select by today's date.
 pub(super) fn delivery_after_broken_build(record: &Record) -> Option<&LaterDelivery> {
     let rows = record
         .rows

@@ -17,7 +17,8 @@ use crate::row_words;
 use crate::words::{counted, grouped};
 
 impl Record {
-    /// A resend repeats the rows of another job, and has none of its own.
+    /// True if the ledger filters already sent rows out of this job's file. It does not for a resend, which repeats the
+    /// rows of another job and has none of its own.
     pub(crate) fn withholds_rows(&self) -> bool {
         self.conditions.keyed.queries.values().any(KeyedQuery::withholds) && self.conditions.resends.is_none()
     }
@@ -30,7 +31,7 @@ impl Record {
         self.rows.as_ref().map(|_| self.family.facts().file_state())
     }
 
-    /// True if its file did not bring its rows, and none of them is owed any more.
+    /// True if its file did not deliver its rows, and none of them is owed any more.
     pub(crate) fn has_settled_rows(&self) -> bool {
         self.rows.as_ref().is_some_and(|rows| match self.state_with_rows() {
             Some(FileState::Canceled | FileState::Dismissed) => {
@@ -78,7 +79,7 @@ impl Record {
         self.partner.standing.as_ref().is_some_and(|standing| standing.was_accepted)
     }
 
-    /// The action that makes the rows owed again which the partner has refused, if they still count as sent.
+    /// The action that makes the rows which the partner has refused owed again, if they still count as sent.
     pub(crate) fn release_of_refused(&self) -> Option<Action> {
         let (job, destination) = ((&self.job).into(), self.job.destination);
         let standing = self.partner.standing.as_ref();
@@ -87,7 +88,7 @@ impl Record {
             .state_with_rows()
             .filter(|_| self.withholds_rows() && has_rows && self.job.status == Status::Completed)?
         {
-            // A refusal is known a moment before a look records it as a contradiction.
+            // A refusal is known a moment before a check records it as a contradiction.
             FileState::Contradicted | FileState::Delivered
                 if self.is_refused()
                     && !standing.is_some_and(|one| one.is_disputed)
@@ -108,7 +109,7 @@ impl Record {
         rows.and_then(|rows| rows.owed.counts.get(&WhyOwed::Missing)).copied().unwrap_or_default()
     }
 
-    /// True if closing the job's problem would send rows or drop them, without anybody having said so.
+    /// True if closing the job's problem would send rows or drop them, without anybody having decided that.
     pub(crate) fn has_undecided_rows(&self) -> bool {
         let has_failed = matches!(self.state_with_rows(), Some(FileState::Failed | FileState::Rejected));
         self.release_of_refused().is_some()
@@ -180,7 +181,7 @@ pub(super) fn release_step(record: &Record) -> Option<Step> {
     Some(Step::new(action, "Correct the data, then retry this file's rows. They go into the next file."))
 }
 
-/// What to do, if the owed rows decide that and not the file.
+/// The step to recommend if it depends on the owed rows, and not on the file.
 pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
     let (rows, job) = (record.rows.as_ref()?, &record.job);
     if job.status == Status::Queued && record.conditions.keyed.waits.is_some_and(RowsWait::is_question) {
@@ -197,7 +198,7 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
     if let Some(step) = step_of_piece(record) {
         return Some(step);
     }
-    // A return can come after the purge of the job's history, and its row can be released without that.
+    // A bank's return can come after the job's history was purged. Its row can be sent again without that history.
     if record.purged_at.is_some() && record.state_with_rows() == Some(FileState::RowsRefused) {
         return partly_accepted::remedy(job, &record.partner);
     }
@@ -215,7 +216,7 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
         let is_open = record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed);
         return is_open.then(|| Step::new(Action::Dismiss(job.into()), &text));
     }
-    // A replacement would bring none of its rows.
+    // A replacement would contain none of this job's rows.
     let is_overtaken = !(rows.owed.counts.is_empty()
         || has(WhyOwed::Due)
         || has(WhyOwed::Bad)

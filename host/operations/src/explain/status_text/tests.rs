@@ -1,4 +1,4 @@
-//! Every state that a row can have, with every sentence and step, as one page that people review.
+//! Prints every state that a job can have, with all its sentences and steps, as one golden page that people review.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -72,7 +72,7 @@ fn write_steps(page: &mut String, job: &Job, partner: &PartnerSide) {
     }
 }
 
-/// Writes the sentences about looks, and the steps that ask for an earlier look.
+/// Writes the sentences about later checks, and the steps that request an earlier check.
 fn write_looks(page: &mut String) {
     let (soon, later) = (OffsetDateTime::UNIX_EPOCH, OffsetDateTime::UNIX_EPOCH + Duration::from_hours(1));
     for next in [ComingLook::At(soon), ComingLook::At(later), ComingLook::Due, ComingLook::UnderWay, ComingLook::Never]
@@ -105,7 +105,7 @@ fn may_be_answered(job: &Job) -> bool {
     )
 }
 
-/// Every combination that the schema lets a row have.
+/// Every combination of values that the schema allows in a job's row.
 fn states() -> Vec<(Job, String)> {
     let mut all = Vec::new();
     for status in Status::ALL {
@@ -220,7 +220,7 @@ fn can_08_no_sentence_says_more_than_is_known() {
 }
 
 #[test]
-fn can_08_what_the_partner_says_against_the_record_comes_first() {
+fn can_08_what_the_partner_says_against_the_recorded_outcome_comes_first() {
     let completed = job(Status::Completed, None, true, true);
     let partner = answer(&completed, AnswerKind::Refused);
     let said = status(&completed, Some("The checksum is the same."), &QueueReason::default(), &partner);

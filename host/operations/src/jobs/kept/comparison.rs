@@ -1,4 +1,4 @@
-//! A file's total beside those of the last deliveries, by which an approver notices an unusual one.
+//! Compares a file's total with those of the last deliveries, so that an approver notices an unusual one.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,7 @@ impl Comparison {
         let earlier: Vec<_> = files.earlier.iter().map(|one: &DeliveryTotals| &one.figures).collect();
         let (mut sentences, mut warnings) = compared(&files.own.figures, &earlier);
         if let Some(warning) = warning(pool, job).await? {
-            // A copy is as large as the first file, which must not reassure anybody.
+            // A second copy is as large as the first file. That would look reassuring, so only the warnings are shown.
             sentences.retain(|_| !warnings.is_empty());
             sentences.insert(0, warning.clone());
             warnings.insert(0, warning);

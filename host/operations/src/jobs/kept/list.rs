@@ -1,4 +1,4 @@
-//! Which kept files a person means, and why there are none.
+//! Lists the kept files that a person means, or explains why there are none.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ pub struct KeptFiles {
     #[serde(flatten)]
     pub job: JobRef,
     pub delivery_key: String,
-    /// In the order in which they leave. Files whose content was removed are still listed.
+    /// In the order in which they are sent. Files whose content was removed are still listed.
     pub files: Vec<KeptFileSummary>,
     /// Why the list is empty, in sentences.
     pub why_none: Option<String>,
@@ -61,7 +61,7 @@ pub(super) async fn chosen(
     Ok((job, files))
 }
 
-/// The job whose files are meant. If the latest job of a key has none, the job that delivered the key stands in for it.
+/// The job whose files are meant. If the latest job of a key has none, it is the job that delivered the key.
 async fn holder(pool: &Pool, job: JobRef) -> Result<(Job, Conditions), OperationError> {
     let has_content = |conditions: &Conditions| conditions.kept.as_ref().is_some_and(|kept| !kept.content.removed);
     let job = find(pool, job).await?;

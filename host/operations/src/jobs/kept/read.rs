@@ -1,4 +1,4 @@
-//! The content of kept files: all of one, or the first rows and lines of each.
+//! Reads the content of kept files: a whole file for download, or the first rows and lines of each for a preview.
 
 use std::collections::BTreeMap;
 
@@ -101,7 +101,7 @@ pub fn caption(table: &RowTable) -> String {
 pub struct FilePreview {
     pub name: String,
     pub rows: Option<u64>,
-    /// The size and the checksum are those of the file as it leaves.
+    /// The size and the checksum are those of the file as it is sent.
     pub bytes: u64,
     pub sha256: String,
     /// The first lines, each cut after 1000 characters. Null if the content is encrypted, or is not text.

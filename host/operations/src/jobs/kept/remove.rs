@@ -1,4 +1,4 @@
-//! A person gives up kept files before their time.
+//! Removes kept files before they expire, at a person's request.
 
 use waybill_store::Pool;
 use waybill_store::kept_files::{self, Removal};

@@ -1,4 +1,4 @@
-//! A kept file as a person or a script reads about it.
+//! The summary of a kept file, for people and scripts.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ pub struct KeptFileSummary {
     pub job: Uuid,
     /// The state of that job, such as `Completed` or `Failed/NotDelivered`.
     pub state: String,
-    /// The name under which it leaves.
+    /// The name under which it is sent.
     pub name: String,
     /// Null for a finished file, and for a list of the files of a set.
     pub rows: Option<u64>,
@@ -31,11 +31,11 @@ pub struct KeptFileSummary {
     #[serde(default)]
     pub has_rows: bool,
     pub built_at: Timestamp,
-    /// When `keep_files` lets it go. If this is null, it is kept only while its delivery needs it.
+    /// When the period of `keep_files` ends. If this is null, it is kept only while its delivery needs it.
     pub kept_until: Option<Timestamp>,
     /// Since when its content is gone.
     pub removed_at: Option<Timestamp>,
-    /// It is not approved, and cannot leave without that.
+    /// It is not approved, and cannot be sent until it is.
     pub awaits_approval: bool,
     /// Why it needs an approval, if it is small or has the content of another delivery.
     pub waits_because: Option<String>,
