@@ -1,4 +1,4 @@
-//! What the audit records of a request.
+//! Builds the audit log's entry for a request.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ pub(crate) struct Entry {
 impl Entry {
     pub fn of(route: &Route, caller: &Caller, input: &Map<String, Value>) -> Self {
         let text = |field: &str| input.get(field)?.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
-        // Words that are too long are refused later, and the refusal has an entry too.
+        // A text that is too long is refused later, and that refusal gets an entry too, so shorten it here.
         let bounded = |words: String| words.chars().take(MOST_WORDS).collect::<String>();
         let statement = |field: &&str| {
             let words = match input.get(*field)? {

@@ -1,4 +1,4 @@
-//! All operations.
+//! The list of all operations of the API.
 
 use waybill_operations::OperationError;
 

@@ -1,4 +1,5 @@
-//! Every request passes the gateway. It checks the caller's role, chooses the database login and the host, and writes the audit.
+//! Every request passes the gateway. It checks the caller's role, chooses the database role and the host, and writes
+//! the audit.
 
 use std::sync::Arc;
 
@@ -51,13 +52,13 @@ pub struct Call {
 /// A request that its caller may make.
 struct Admission {
     context: Context,
-    /// The refusal for a name that fits several jobs. It is given only after the idempotency key was looked up, because a
-    /// repeated request must get its first answer, even if it has itself added a job to the delivery key.
+    /// The refusal for a name that matches several jobs. It is given only after the idempotency key was looked up. A
+    /// repeated request must get its first response, even if that request has itself added a job to the delivery key.
     doubt: Option<OperationError>,
 }
 
 impl Gateway {
-    /// A gateway for a command that logs in to the database itself, and so may do whatever that login may.
+    /// A gateway for a command that connects to the database itself, and so may do whatever its database role may.
     pub fn direct(pool: Pool, partners: PartnersDirectory, uploads: Uploads) -> Self {
         let worker = LocalWorker { pool: pool.clone(), registry: None };
         Self {
@@ -100,7 +101,8 @@ impl Gateway {
             let result = self.respond(&mut call, file).await;
             let job = call.input.get("job").and_then(Value::as_str).and_then(ids::whole);
             match result {
-                // A new job is no piece, and its creation must stay a single statement.
+                // An atomic route creates a job. That must stay a single statement, and a new job is never a piece, so
+                // nothing is masked.
                 Ok((mut answer, download)) if !catalog::find(call.operation)?.route.atomic => {
                     piece_content::mask_document(&self.pool, &mut answer, job).await?;
                     Ok((answer, download))
@@ -166,7 +168,8 @@ impl Gateway {
         }
     }
 
-    /// Whether the caller may use the route on this host, and under which login it then runs.
+    /// Checks that the caller may use the route on this host. Returns the pool of the database role under which it
+    /// runs.
     pub fn permit(&self, route: &Route, caller: &Caller, tenant: Option<uuid::Uuid>) -> Result<&Pool> {
         authorize::require_role(route, caller, tenant)?;
         limited::require_support(catalog::find(route.name)?, caller)?;
@@ -199,7 +202,8 @@ impl Gateway {
         tenants.iter().skip(1).try_for_each(|other| authorize::require_role(route, &call.caller, Some(*other)))?;
         let (mut doubt, mut tenant_of_job, own) = (None, tenant, grants.destinations());
         if let Some(own) = own {
-            // Such a token has one tenant, which is known also if the route is not about a single one.
+            // A token that is limited to destinations has one tenant, which is known even if the route is not about a
+            // single one.
             let (only, limiting) = (entry.tenant.unwrap_or_default(), catalog::find(route.name)?.limiting);
             limited::resolve_subjects(&self.pool, limiting, only, own, &mut call.input).await?;
             tenant_of_job = Some(only);

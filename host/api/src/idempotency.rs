@@ -1,4 +1,6 @@
-//! A write that is repeated with its key is done once. A refusal leaves the key free; an unknown result keeps it.
+//! Idempotency keys: a write that is repeated with the same key is done only once.
+//!
+//! After a refusal, the key can be used again. If the result is unknown, the key stays taken.
 
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};

@@ -1,11 +1,12 @@
-//! Keeps a token that is limited to destinations within them.
+//! Restricts a token that is limited to destinations to those destinations.
 //!
-//! The catalog says of each operation how it is limited, and one of which it says nothing is refused to such a token. The gateway
-//! looks up the fields `job`, `destination` and `answer` among the token's destinations, and replaces each with a whole id. So
-//! an operation, on whichever host it runs, cannot take a name to mean something else. What belongs to other destinations looks
-//! like something that is missing.
+//! The catalog says how each operation is limited. An operation for which it says nothing is refused to such a token.
+//! The gateway looks up the fields `job`, `destination` and `answer` among the token's destinations, and replaces each
+//! with a whole id. So an operation, on whichever host it runs, cannot take a name to mean something else. Whatever
+//! belongs to other destinations appears not to exist.
 //!
-//! Not promised: delivery keys and idempotency keys are unique in the tenant, so such a token can learn that one is taken.
+//! There is one exception. Delivery keys and idempotency keys are unique in the tenant, so such a token can learn that
+//! one is taken.
 
 use serde_json::{Map, Value};
 use uuid::Uuid;
@@ -18,7 +19,7 @@ use crate::route::Limiting;
 
 /// Refuses the operation if the caller is limited to destinations, and the operation cannot be.
 pub(crate) fn require_support(endpoint: &Endpoint, caller: &Caller) -> Result<()> {
-    // To a search, an empty list would mean all destinations.
+    // An empty list is refused too, because a search would take it to mean all destinations.
     if caller.grants.destinations().is_some_and(|own| own.is_empty() || endpoint.limiting == Limiting::Refused) {
         let (action, name) = (endpoint.route.name, &caller.name);
         let text = format!(
@@ -46,7 +47,7 @@ pub(crate) async fn resolve_subjects(
     if let Some(Value::String(typed)) = input.get_mut("destination") {
         *typed = destination(pool, tenant, own, typed).await?.to_string();
     }
-    // The answer to a question has the same field as the id of a partner's answer.
+    // The field `answer` also carries the yes or no to a question about the ledger, which is not an id.
     if let Some(Value::String(typed)) = input.get_mut("answer").filter(|word| *word != "yes" && *word != "no") {
         *typed = answer(pool, tenant, own, typed).await?.to_string();
     }
@@ -70,7 +71,8 @@ async fn answer(pool: &Pool, tenant: Uuid, own: &[Uuid], typed: &str) -> Result<
     })
 }
 
-/// Takes out of the refusal of a key what it may tell of another destination: who has used the key, and for which job.
+/// Removes from the refusal of a key what it may reveal about another destination: who has used the key, and for which
+/// job.
 pub(crate) async fn redact(pool: &Pool, own: &[Uuid], error: OperationError) -> OperationError {
     let OperationError::Refused(refusal) = &error else { return error };
     if refusal.code == "OtherContent" {

@@ -1,5 +1,5 @@
-//! Relays a request to a worker through the database, so that a host that only serves the API needs no bundle and no
-//! partner's secret.
+//! Relays a request to a worker through the database, so that a host that only serves the API needs no bundles and no
+//! credentials of partners.
 
 use std::sync::Arc;
 use std::time::Duration;

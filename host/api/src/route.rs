@@ -17,13 +17,13 @@ pub struct Route {
     pub scope: Scope,
     /// True of a list that covers every tenant that the caller may see, unless the request names one.
     pub spans_tenants: bool,
-    /// The database login with the fewest rights that can run the operation.
+    /// The database role with the fewest rights that can run the operation.
     pub login: Role,
     /// The HTTP status of a success.
     pub status: u16,
     /// If the response has one of these values as its `outcome`, the status is 202 instead.
     pub pending: &'static [&'static str],
-    /// True if the operation needs bundles or a partner's secrets, which only a worker has.
+    /// True if the operation needs bundles or a partner's credentials, which only a worker has.
     pub at_worker: bool,
     /// True if the response holds a secret or a tenant's data, and so must never be stored.
     pub confidential: bool,
@@ -53,7 +53,8 @@ pub enum Scope {
 
 /// How an operation serves a token that is limited to destinations.
 ///
-/// It is not a part of [`Route`], because one route is often written as a variation of another, and would inherit it.
+/// This is not part of [`Route`], because one route is often written as a variation of another, and would inherit it by
+/// accident.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Limiting {
     /// Such a token cannot use it.
@@ -108,7 +109,8 @@ impl Route {
             .fold(self.role.as_str().to_owned(), |first, other| format!("{first} or {}", other.as_str()))
     }
 
-    /// A verb has a plan. It is about a whole delivery, so it decides by itself which job a key means.
+    /// True for retry, resend, settle, give up and resume. A verb has a plan. It is about a whole delivery, so it
+    /// decides by itself which job a key means.
     pub fn is_verb(&self) -> bool {
         self.name.starts_with("action.")
     }
@@ -122,7 +124,8 @@ impl Route {
         self.method != "GET" && !self.takes_file
     }
 
-    /// A read whose input is too long for a URL is posted too.
+    /// True if the operation changes something. The method does not show that, because a read whose input is too long
+    /// for a URL is posted too.
     pub fn writes(&self) -> bool {
         self.method != "GET" && !self.only_reads
     }

@@ -1,4 +1,4 @@
-//! The secrets of tokens: 256 random bits, so a plain digest protects them.
+//! Generates the secrets of tokens. Each has 256 random bits, so a plain digest is enough to store it safely.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,6 @@
-//! Answers that a person hands in or records. They can settle an outcome, so they need the role and the login for that.
+//! Requests to upload an answer file, or to record an answer by hand.
+//!
+//! Such an answer can settle an outcome, so these requests need the same role and database role as settling does.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,5 @@
-//! The partners' answers: what they say of a job, and a person's decisions about those that fit none.
+//! Requests about the partners' answers: what they say about a job, and a person's decisions about those that match
+//! none.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,8 @@ use super::kept_files::{DownloadKeptFile, PreviewKeptFile};
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
-/// The reader's login cannot read the parts of answers, because their table also has content.
+/// A route that reads answers. The read-only database role cannot read their parts, because that table also has
+/// content.
 const fn reading(name: &'static str, path: &'static str) -> Route {
     Route { login: Role::Api, ..Route::get(name, path) }
 }

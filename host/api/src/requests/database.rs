@@ -1,4 +1,5 @@
-//! The database after a restore or failover.
+//! Requests about recovery mode after a database restore or failover: showing it, declaring a restore, and accepting
+//! the loss.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! A named person settles an outcome, or corrects one.
+//! Requests by which a named person settles an unknown outcome, or corrects a recorded one.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -146,7 +146,7 @@ pub fn failure_code(text: &str) -> std::result::Result<FailureReason, &'static s
     }
 }
 
-/// The record before the decision, and what the decision means.
+/// What was recorded before the decision, and what the decision means.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Decision {
     pub job: Uuid,

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use waybill_operations::OperationError;
 use waybill_rules::job::status::Status;
 
-/// Most characters of a person's words for the record.
+/// The most characters of a free text that is recorded with a request, such as a reason.
 pub(crate) const MOST_WORDS: usize = 2000;
 
-/// Refuses a request in which a person's words are too long. All requests use these names for such fields.
+/// Refuses a request in which a free text is too long. All requests use the same names for such fields.
 pub(crate) fn check_length_of_words(input: &serde_json::Value) -> Result<(), OperationError> {
     for field in ["reason", "evidence", "lost", "cannot_upload", "overwrite_agreement"] {
         let length = input.get(field).and_then(|value| value.as_str()).map_or(0, |text| text.chars().count());

@@ -1,4 +1,5 @@
-//! Letting jobs go on that wait for a person: a file that needs an approval, or a key that holds up the order.
+//! Requests that unblock jobs which wait for a person: approving a file, giving up a delivery, and letting later jobs
+//! pass an undelivered one in the delivery order.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -137,7 +138,7 @@ impl Operation for ReleaseTurn {
     }
 }
 
-/// Resolves the job, and refuses one that is held back after a restore or whose rows need a decision.
+/// Resolves the job, and refuses one that is in recovery mode or whose rows need a decision.
 async fn released(context: &Context, typed: &str) -> Result<JobRef> {
     let job = jobs::find(&context.pool, context.job(typed).await?).await?;
     jobs::require_released(&context.pool, &job).await?;

@@ -1,4 +1,4 @@
-//! Tenants, hosts, and the health of the whole.
+//! Requests about the whole installation: its tenants, its hosts, and the doctor's checks.
 
 use std::time::Duration;
 

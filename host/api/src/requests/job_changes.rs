@@ -1,4 +1,4 @@
-//! Creating, editing and canceling a job, and requesting a look for it.
+//! Requests to create, edit and cancel a job, and to check the partner's server for its file.
 
 use std::collections::BTreeMap;
 

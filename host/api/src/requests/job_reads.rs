@@ -206,7 +206,7 @@ impl Operation for JobEvents {
             || wait.as_ref().is_some_and(|wait| wait.needs_a_person)
             || Box::pin(record.waits_for_settling(&context.pool)).await?;
         let state = words::state(status, record.job.failure_reason);
-        // Clients poll this route, so the rest of the delivery is read only once the job has come to rest.
+        // Clients poll this route, so the rest of the delivery is read only once the job has ended or needs a person.
         let summary = if status.is_terminal() || needs_a_person {
             Some(Box::pin(jobs::show(&context.pool, job)).await?)
         } else {

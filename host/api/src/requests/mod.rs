@@ -1,4 +1,4 @@
-//! The requests and their answers, a file for each subject. The work is done by `waybill_operations`.
+//! The API's requests and their responses, with a file for each subject. The work is done by `waybill_operations`.
 
 pub mod access;
 pub mod added_answers;

@@ -1,4 +1,4 @@
-//! Wake-ups and webhooks that failed.
+//! Requests about dead letters: wake-ups and webhooks in the outbox that could not be sent.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The files of a day, what needs a person, and dismissing a file that is no longer owed.
+//! Requests for the files of a day and for what needs attention, and to dismiss a file that is no longer owed.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! What a destination owes: the balance, a person's decision after it, and lists of rows.
+//! Requests about the rows that a destination owes: the balance, a person's decision after it, and lists of rows.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! What a person decides about a schedule's periods: the current one, those that have no job, and those whose query
-//! has changed.
+//! Requests about a schedule's periods: running the current one now, sending or skipping those that have no job, and
+//! approving a changed query.
 
 use std::collections::BTreeMap;
 
@@ -221,7 +221,7 @@ impl Operation for ApproveQuery {
     }
 }
 
-/// The runs without a job of the schedules of this name, of which one may be in force and others removed.
+/// The runs without a job in the schedules of this name. One of those schedules may be active, and others removed.
 fn runs_without_job<'a>(
     all: &'a [ScheduleState],
     name: &str,

@@ -1,4 +1,4 @@
-//! The recovery from a restore by the hosts' journals.
+//! The request that recovers from a database restore with the hosts' journals.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

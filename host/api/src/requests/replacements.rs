@@ -1,4 +1,5 @@
-//! A person's decision to deliver again: one job, all that were not sent, or in advance.
+//! Requests to deliver again: one job, all jobs that were not sent, or future failures by an automatic retry (a
+//! "standing order").
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The record of rows: which file carried a row, and a person's skip, release and confirmation.
+//! Requests about the ledger: finding a row, skipping rows, sending rows again ("release"), and confirming the ledger.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -75,7 +75,7 @@ pub struct FoundRows {
 
 impl Operation for FindRow {
     type Answer = Done<FoundRows>;
-    // The reader's login cannot read the secret from which digests are made.
+    // The read-only database role cannot read the secret from which the digests of keys are made.
     const ROUTE: Route = Route { login: Role::Api, confidential: true, ..Route::get("row.find", "/rows") };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
@@ -115,7 +115,7 @@ impl Operation for FindRow {
     }
 }
 
-/// A partner's reason is content, so whoever sees it is in the audit of its job.
+/// A partner's reason is content, so the audit log records for its job who has seen it.
 async fn record_reading(context: &Context, job: Uuid) -> Result<()> {
     let entry = NewEntry {
         tenant: Some(context.tenant),

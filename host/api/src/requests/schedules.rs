@@ -177,7 +177,8 @@ impl Operation for ResumeSchedule {
                 Message::new("The schedule is not waiting for a confirmation."),
             ));
         } else if (times_have_changed || (state.held && uses_period)) && last < self.last.0 {
-            // The stated time may be a run by the former times, or one that a person started. The rows up to it would then leave twice.
+            // The stated time may be a run of an earlier version of the schedule, or one that a person started. The
+            // rows up to it would then be sent twice.
             let text = format!(
                 "The schedule has no run at this time. If the partner's last period ends at this time, as after Run now or a change \
                  of the times, add `--exactly`. If it ends with the previous run, enter {}.",
@@ -193,7 +194,8 @@ impl Operation for ResumeSchedule {
         }
         let mut sentence = format!("Jobs will be created for the runs after {}.", state.schedule.zone().rfc_3339(last));
         let mut resumed = ScheduleState { last: Some(last), since: last, now: last, held: false, ..state.clone() };
-        // Without a restore, the statement can only be about the runs that got no job: the partner has their rows.
+        // Without a restore, the confirmation can only be about runs that got no job. It says that the partner has
+        // their rows.
         if !state.held {
             for run in std::mem::take(&mut resumed.runs_without_job.0) {
                 store::schedules::close_period(&context.pool, run.id, &context.by(), None).await?;

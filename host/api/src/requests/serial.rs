@@ -1,4 +1,4 @@
-//! A destination's counter of serial numbers, and a person's statement of the last number that was used.
+//! Requests to show a destination's counter of serial numbers, and to confirm the last number that was used.
 
 use std::collections::BTreeMap;
 

@@ -32,7 +32,7 @@ pub struct Performed {
 pub(super) struct Execution {
     pub about: Performed,
     pub lines: Vec<String>,
-    /// The first line is the answer to a step, which says itself that a dry run has changed nothing.
+    /// The first line is the result of a step, which already says that a dry run has changed nothing.
     pub has_heading: bool,
     outcome: String,
     dry_run: bool,
@@ -112,7 +112,7 @@ impl Execution {
     }
 }
 
-/// The code of the plan that has these facts and these words. It refuses a request that has confirmed another plan.
+/// Computes the code of the plan with these facts and this text. It refuses a request that has confirmed another plan.
 pub(crate) fn confirmed_code(facts: &Value, confirm: Option<&str>, in_words: &str) -> Result<String> {
     let code: String = data_encoding::HEXLOWER.encode(&Sha256::digest(facts.to_string())).chars().take(8).collect();
     if confirm.is_none_or(|confirmed| confirmed.trim().eq_ignore_ascii_case(&code)) {
@@ -150,7 +150,7 @@ pub(crate) fn reason(given: Option<&Words>, dry_run: bool) -> Result<Words> {
     words.ok_or_else(|| OperationError::invalid("give a reason, or ask for a dry run"))
 }
 
-/// The record of the latest job that the text names, or of the job that has delivered its file.
+/// What is recorded about the latest job that the text names, or about the job that has delivered its file.
 pub(super) async fn delivery(context: &Context, typed: &str) -> Result<Record> {
     let job = jobs::named(&context.pool, context.tenant, context.destinations(), typed).await?.to_read;
     let record = jobs::record(&context.pool, job).await?;

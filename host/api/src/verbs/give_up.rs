@@ -1,4 +1,4 @@
-//! The verb that ends a delivery.
+//! The verb `give up`, which abandons a delivery.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -133,7 +133,7 @@ impl GiveUp {
             if step.effect == Effect::LetOthersPass {
                 execution.lines.push(sentence);
             } else if execution.has_one_step() && !sentence.is_empty() {
-                // The request says what the plan's line says, and adds what to watch out for.
+                // The request's sentence repeats the plan's first line and adds warnings, so it replaces that line.
                 execution.lines.splice(..1, [sentence]);
                 execution.has_heading = true;
             }

@@ -1,4 +1,4 @@
-//! The verb that lets a destination's jobs go on, or says which statement they still wait for.
+//! The verb `resume`, which lets a destination's jobs continue, or says which confirmation they still wait for.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

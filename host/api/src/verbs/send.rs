@@ -323,7 +323,7 @@ impl Operation for Resend {
                 "the options for an unknown outcome need `anyway`, and a file whose outcome is unknown",
             ));
         } else if record.recorded_state() != DeliveryState::Delivered {
-            // The name must then leave no doubt about the job.
+            // If the file is not delivered, the name must be unambiguous. This call refuses it otherwise.
             context.job(&retry.job).await?;
         }
         let plan = Plan { earlier_copies: waybill_store::verbs::copies(pool, record.job.id).await?, ..plan };

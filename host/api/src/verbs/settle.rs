@@ -1,4 +1,4 @@
-//! The verb that states whether a file has arrived.
+//! The verb `settle`, which records whether a file has arrived.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -94,7 +94,8 @@ impl Operation for Settle {
 }
 
 impl Settle {
-    /// A key stands for its job whose outcome is unknown, also if a later one has ended. Otherwise it must leave no doubt.
+    /// Resolves the job. A key means its job with an unknown outcome, even if a later job has ended. Otherwise the key
+    /// must be unambiguous.
     async fn meant(&self, context: &Context) -> Result<Record> {
         let named = jobs::named(&context.pool, context.tenant, context.destinations(), &self.job).await?;
         let record = jobs::record(&context.pool, named.to_read).await?;

@@ -1,4 +1,4 @@
-//! Giving up only some rows of a delivery.
+//! Writes off selected rows of a delivery, and leaves the rest of it as it is.
 
 use serde_json::json;
 use waybill_operations::explain::{Reach, Record};
@@ -18,7 +18,8 @@ const LIMITS: &str = "Single rows can be given up only while they are refused, i
     delivery, and in no file that can still be sent.";
 
 impl GiveUp {
-    /// `None` if the rows are all that is left of a wholly refused file. That is given up as usual, which closes its dispute.
+    /// Returns `None` if the rows are all that is left of a wholly refused file. That file is given up as usual, which
+    /// also closes the problem of its refusal.
     pub(super) async fn write_off(
         &self,
         context: &Context,
