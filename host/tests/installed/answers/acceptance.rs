@@ -1,4 +1,4 @@
-//! Waybill claims no acceptance that it has not seen.
+//! Waybill reports a row as accepted only if the partner's answer shows that it was.
 
 use waybill_tests::sftp_partner::KEEPS;
 
@@ -18,7 +18,7 @@ fn count(payments: u32, status: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow::Result<()> {
+async fn the_counts_and_block_statuses_in_a_banks_report_decide_which_rows_are_accepted() -> anyhow::Result<()> {
     const REFUSED: &str = "<PmtInfSts>RJCT</PmtInfSts>";
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'pain002'\nname = 'out/*'", "")?;
@@ -42,7 +42,7 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
     answered("unnamed", 100_000_000, &counts, &listed.replace("10", "100000000")).await?.omits(&["3 of 4"]);
     acme.ok("waybill row find 100000001").omits(&["accepted it"]);
 
-    // A refused key in another spelling matches no row, so it may be any of them.
+    // A refused key that is spelled differently matches no row, so the refusal could be about any row of the file.
     answered("escaped", 50, "<GrpSts>ACCP</GrpSts>", &listed.replace("10", r"\u00350"))
         .await?
         .omits(&["3 of 4", "4 of 4"]);
@@ -57,7 +57,7 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
     let more = format!("<OrgnlNbOfTxs>8</OrgnlNbOfTxs><GrpSts>ACCP</GrpSts>{}", count(8, "ACCP"));
     answered("more", 60, &more, "").await?.says(0, &["totals do not match"]).omits(&["4 of 4"]);
 
-    // The bank counts more accepted rows than its refusal leaves.
+    // The bank refuses one of the four rows, but still counts four as accepted.
     let counts = format!("<GrpSts>PART</GrpSts>{}", count(4, "ACCP"));
     answered("re+torn", 70, &counts, &listed.replace("10", "70"))
         .await?
@@ -101,7 +101,8 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_answer_is_fetched_only_after_it_has_rested_and_the_whole_retires_its_half() -> anyhow::Result<()> {
+async fn an_answer_is_fetched_once_it_stops_changing_and_the_complete_file_supersedes_a_partial_one()
+-> anyhow::Result<()> {
     const HALF: &str = "file,row,result,reason\npay,1,ok,\npay,2,rejected,\"no such";
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*'\nunchanged_seconds = 5", BY_FILE)?;

@@ -1,4 +1,4 @@
-//! A person hands in an answer, or records what one says.
+//! `waybill answer add`: a person uploads an answer file, or records by hand what the partner has answered.
 
 use serde_json::json;
 use waybill_tests::ApiHost;
@@ -9,7 +9,7 @@ use super::{BY_FILE, answer, read_answers};
 use crate::rows::{add, lines, payments};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_mended_copy_or_a_statement_takes_the_place_of_an_unreadable_answer() -> anyhow::Result<()> {
+async fn a_corrected_copy_or_a_manually_recorded_answer_replaces_an_unreadable_answer() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*.csv'", BY_FILE)?;
     let acme = ApiHost::of(acme, "corrections = true").await?;
@@ -39,7 +39,7 @@ async fn a_mended_copy_or_a_statement_takes_the_place_of_an_unreadable_answer() 
     acme.admin.send("POST", "/actions/answer.record", &form, &[&new_key()]).is(200, &["1 of 2 accepted"]);
     assert_eq!(acme.count("answers WHERE needs_person"), 0);
 
-    // A mail may be older than a replacement, so its refusal must not count against that.
+    // An answer that came by mail may be older than the replacement job, so its refusal must not be matched to that job.
     acme.ok(&format!("waybill job settle next --outcome not-delivered --anyway {DECIDED}"));
     assert!(acme.server.collect("/next.csv"));
     acme.becomes(&acme.replace("next", "--cannot-upload ended --file-removed"), "Completed").await?;
@@ -52,7 +52,8 @@ async fn a_mended_copy_or_a_statement_takes_the_place_of_an_unreadable_answer() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_statement_needs_no_reader_settles_an_outcome_and_sends_nothing_by_itself() -> anyhow::Result<()> {
+async fn a_manually_recorded_answer_needs_no_reader_settles_an_unknown_outcome_and_resends_nothing()
+-> anyhow::Result<()> {
     let acme = payments(&[], "once", "").await?;
     let _host = acme.host().await?;
     acme.collects("pay.csv");

@@ -1,4 +1,4 @@
-//! Old answers neither hold up deliveries nor bury new ones.
+//! A backlog of old answers neither delays deliveries nor hides new answers.
 
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
@@ -8,7 +8,7 @@ use super::{BY_FILE, answer, read_answers};
 use crate::rows::{add, payments};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn answers_from_before_our_first_file_stay_unread_and_each_later_one_is_announced() -> anyhow::Result<()> {
+async fn answers_older_than_our_first_file_are_not_read_and_every_later_one_is_reported() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.frequent_checks();
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*'", "delivery_column = 'file'\nresult_column = 'result'")?;
@@ -37,8 +37,9 @@ async fn answers_from_before_our_first_file_stay_unread_and_each_later_one_is_an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_slow_round_of_answers_gives_the_only_session_to_a_waiting_job() -> anyhow::Result<()> {
-    /// A round measures it by its host's own clock, so it has to pass.
+async fn a_slow_fetch_of_answers_yields_the_only_session_to_a_waiting_job() -> anyhow::Result<()> {
+    /// The time after which a round of fetching yields its session. The host measures it with its own clock, so the test has
+    /// to sleep for that long.
     const LONGEST_ROUND: std::time::Duration = std::time::Duration::from_secs(10);
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*'", BY_FILE)?;

@@ -7,7 +7,7 @@ use super::{answer, read_answers, revise};
 use crate::files::openpgp::gpg;
 use crate::rows::{payments, sql};
 
-/// A partner with the rows 1 and 2, whose answers the reader of this bundle reads.
+/// A partner with the rows 1 and 2, whose answers are read by the reader plugin of this bundle.
 pub(crate) async fn with_reader_of(bundle: &BundleDirectory) -> anyhow::Result<SftpPartner> {
     let acme = payments(&[KEEPS], "once", "").await?;
     std::fs::write(acme.path("partners/acme/answers.wasm"), bundle.read("answers.wasm")?)?;
@@ -17,7 +17,8 @@ pub(crate) async fn with_reader_of(bundle: &BundleDirectory) -> anyhow::Result<S
     Ok(acme)
 }
 
-/// The bundle has the reader that authors start with, which here also converts an answer to upper case.
+/// Checks that the converted text has the same access rules and retention as the answer itself. The bundle must have the
+/// reader from the plugin template, extended to convert an answer to upper case.
 pub(crate) async fn is_kept_like_the_answer(bundle: &BundleDirectory) -> anyhow::Result<()> {
     let acme = with_reader_of(bundle).await?;
     let with_key = "[[destination]]\ndecryption_key_file = '../../our.key'";

@@ -1,4 +1,4 @@
-//! Answers that come twice, late or against each other never lead to an accepted row leaving again.
+//! Duplicate, late or conflicting answers never cause an accepted row to be sent again.
 
 use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED};
 
@@ -10,7 +10,7 @@ const HEADER: &str = "file,row,result,reason\n";
 const DISAGREE: &str = "answers conflict";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_refused_row_that_was_accepted_too_stays_withheld() -> anyhow::Result<()> {
+async fn a_row_that_was_both_refused_and_accepted_is_not_sent_again() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "keep_files = '1d'").await?;
     read_answers(&acme, CSV, BY_FILE)?;
     let _host = acme.host().await?;
@@ -19,7 +19,7 @@ async fn a_refused_row_that_was_accepted_too_stays_withheld() -> anyhow::Result<
     answer(&acme, "1.csv", refusal.clone()).await?;
     acme.ok("waybill job retry a --reason edited");
 
-    // The acceptance withdraws the release, and a copy of the refusal does not end the dispute.
+    // The acceptance cancels the pending retry of the row, and a copy of the refusal does not resolve the conflict.
     answer(&acme, "2.csv", format!("{HEADER}a,2,ok,\n")).await?;
     answer(&acme, "3.csv", refusal).await?;
     acme.run("waybill doctor").says(4, &["rows_refused"]);
@@ -30,7 +30,7 @@ async fn a_refused_row_that_was_accepted_too_stays_withheld() -> anyhow::Result<
     acme.delivered("b").await?;
     assert_eq!(ids(&acme, "b"), [3, 4]);
 
-    // Keys that the file did not have say nothing of its rows.
+    // Results for keys that are not in the file do not count for any of its rows.
     let strangers = answer(&acme, "4.csv", format!("{HEADER}b,7,ok,\nb,8,ok,\n")).await?;
     acme.run(&format!("waybill answer show {strangers}")).says(0, &["none of the rows"]);
     answer(&acme, "5.csv", format!("{HEADER}b,3,ok,\nb,9,ok,\n")).await?;
@@ -43,7 +43,7 @@ async fn a_refused_row_that_was_accepted_too_stays_withheld() -> anyhow::Result<
     answer(&acme, "7.csv", format!("{HEADER}copy.csv,3,rejected,\ncopy.csv,4,ok,\n")).await?;
     acme.run("waybill row release --job b/resend-1 --refused --reason again").says(4, &["also accepted"]);
 
-    // An answer about another file does not stand for an unreadable one of the same name.
+    // An answer about another delivery does not supersede an unreadable answer that had the same file name.
     acme.server.put("/out/status.csv", format!("{HEADER}copy.csv,3,lost,\n"))?;
     acme.until("waybill answer list --needs-person", "out/status.csv").await?;
     acme.server.put("/out/status.csv", format!("{HEADER}a,1,ok,as we have said\n"))?;
@@ -53,7 +53,7 @@ async fn a_refused_row_that_was_accepted_too_stays_withheld() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_old_refusal_does_not_follow_its_row_and_a_restore_forgets_releases() -> anyhow::Result<()> {
+async fn a_repeated_refusal_does_not_hit_the_retried_row_and_a_restore_blocks_a_second_retry() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, CSV, "row_columns = 'row'\nresult_column = 'result'")?;
     let host = acme.host().await?;
@@ -62,7 +62,7 @@ async fn an_old_refusal_does_not_follow_its_row_and_a_restore_forgets_releases()
     let host = dump_while_stopped(&acme, host).await?;
     acme.ok("waybill job retry a --reason edited");
     acme.delivered("b").await?;
-    // The partner's list grows through the day.
+    // The partner's report is cumulative, so it repeats the earlier refusal.
     let grown = answer(&acme, "2.csv", "row,result\n1,ok\n2,rejected\n2,ok\n").await?;
     acme.run(&format!("waybill answer show {grown}")).says(0, &["same answer before"]);
     acme.explain("b").says(0, &["has until"]).omits(&["refused"]);
@@ -93,7 +93,7 @@ async fn a_late_answer_that_quotes_a_reused_name_needs_a_person() -> anyhow::Res
     acme.run(&format!("waybill answer show {late}")).says(0, &["several jobs"]);
     acme.explain("tuesday").omits(&["refused"]);
 
-    // The next file has all rows, whatever is released.
+    // With `send = "all"`, the next file has all rows anyway, so a refused row cannot be marked to be sent again.
     acme.ok(&format!("waybill answer tie {late} --job monday --reason asked"));
     acme.explain("monday").says(0, &["1 of 2 accepted"]).omits(&["job retry"]);
     acme.run("waybill row release --job monday --refused --reason edited").says(4, &["send = \"all\""]);
@@ -101,7 +101,7 @@ async fn a_late_answer_that_quotes_a_reused_name_needs_a_person() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_same_words_under_the_names_of_two_jobs_are_two_answers() -> anyhow::Result<()> {
+async fn identical_answer_files_named_after_two_jobs_count_as_two_answers() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "all", "").await?;
     read_answers(&acme, "builtin = 'csv'\nname = 'out/{key}.result'", "result_column = 'result'")?;
     let _host = acme.host().await?;
@@ -113,7 +113,7 @@ async fn the_same_words_under_the_names_of_two_jobs_are_two_answers() -> anyhow:
     Ok(())
 }
 
-/// A bank's report on the file `key`, with its status and what it says of the one block.
+/// A bank's report on the file `key`, with the file's status and the content of its only payment block.
 fn report(key: &str, status: &str, block: &str) -> String {
     let status = if status.is_empty() { String::new() } else { format!("<GrpSts>{status}</GrpSts>") };
     let block = if block.is_empty() {
@@ -128,7 +128,8 @@ fn report(key: &str, status: &str, block: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn ans_01_a_refusal_of_the_whole_file_is_raised_and_hides_no_acceptance() -> anyhow::Result<()> {
+async fn ans_01_a_refusal_of_the_whole_file_opens_a_problem_and_does_not_hide_an_earlier_acceptance()
+-> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'pain002'\nname = 'out/*.xml'\nunnamed_rows = 'accepted'", "")?;
     let _host = acme.host().await?;

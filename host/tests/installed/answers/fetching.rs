@@ -1,4 +1,4 @@
-//! Each file is fetched once, and nothing counts of one that cannot be read to its end.
+//! Each answer file is fetched once, and a file that cannot be read to its end is not applied at all.
 
 use std::fmt::Write as _;
 
@@ -10,13 +10,13 @@ use crate::files::openpgp::gpg;
 use crate::rows::{payments, sql};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn ans_03_nothing_of_an_unreadable_answer_counts_until_the_bundle_can_read_it() -> anyhow::Result<()> {
+async fn ans_03_an_unreadable_answer_is_not_applied_at_all_until_the_bundle_can_read_it() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*.csv'", BY_FILE)?;
     let _host = acme.host().await?;
     acme.delivered("pay").await?;
 
-    // The unknown word comes after more findings than one statement records, and after more than 4 MiB.
+    // The unknown result, `bounced`, comes after more findings than one statement records, and after more than 4 MiB.
     let mut content = "file,row,result,reason\n".to_owned();
     for _ in 0..5000 {
         writeln!(content, "pay,1,ok,{:900}", "")?;
@@ -42,7 +42,7 @@ async fn ans_03_nothing_of_an_unreadable_answer_counts_until_the_bundle_can_read
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn answers_are_fetched_over_the_session_that_a_job_has_left() -> anyhow::Result<()> {
+async fn fetching_answers_reuses_the_session_of_a_finished_job() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*.csv'", "delivery_column = 'file'\nresult_column = 'result'")?;
     let _host = acme.host().await?;
@@ -59,7 +59,8 @@ async fn answers_are_fetched_over_the_session_that_a_job_has_left() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_missing_folder_and_a_late_answer_are_reported_and_a_name_ties_an_empty_list() -> anyhow::Result<()> {
+async fn a_missing_folder_and_an_overdue_answer_are_reported_and_an_empty_answer_is_matched_by_its_name()
+-> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     let keys = "builtin = 'csv'\nname = 'elsewhere/{final.stem}.errors'\nrefused = ['*']\nunnamed_rows = 'accepted'";
     read_answers(&acme, keys, "row_columns = 'row'")?;
@@ -76,7 +77,7 @@ async fn a_missing_folder_and_a_late_answer_are_reported_and_a_name_ties_an_empt
     acme.server.make_directory("/elsewhere")?;
     acme.server.put("/elsewhere/pay.errors", "row\n")?;
     acme.run("waybill partner check acme").says(0, &["has 1 file", "elsewhere/{final.stem}.errors"]);
-    // After the period, the folder is listed only once an hour.
+    // Once the answer is overdue, the folder is listed only once an hour, so the test requests a fetch.
     acme.ok("waybill answer fetch acme");
     acme.until("waybill job answers pay", "pay.errors").await?;
     acme.ok("waybill job explain pay").says(0, &["accepted"]);
@@ -86,12 +87,12 @@ async fn a_missing_folder_and_a_late_answer_are_reported_and_a_name_ties_an_empt
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_keys_for_answers_are_checked_before_an_answer_needs_them() -> anyhow::Result<()> {
+async fn the_openpgp_keys_for_answers_are_checked_before_an_answer_arrives() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[]).await?;
     read_answers(&acme, "builtin = 'pain002'\nname = 'out/*'\nsigned_by = 'bank.asc'", "")?;
     let key = "[[destination]]\ndecryption_key_file = '../../our.key'\ndecryption_passphrase_file = '../../phrase'";
     acme.edit("partners/acme/destinations.toml", "[[destination]]", key);
-    // Each side has a key that has expired. The bank's successor ends soon, and ours never.
+    // The bank and we each have an expired key and a newer one. The bank's newer key expires soon, and ours never does.
     gpg(
         &acme,
         "key old ed25519 sign 20201231T120000; gpg --quick-gen-key bank ed25519 sign 3d; gpg -a --export >partners/acme/bank.asc

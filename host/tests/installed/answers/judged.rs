@@ -1,9 +1,9 @@
-//! The built-in readers against other people's schemas, samples and programs.
+//! Tests the built-in readers against third-party schemas, samples and programs.
 
 use waybill_tests::{Installation, extra_tool, repository};
 
 #[test]
-fn the_built_in_readers_find_what_others_have_written() -> anyhow::Result<()> {
+fn the_built_in_readers_parse_answers_written_by_third_parties() -> anyhow::Result<()> {
     let root = repository().display().to_string();
     let python = extra_tool("target/tools/python/bin/python");
     let script =

@@ -1,4 +1,5 @@
-//! Rows that the partner names by a number or by the builder's word. No other row may be blamed.
+//! Answers that identify a row by its line, its position or a label from the builder. A refusal must never be applied to the
+//! wrong row.
 
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::KEEPS;
@@ -21,8 +22,10 @@ fn refused(acme: &SftpPartner) -> Vec<u32> {
     (1..=8).filter(|id| acme.run(&format!("waybill row find {id}")).stdout.contains("refused it")).collect()
 }
 
+/// The omitted rows are one that was skipped and one that is invalid. The line break is inside a value of row 7.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_line_finds_its_row_in_a_part_past_withheld_and_bad_rows_but_not_past_a_line_break() -> anyhow::Result<()> {
+async fn line_numbers_match_rows_in_a_split_file_despite_omitted_rows_but_not_after_a_line_break() -> anyhow::Result<()>
+{
     let acme = partner("row_numbers = 'line'\nencoding = 'iso-8859-1'").await?;
     acme.edit(DESTINATIONS, "id, amount", "id, chr(CASE id WHEN 3 THEN 26085 WHEN 7 THEN 10 ELSE 97 END) AS name");
     acme.edit(DESTINATIONS, "row_key =", "bad_rows = 'hold'\nrow_key =");
@@ -47,7 +50,8 @@ async fn a_line_finds_its_row_in_a_part_past_withheld_and_bad_rows_but_not_past_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_position_finds_its_row_in_a_piece_only_from_a_list_of_the_right_length() -> anyhow::Result<()> {
+async fn positions_match_rows_of_a_piece_only_if_the_answer_has_as_many_results_as_the_piece_has_rows()
+-> anyhow::Result<()> {
     let acme = partner("row_numbers = 'position'").await?;
     let member = "[[member]]\nname = '{key}.csv'\nquery = 'rows'\npieces = { rows = 5 }";
     read_answers(
@@ -65,7 +69,7 @@ async fn a_position_finds_its_row_in_a_piece_only_from_a_list_of_the_right_lengt
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_word_covers_the_rows_that_a_template_has_sorted_together_unless_two_files_have_it() -> anyhow::Result<()> {
+async fn a_label_matches_all_rows_that_a_template_gave_it_unless_two_files_use_that_label() -> anyhow::Result<()> {
     let template = "{% for row in rows | sort(attribute='id', reverse=true) %}{{ row.id }}\
                     {{ label(row, word='set' ~ loop.index0 // 3) }}{% endfor %}";
     let acme = partner(&format!("format = 'json'\ntemplate = \"{template}\"")).await?;

@@ -17,7 +17,7 @@ async fn partner(terms: &str) -> anyhow::Result<SftpPartner> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_refusal_that_the_reader_misses_leaves_its_row_undecided_until_somebody_acts() -> anyhow::Result<()> {
+async fn a_refusal_that_the_reader_misses_leaves_its_row_undecided_until_a_person_acts() -> anyhow::Result<()> {
     let acme = partner("name = 'out/{key}.*'\nunnamed_rows = 'accepted'").await?;
     let _host = acme.host().await?;
     acme.delivered("a").await?;
@@ -48,7 +48,7 @@ async fn a_refusal_that_the_reader_misses_leaves_its_row_undecided_until_somebod
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn counts_line_numbers_and_a_list_of_all_rows_need_nobody() -> anyhow::Result<()> {
+async fn counts_line_numbers_and_a_list_of_all_rows_are_not_mistaken_for_missed_refusals() -> anyhow::Result<()> {
     let acme = partner("name = 'out/{key}.*'\nunnamed_rows = 'accepted'").await?;
     let _host = acme.host().await?;
     acme.delivered("a").await?;
@@ -63,7 +63,7 @@ async fn counts_line_numbers_and_a_list_of_all_rows_need_nobody() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn silence_does_not_pass_over_an_answer_of_which_the_reader_reports_nothing() -> anyhow::Result<()> {
+async fn acceptance_by_silence_does_not_cover_a_row_that_an_answer_mentions_without_a_result() -> anyhow::Result<()> {
     let acme = partner("name = 'out/*'\nsilence = 'accepted'").await?;
     acme.edit("partners/acme/destinations.toml", "id, amount", "'INV-' || id AS id, amount");
     let _host = acme.host().await?;
@@ -79,7 +79,8 @@ async fn silence_does_not_pass_over_an_answer_of_which_the_reader_reports_nothin
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_reader_that_reports_acceptances_does_not_skip_the_last_row_on_purpose() -> anyhow::Result<()> {
+async fn a_row_that_is_only_mentioned_stays_undecided_if_the_reader_reports_all_others_as_accepted()
+-> anyhow::Result<()> {
     let acme = partner("name = 'out/{key}.*'\nunnamed_rows = 'accepted'").await?;
     acme.edit(super::MANIFEST, "row_fields", "accepted_records = 'booked'\nrow_fields");
     let _host = acme.host().await?;

@@ -1,4 +1,4 @@
-//! The partner's answers, from its folder to the standing of a job and its rows.
+//! The partner's answers, from fetching them to the resulting status of a job and its rows.
 
 mod acceptance;
 mod added;
@@ -29,7 +29,7 @@ const MANIFEST: &str = "partners/acme/partner.toml";
 pub(super) const BY_FILE: &str =
     "delivery_column = 'file'\nrow_columns = 'row'\nresult_column = 'result'\nreason_columns = 'reason'";
 
-/// Gives acme a reader for the files in its folder `out`. `keys` are those of `[answers]` beside the period.
+/// Gives acme a reader for the files in its folder `out`. `keys` are added to the `[answers]` table, after its periods.
 pub(super) fn read_answers(acme: &SftpPartner, keys: &str, options: &str) -> anyhow::Result<()> {
     acme.server.make_directory("/out")?;
     // Otherwise `status` and `doctor` always report that the tests' database runs without fsync.
@@ -38,7 +38,7 @@ pub(super) fn read_answers(acme: &SftpPartner, keys: &str, options: &str) -> any
     Ok(std::fs::write(acme.path(MANIFEST), format!("{}\n{table}", acme.read(MANIFEST)?))?)
 }
 
-/// The partner writes an answer, and the host has read it when this returns its id.
+/// Puts an answer on the partner's server, waits until the host has read it, and returns its id.
 pub(super) async fn answer(acme: &SftpPartner, name: &str, content: impl Into<Vec<u8>>) -> anyhow::Result<String> {
     acme.server.put(&format!("/out/{name}"), content)?;
     let read =
@@ -46,7 +46,7 @@ pub(super) async fn answer(acme: &SftpPartner, name: &str, content: impl Into<Ve
     Ok(acme.until(&read, "read|").await?.stdout.trim().trim_start_matches("read|").to_owned())
 }
 
-/// Edits the manifest under a running host, which has read the kept answers again when this returns.
+/// Edits the manifest while a host is running, and waits until the host has read the stored answers again.
 async fn revise(acme: &SftpPartner, old: &str, new: &str) -> anyhow::Result<()> {
     let before = acme.ok("psql $DB -Atc \"SELECT digests ->> 'manifest' FROM destinations\"").stdout;
     acme.edit(MANIFEST, old, new);

@@ -7,7 +7,8 @@ use super::{BY_FILE, answer, read_answers};
 use crate::rows::{add, ids, payments};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_notice_needs_a_person_until_it_is_dismissed_and_its_reason_is_content() -> anyhow::Result<()> {
+async fn a_notice_needs_attention_until_it_is_dismissed_and_its_reason_is_hidden_from_the_reader_role()
+-> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*'\naccepted_with_notice = ['c01']\nkeep = '1s'", BY_FILE)?;
     let acme = ApiHost::of(acme, "[uploads]\nkeep = '0s'").await?;

@@ -1,4 +1,4 @@
-//! Archives that Python has packed, inside the messages that GnuPG makes.
+//! Answers that are ZIP archives made by Python, signed and encrypted by GnuPG.
 
 use waybill_tests::sftp_partner::KEEPS;
 
@@ -26,7 +26,7 @@ for name, files in {
 "#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn all_reports_of_a_sealed_archive_count_or_none() -> anyhow::Result<()> {
+async fn the_reports_in_a_signed_and_encrypted_archive_are_applied_all_together_or_not_at_all() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(
         &acme,

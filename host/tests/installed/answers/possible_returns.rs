@@ -1,4 +1,4 @@
-//! What may be a return needs a person, and shows on its payment until that person has decided.
+//! An entry that may be a bank's return needs a person's decision, and is shown on its payment until then.
 
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, SftpPartner};
@@ -30,7 +30,7 @@ fn status(refused: &[&str]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_corrected_booking_is_no_return() -> anyhow::Result<()> {
+async fn a_reversed_and_repeated_booking_is_not_counted_as_a_return() -> anyhow::Result<()> {
     let acme = sepa().await?;
     let _host = acme.host().await?;
     acme.delivered("first").await?;
@@ -83,7 +83,7 @@ async fn a_credit_that_quotes_our_id_only_in_its_text_needs_a_person() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_return_that_waits_for_a_person_shows_on_its_job_and_its_row() -> anyhow::Result<()> {
+async fn a_return_that_awaits_a_decision_is_shown_on_its_job_and_its_row() -> anyhow::Result<()> {
     let acme = ApiHost::of(sepa().await?, "").await?;
     let reader = acme.client("visitor --role reader");
     acme.delivered("first").await?;
@@ -109,7 +109,7 @@ async fn a_return_that_waits_for_a_person_shows_on_its_job_and_its_row() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_ach_return_with_a_rewritten_id_names_the_payment_with_its_trace_number() -> anyhow::Result<()> {
+async fn an_ach_return_with_an_altered_id_is_shown_on_the_payment_that_has_its_trace_number() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     bank(&acme, "nacha", "ach.txt.j2", "once")?;
     let _host = acme.host().await?;
@@ -124,7 +124,7 @@ async fn an_ach_return_with_a_rewritten_id_names_the_payment_with_its_trace_numb
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn payments_with_uuid_keys_are_found_again_and_an_unknown_id_is_called_so() -> anyhow::Result<()> {
+async fn payments_with_uuid_keys_are_matched_and_an_unknown_id_is_reported_as_unknown() -> anyhow::Result<()> {
     let acme = sepa().await?;
     sql(&acme, &format!("UPDATE source.payments SET id = '{UUID}' || right(id, 1)"));
     let _host = acme.host().await?;

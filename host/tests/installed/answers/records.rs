@@ -6,7 +6,7 @@ use super::{answer, read_answers};
 use crate::rows::{add, ids, payments};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn irregular_reports_count_for_what_they_prove() -> anyhow::Result<()> {
+async fn inconsistent_or_incomplete_reports_are_applied_only_as_far_as_they_are_clear() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(
         &acme,

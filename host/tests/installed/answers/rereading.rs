@@ -6,7 +6,7 @@ use super::{BY_FILE, answer, read_answers, revise};
 use crate::rows::{add, ids, payments, state};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_second_reading_takes_back_a_wrong_refusal_and_keeps_peoples_decisions() -> anyhow::Result<()> {
+async fn reading_an_answer_again_undoes_a_wrong_refusal_and_keeps_manual_decisions() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*'\naccepted = ['N']\nrefused = ['Y']", BY_FILE)?;
     let _host = acme.host().await?;
@@ -57,7 +57,7 @@ async fn a_file_that_was_misread_as_refused_is_not_sent_again() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_row_that_is_written_off_after_a_second_reading_is_not_sent_with_a_later_refusal() -> anyhow::Result<()> {
+async fn a_row_written_off_after_its_answer_was_read_again_is_not_retried_with_a_later_refusal() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*'\nrefused = ['N']", BY_FILE)?;
     let _host = acme.host().await?;

@@ -1,4 +1,4 @@
-//! Payments that come back, with the templates, readers and samples of the two bank examples.
+//! Payments that the bank returns, tested with the templates, readers and samples of the two bank examples.
 
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{SftpPartner, repository};
@@ -97,7 +97,7 @@ async fn an_ach_return_after_two_months_shows_on_its_payment() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn returns_find_payments_that_a_restore_had_forgotten_and_each_gets_its_own_decision() -> anyhow::Result<()> {
+async fn returns_match_payments_restored_from_a_journal_and_each_needs_its_own_decision() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     bank(&acme, "nacha", "ach.txt.j2", "once")?;
     let host = dump_while_stopped(&acme, acme.host().await?).await?;
@@ -117,7 +117,8 @@ async fn returns_find_payments_that_a_restore_had_forgotten_and_each_gets_its_ow
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_only_payment_of_an_accepted_file_comes_back_and_no_change_sends_it_again() -> anyhow::Result<()> {
+async fn the_only_payment_of_an_accepted_file_is_returned_and_a_change_to_its_row_does_not_resend_it()
+-> anyhow::Result<()> {
     const ACCEPTED: &str = r#"<Document xmlns="urn:iso:std:iso:20022:tech:xsd:pain.002.001.10"><CstmrPmtStsRpt><OrgnlGrpInfAndSts>
 <OrgnlMsgId>ALDER-000001</OrgnlMsgId><GrpSts>ACSC</GrpSts></OrgnlGrpInfAndSts></CstmrPmtStsRpt></Document>"#;
     let acme = SftpPartner::new(&[KEEPS]).await?;

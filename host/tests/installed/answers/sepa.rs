@@ -47,7 +47,7 @@ async fn bank() -> anyhow::Result<SftpPartner> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn of_two_thousand_payments_exactly_the_two_refused_ones_leave_again() -> anyhow::Result<()> {
+async fn of_two_thousand_payments_exactly_the_two_refused_ones_are_sent_again() -> anyhow::Result<()> {
     let acme = ApiHost::of(bank().await?, "").await?;
     let bob = acme.client("bob --role approver");
     let approve = async |key: &str| {
@@ -57,7 +57,7 @@ async fn of_two_thousand_payments_exactly_the_two_refused_ones_leave_again() -> 
     };
     acme.create("monday");
     acme.until("waybill job files monday", "The checksum to approve").await?;
-    // The approver sees the rows of the file, whatever the source holds by now.
+    // The approver sees the rows as they are in the file, even if the source has changed since.
     sql(&acme, "UPDATE source.payments SET name = 'Changed' WHERE id = 'R-1'");
     acme.run("waybill job preview monday --rows 2")
         .says(0, &["Total: 25,000.00 EUR in 2,000 rows", " 2 of 2,000", "Supplier 1 ", "Supplier 10 "])
@@ -89,7 +89,7 @@ async fn of_two_thousand_payments_exactly_the_two_refused_ones_leave_again() -> 
     bob.get(&format!("{statement}&format=csv")).is(200, &[r#"2000,1998,2,"rows","EUR",25000.00,24975.00,25.00,"bob""#]);
 
     sql(&acme, "UPDATE source.payments SET iban = 'DE02120300000000202051' WHERE id IN ('R-7', 'R-1999')");
-    // A person reads the reasons in the console, and releases the rows there.
+    // A person reads the reasons in the console, and retries the refused rows there.
     let readings = || acme.ok("waybill audit --action job.refused_rows --csv").stdout.lines().count();
     let before = readings();
     browse(&acme, &acme.admin.url, &acme.admin.token, "answers");

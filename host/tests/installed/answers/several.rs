@@ -21,7 +21,7 @@ fn acknowledgment(serial: u32) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_added_reader_gets_what_the_first_could_not_read_and_awaits_its_own_answers() -> anyhow::Result<()> {
+async fn an_added_reader_gets_the_files_that_the_first_could_not_read_and_has_its_own_due_time() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "serial = { first = 1 }").await?;
     read_answers(&acme, "builtin = 'x12'\nname = 'out/*'", "")?;
     let _host = acme.host().await?;
@@ -63,7 +63,7 @@ fn silence_of(acme: &SftpPartner, key: &str) -> serde_json::Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn silence_counts_only_where_a_refusal_would_have_been_seen() -> anyhow::Result<()> {
+async fn silence_counts_as_acceptance_only_if_a_refusal_would_have_been_seen() -> anyhow::Result<()> {
     let acme = payments(&[], "once", "").await?;
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*'\nsilence = 'accepted'", BY_FILE)?;
     let second = "[[answers]]\nbuiltin = 'pain002'\nname = 'late/*'\nperiod_seconds = 1\nsilence = 'accepted'\n";
@@ -75,7 +75,7 @@ async fn silence_counts_only_where_a_refusal_would_have_been_seen() -> anyhow::R
     acme.collects("taken.csv");
     acme.becomes(&acme.create("taken"), "OutcomeUnknown").await?;
 
-    // One folder is missing. The other is still read, and an empty list in it needs nobody.
+    // One reader's folder is missing. The other folder is still read, and an empty answer in it needs no attention.
     answer(&acme, "empty", HEADER).await?;
     acme.until("waybill doctor", "cannot be listed").await?.omits(&["answer_overdue", "answer_needs_person"]);
     acme.server.put("/out/untied", format!("{HEADER}other,1,rejected,\n"))?;

@@ -1,4 +1,5 @@
-//! A bank's files also have other people's entries. Only a proven return counts, and no return is dropped.
+//! A bank's statements also contain entries that are not about our files. Only a proven return is applied, and no return is
+//! ignored.
 
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{SftpPartner, repository};
@@ -37,7 +38,7 @@ pub(super) fn notification(entries: &[&str]) -> String {
 const RETURNED_DEBIT: &str = "DBIT IDDT UPDD 19.90 R-1001 <RtrInf><Rsn><Cd>MD06</Cd></Rsn></RtrInf>";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_banks_ordinary_month_needs_a_person_only_for_what_may_be_our_return() -> anyhow::Result<()> {
+async fn in_a_banks_ordinary_statement_only_a_possible_return_of_our_payment_needs_attention() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     bank(&acme, "sepa", "pain.001.xml.j2", "once")?;
     let _host = acme.host().await?;
@@ -61,7 +62,7 @@ async fn a_banks_ordinary_month_needs_a_person_only_for_what_may_be_our_return()
     acme.ok("waybill job give-up first --rows written-off --reason 'paid by check'");
     acme.ok(&format!("waybill answer tie {id} --job first --reason 'the rest were charges'"));
 
-    // A wrong setting hides both returns for a while. Neither decision is lost.
+    // A wrong setting hides both returns until it is removed. Neither the write-off nor the manual match may be lost.
     revise(&acme, "account =", "row_id = 'instruction'\naccount =").await?;
     revise(&acme, "row_id = 'instruction'", "").await?;
     acme.ok(&format!("for id in {first} {id}; do waybill answer dismiss $id --reason compared; done"));
@@ -73,7 +74,7 @@ async fn a_banks_ordinary_month_needs_a_person_only_for_what_may_be_our_return()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_released_sepa_settings_neither_invent_nor_drop_a_return() -> anyhow::Result<()> {
+async fn the_sepa_settings_of_an_earlier_release_neither_invent_nor_miss_a_return() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     bank(&acme, "sepa", "pain.001.xml.j2", "once")?;
     use_released_reader(&acme, "sepa")?;
@@ -88,8 +89,9 @@ async fn the_released_sepa_settings_neither_invent_nor_drop_a_return() -> anyhow
     Ok(())
 }
 
+/// The bank replaces our trace numbers with its own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn ach_returns_are_safe_under_the_released_settings_and_the_built_in_reader_follows_a_banks_trace_numbers()
+async fn the_ach_settings_of_an_earlier_release_are_safe_and_the_built_in_reader_handles_new_trace_numbers()
 -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     bank(&acme, "nacha", "ach.txt.j2", "once")?;

@@ -13,7 +13,8 @@ const CSV: &str = "builtin = 'csv'\nname = 'out/*.csv'";
 const HEADER: &str = "file,row,result,reason\n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn ans_01_a_partly_accepted_file_is_never_sent_again_and_its_reasons_are_content() -> anyhow::Result<()> {
+async fn ans_01_a_partly_accepted_file_is_not_retried_as_a_whole_and_its_reasons_are_hidden_from_readers()
+-> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "keep_files = '1d'").await?;
     add(&acme, 3);
     read_answers(&acme, CSV, BY_FILE)?;
@@ -64,7 +65,8 @@ async fn ans_01_a_partly_accepted_file_is_never_sent_again_and_its_reasons_are_c
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_set_shows_the_sum_of_its_files_and_a_person_ties_or_dismisses_what_fits_nothing() -> anyhow::Result<()> {
+async fn a_set_sums_the_results_of_its_files_and_a_person_matches_or_dismisses_unmatched_answers() -> anyhow::Result<()>
+{
     let acme = with_members("").await?;
     read_answers(&acme, CSV, BY_FILE)?;
     let acme = ApiHost::of(acme, "").await?;

@@ -1,4 +1,4 @@
-//! Which job an answer is about, and what several answers add up to.
+//! Matching an answer to its job, and combining several answers about one job.
 
 use waybill_rules::job::quotes::stems;
 use waybill_tests::SeededDatabase;
@@ -10,7 +10,7 @@ use crate::rows::{add, ids, payments};
 const CSV: &str = "builtin = 'csv'\nname = 'out/*.csv'";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow::Result<()> {
+async fn successive_answers_are_combined_and_only_refused_rows_are_sent_again() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "serial = { first = 17 }").await?;
     add(&acme, 3);
     add(&acme, 4);
@@ -32,14 +32,14 @@ async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow:
     assert_eq!(ids(&acme, "again"), [3]);
     acme.until("waybill status; echo ended with $?", "ended with 0").await?;
 
-    // A later refusal counts, and the old one does not release its row a second time.
+    // A later refusal is applied too. Retrying it does not send the row of the earlier refusal once more.
     answer(&acme, "3.csv", "file,row,result,reason\npay,2,rejected,returned\n").await?;
     acme.run("waybill job explain pay").says(0, &["2 of 4 accepted"]);
     acme.ok("waybill job retry pay --reason fixed");
     acme.delivered("third").await?;
     assert_eq!(ids(&acme, "third"), [2]);
 
-    // A partner who refuses a file and then takes a part of it may have processed anything.
+    // If the partner refuses a file and then accepts a row of it, we cannot tell what they have processed.
     answer(&acme, "4.csv", "file,row,result,reason\nagain,3,rejected,still closed\n").await?;
     acme.tells("again", "refused a delivery that is recorded").await?;
     acme.until("psql $DB -Atc 'SELECT detail FROM export_attempt_events'", "out/4.csv").await?;
@@ -52,13 +52,13 @@ async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn ans_02_an_answer_that_fits_no_job_or_several_waits_for_a_person() -> anyhow::Result<()> {
+async fn ans_02_an_answer_that_matches_no_job_or_several_jobs_waits_for_a_person() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "all", "serial = { first = 1 }").await?;
     read_answers(&acme, CSV, "delivery_column = 'file'\nresult_column = 'result'")?;
     let _host = acme.host().await?;
-    // The first listing passes over the files that it finds, so it must be over.
+    // The first listing of the folder skips the files that it finds as old ones, so it must end before the test adds any.
     acme.ok("waybill answer fetch acme --wait");
-    // It was there before the job, so it cannot be about it.
+    // This answer exists before the job does, so it cannot be about that job.
     acme.server.put("/out/old.csv", "file,result\n2,rejected\n")?;
     acme.ok("waybill answer fetch acme");
     let old = acme.until("waybill answer list --needs-person", "out/old.csv").await?;
@@ -87,7 +87,7 @@ async fn ans_02_an_answer_that_fits_no_job_or_several_waits_for_a_person() -> an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn rows_tie_an_answer_and_settle_an_unknown_outcome() -> anyhow::Result<()> {
+async fn an_answer_is_matched_by_its_row_keys_and_settles_an_unknown_outcome() -> anyhow::Result<()> {
     let acme = payments(&[], "once", "").await?;
     // This partner compresses only its large answers.
     read_answers(&acme, &format!("{CSV}\nunpack = 'gzip'"), "row_columns = 'row'\nresult_column = 'result'")?;
@@ -107,9 +107,9 @@ async fn rows_tie_an_answer_and_settle_an_unknown_outcome() -> anyhow::Result<()
     Ok(())
 }
 
-/// A host ties by the stems that the database records, and `waybill plugin test` by its own.
+/// A host matches answers by the file name stems that the database computes, whereas `waybill plugin test` computes them in Rust.
 #[tokio::test]
-async fn the_database_and_a_rehearsal_give_a_name_the_same_stems() -> anyhow::Result<()> {
+async fn the_database_and_plugin_test_compute_the_same_stems_of_a_file_name() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let (job, admin) = (db.delivering().await?.job, db.database.admin().await?);
     let names =

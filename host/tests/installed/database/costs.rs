@@ -13,7 +13,7 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
     const JOBS: usize = 100;
     let (acme, _postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
     acme.set_query("SELECT pg_backend_pid() AS connection");
-    // Only a hint can wake this dispatcher.
+    // The dispatcher polls only once an hour, so in this test it runs only when it is notified.
     std::fs::write(acme.path("waybill.toml"), "dispatcher.poll_milliseconds = 3600000")?;
     let host = acme.host().await?;
     acme.delivered("first").await?;
@@ -53,10 +53,11 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
     assert_eq!((counts["publish_wakeups"], counts["complete_outbox"]), (JOBS / 10, JOBS / 10));
     let receives = counts.remove("receive_wakeups").unwrap();
     assert!(counts.values().all(|count| *count < JOBS), "another statement for each job");
-    // Six of the worker, two a page of the dispatcher, and a few of the start. Creation was the seventh.
+    // For each job the worker commits six times, and for each page of ten jobs the dispatcher commits twice. The host's start
+    // adds a few. A job's seventh commit, its creation, came before the count began.
     assert!(commits <= JOBS * 62 / 10 + receives.min(JOBS) + 40);
     assert!(counts["SET"] <= 8 + 31, "connections to our database");
-    // Each is kept for ten seconds, so a slow machine has more than eight.
+    // A connection to the tenant's database is reused for only ten seconds, so a slow machine opens more than eight.
     let sources: BTreeSet<_> = (1..=JOBS).map(|key| acme.server.read(&format!("/acme{key}.csv")).unwrap()).collect();
     assert!(sources.len() < JOBS / 2, "{} connections to the tenant's database", sources.len());
 
@@ -65,11 +66,13 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
     assert!(logins <= 2 * 8, "{logins} logins");
     let stats = requests.iter().filter(|(_, action)| *action == Action::Stat).count();
     let pings = requests.iter().filter(|(_, action)| *action == Action::RealPath).count();
-    // A login resolves the directory and looks at it. tests/suite/delivery/pipelined.rs has the requests that OpenSSH gets.
+    // Each login also resolves the directory and makes one stat request for it. tests/suite/delivery/pipelined.rs tests the
+    // requests that OpenSSH gets.
     assert_eq!((requests.len() - pings - logins, stats - logins), (18 * JOBS, 8 * JOBS));
     assert!(pings < JOBS, "each job has pinged its session");
 
-    // A plan that was made for empty tables must not read the whole backlog for each job. A session reports when it ends.
+    // A query plan that was made for empty tables must not read the whole backlog for each job. A PostgreSQL session reports
+    // its statistics when it ends, so the host is stopped first.
     host.stop();
     acme.until("psql $DB -c \"SELECT pid FROM pg_stat_activity WHERE usename = 'waybill_worker'\"", "(0 rows)").await?;
     let fetched = acme.count("pg_stat_user_indexes, generate_series(1, idx_tup_fetch) WHERE relname = 'export_jobs'");
@@ -81,7 +84,7 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn looks_that_are_due_together_share_their_logins() -> anyhow::Result<()> {
+async fn checks_of_deliveries_that_are_due_together_share_their_logins() -> anyhow::Result<()> {
     const JOBS: usize = 24;
     let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     backlog(&acme, "acme", JOBS).await?;

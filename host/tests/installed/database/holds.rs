@@ -1,4 +1,5 @@
-//! After a restore, nothing is decided, created or numbered until a person has spoken about it.
+//! Recovery mode: after a restore, Waybill decides no job's outcome, creates no scheduled job and assigns no serial number
+//! until a person has confirmed that it may.
 
 use waybill_tests::SftpPartner;
 use waybill_tests::nats::NatsServer;
@@ -23,7 +24,7 @@ fn name_by_number(acme: &SftpPartner) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_held_job_is_not_rejected_edited_or_called_late() -> anyhow::Result<()> {
+async fn in_recovery_mode_a_job_is_not_rejected_edited_or_reported_as_late() -> anyhow::Result<()> {
     let acme = SftpPartner::with_clock(&[KEEPS]).await?;
     let host = acme.host().await?;
     acme.ok("waybill partner disable acme --reason backup");
@@ -36,7 +37,7 @@ async fn a_held_job_is_not_rejected_edited_or_called_late() -> anyhow::Result<()
     acme.database.pass("120 seconds").await?;
 
     let host = acme.host().await?;
-    // The wake-up that the backup has may be deferred.
+    // The wake-up in the backup may have been deferred, so this command wakes the job again.
     acme.ok("waybill partner resume acme --reason restored");
     host.logs(HELD).await?;
     acme.run("waybill database show").says(0, &[&format!("{job}  Queued")]);
@@ -53,11 +54,12 @@ async fn a_held_job_is_not_rejected_edited_or_called_late() -> anyhow::Result<()
 async fn a_worker_that_outlives_a_restore_neither_fails_its_job_nor_uploads() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let host = acme.host().await?;
-    // For all that the worker knows, this file is the job's own, from the time that was lost.
+    // The worker cannot rule out that the job itself delivered this file, during the time that the restore lost.
     acme.server.put("/there.csv", "delivered")?;
     let mut jobs = Vec::new();
     for key in ["there", "absent"] {
-        // A login looks at the folder too, and other logins wait for it.
+        // Block only the check of the job's own file name. A login also makes a stat request, for the folder, and blocking
+        // that would block the other logins.
         let look = Gate::default();
         let mut wait = Some(Fault::Wait(look.clone()));
         acme.server.hook(move |event| {
@@ -85,9 +87,10 @@ async fn a_worker_that_outlives_a_restore_neither_fails_its_job_nor_uploads() ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_failed_key_is_listed_and_its_standing_order_waits_to_be_given_again() -> anyhow::Result<()> {
+async fn after_a_restore_failed_deliveries_are_listed_and_automatic_retries_wait_to_be_turned_on_again()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    // This host sweeps once, at its start, so the order has not acted when the backup is made.
+    // This host sweeps only once, at its start, so no automatic retry has been created when the backup is made.
     acme.edit("waybill.toml", "sweeper = { every_seconds = 1 }", "sweeper = { every_seconds = 3600 }");
     let host = acme.host().await?;
     acme.ok("waybill job retry --destination acme --automatically 2 --reason drops");
@@ -118,7 +121,7 @@ async fn a_failed_key_is_listed_and_its_standing_order_waits_to_be_given_again()
     acme.run("waybill partner show acme").says(0, &["retries are paused"]);
     acme.explain(&acme.unsent("early").await?).says(0, &["not been turned on again"]);
     acme.ok("waybill job retry --destination acme --automatically 2 --reason asked");
-    // The sweep that replaces this key would have replaced the others too.
+    // The sweep that retries this delivery would also have retried the others, if they were eligible.
     acme.unsent("new").await?;
     acme.completes(2).await?;
     assert_eq!(["closed", "released", "early", "new"].map(|key| acme.publishes(key)), [1, 1, 0, 1]);
@@ -126,8 +129,10 @@ async fn a_failed_key_is_listed_and_its_standing_order_waits_to_be_given_again()
     Ok(())
 }
 
+/// `waybill database accept --standing` gives that acceptance.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn only_a_standing_acceptance_of_lossless_failovers_releases_schedules_and_counters() -> anyhow::Result<()> {
+async fn schedules_and_counters_resume_by_themselves_only_if_lossless_failovers_were_accepted_in_advance()
+-> anyhow::Result<()> {
     let (acme, postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
     acme.rule("acme", &format!("{NUMBERED}\n{EVERY_TWO_SECONDS}"));
     name_by_number(&acme);
@@ -146,12 +151,12 @@ async fn only_a_standing_acceptance_of_lossless_failovers_releases_schedules_and
     acme.completes(2).await?;
     host.stop();
 
-    // A restore is no failover, whatever is accepted of it.
+    // Restoring a dump is not a failover, so even `--standing` does not resume schedules and counters.
     acme.ok(RESTORE);
     acme.run(accept).says(0, &["0 jobs will be sent", "confirmation: 1 schedule, 1 counter"]);
     acme.run(&format!("{accept} --standing")).says(0, &["confirmation: 1 schedule, 1 counter"]);
     let _host = acme.host().await?;
-    // The scheduler judges this deadline after it has looked at the schedules.
+    // The scheduler checks deadlines after schedules, so once it reports this deadline, it has had its chance to create jobs.
     acme.create(&format!("by-hand --deadline {}", in_seconds(&acme, -1)));
     acme.until("waybill doctor", "by-hand").await?.says(4, &["serial_held", "schedule_stuck"]);
     assert_eq!((acme.count("export_jobs"), acme.publishes("S001"), acme.publishes("S002")), (1, 1, 1));
@@ -159,7 +164,8 @@ async fn only_a_standing_acceptance_of_lossless_failovers_releases_schedules_and
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_last_number_asks_about_open_jobs_and_a_slip_can_be_mended() -> anyhow::Result<()> {
+async fn confirming_the_last_serial_number_asks_about_open_jobs_and_a_wrong_number_can_be_corrected()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, "empty = 'wait'"]).await?;
     acme.set_query("SELECT generate_series(1, :n::integer) AS n");
     acme.rule("acme", "scope = ['n']\nserial = { first = 1 }");
@@ -190,7 +196,7 @@ async fn the_last_number_asks_about_open_jobs_and_a_slip_can_be_mended() -> anyh
     acme.becomes(&empty, "Completed").await?;
     assert_eq!(["S001", "S002"].map(|name| acme.publishes(name)), [1, 1]);
 
-    // A job that fails on a slip gives its number up when the slip is mended.
+    // A job that failed because of a mistyped last number loses its own number when the mistake is corrected.
     state("1").says(4, &["TooLow", "Enter 2"]);
     state("999").says(0, &["the number 1000"]);
     let failed = acme.create("failed --scope n=1");
@@ -202,7 +208,7 @@ async fn the_last_number_asks_about_open_jobs_and_a_slip_can_be_mended() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_held_key_keeps_its_turn() -> anyhow::Result<()> {
+async fn in_recovery_mode_a_failed_delivery_keeps_its_position_in_the_order_and_serial_number() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.rule("acme", NUMBERED);
     let _host = acme.host().await?;
@@ -220,7 +226,7 @@ async fn a_held_key_keeps_its_turn() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_acceptance_wakes_a_job_whose_wakeup_the_broker_has_used_up() -> anyhow::Result<()> {
+async fn ending_recovery_mode_wakes_a_job_whose_wakeup_was_already_consumed() -> anyhow::Result<()> {
     let (acme, nats) = (SftpPartner::new(&[KEEPS]).await?, NatsServer::start().await?);
     acme.use_nats(&nats);
     let host = acme.host().await?;
@@ -228,7 +234,7 @@ async fn an_acceptance_wakes_a_job_whose_wakeup_the_broker_has_used_up() -> anyh
     let job = acme.create("a");
     acme.until("psql $DB -Atc \"SELECT 'published' FROM outbox WHERE published_at IS NOT NULL\"", "published").await?;
     host.stop();
-    // The backup shows a job that may start, and whose wake-up has gone to the broker.
+    // In the backup, the job is ready to start and its wake-up has already been published to the broker.
     acme.ok("waybill partner resume acme --reason backup");
     let upkeep = acme.start("exec waybill serve --roles upkeep")?;
     acme.until("psql $DB -Atc \"SELECT 'published' FROM outbox HAVING every(published_at IS NOT NULL)\"", "published")
@@ -236,7 +242,7 @@ async fn an_acceptance_wakes_a_job_whose_wakeup_the_broker_has_used_up() -> anyh
     upkeep.stop();
     acme.ok(&format!("{DUMP}; waybill job cancel {job}"));
     let host = acme.host().await?;
-    // Wake-ups are taken in order, so this delivery shows that the earlier ones are used up.
+    // Wake-ups are consumed in order, so this delivery shows that the earlier ones have been consumed.
     acme.delivered("b").await?;
     host.stop();
     acme.ok(RESTORE);

@@ -1,4 +1,4 @@
-//! The database: its set-up, restores, retention, released data, and the load that a delivery causes.
+//! The database: its set-up, restores, retention, data from earlier releases, and the load that a delivery causes.
 
 mod costs;
 mod holds;

@@ -1,4 +1,4 @@
-//! After a restore, the hosts' journals put the forgotten deliveries on record again.
+//! After a restore, `waybill database recover` restores the lost deliveries from the hosts' journals.
 
 use waybill_tests::proxy::{self, Moment};
 use waybill_tests::sftp_partner::KEEPS;
@@ -10,7 +10,7 @@ use crate::rows::{add, dump_while_stopped, ids, payments};
 
 const RULES: &str = "serial = { first = 1 }\n[[destination.schedule]]\nname = 'yearly'\ncron = '0 0 1 1 *'";
 
-/// A partner with rows, numbers, a schedule and answers. Its files are called `NUMBER.csv`.
+/// A partner with a ledger, serial numbers, a schedule and answers. Its files are called `NUMBER.csv`.
 async fn bank() -> anyhow::Result<SftpPartner> {
     wait::clear_of_new_year().await;
     let acme = payments(&[KEEPS], "once", RULES).await?;
@@ -35,7 +35,8 @@ async fn run_with(acme: &SftpPartner, row: u32) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Keeps the job of this file running. Checks of earlier deliveries ask for other names, and pass.
+/// Blocks the name check for this file, which keeps its job Running until the gate opens. Checks of earlier deliveries are
+/// for other names, and are not blocked.
 pub fn hold_name_check(acme: &SftpPartner, file: &'static str) -> Gate {
     let gate = Gate::default();
     let mut fault = Some(Fault::Wait(gate.clone()));
@@ -48,14 +49,14 @@ pub async fn restore(acme: &SftpPartner) -> anyhow::Result<Process> {
     acme.serve(&["acme"]).await
 }
 
-/// Shows the plan, and runs the command with which that ends.
+/// Shows the recovery plan, and runs the confirming command that is printed at its end.
 pub fn recover(acme: &SftpPartner) -> CommandOutput {
     let plan = acme.run("waybill database recover").says(4, &["--confirm"]);
     acme.run(plan.stdout.rsplit("this plan: ").next().unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn three_commands_bring_back_files_rows_numbers_runs_and_refusals_that_the_partner_has_taken()
+async fn recovery_restores_deliveries_rows_serial_numbers_runs_and_refusals_after_the_partner_took_the_files()
 -> anyhow::Result<()> {
     let acme = bank().await?;
     let host = acme.host().await?;
@@ -89,7 +90,7 @@ async fn three_commands_bring_back_files_rows_numbers_runs_and_refusals_that_the
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_host_that_the_backup_does_not_know_shows_in_the_evidence_and_false_statements_are_refused()
+async fn recovery_detects_a_host_that_the_backup_lacks_and_confirmations_that_contradict_evidence_are_refused()
 -> anyhow::Result<()> {
     let acme = bank().await?;
     let host = acme.host().await?;
@@ -115,7 +116,7 @@ async fn a_host_that_the_backup_does_not_know_shows_in_the_evidence_and_false_st
     acme.run("waybill partner resume acme --rows-complete --reason guess").says(4, &["out/two"]);
     host.stop();
 
-    // The journal that comes late is read from its disk, without its host.
+    // The missing journal is imported from the other host's data directory, although that host is not running.
     let _host = restore(&acme).await?;
     recover(&acme).says(4, &["waybill database show"]);
     acme.ok("WAYBILL_DATA=other waybill database recover --dry-run");
@@ -126,7 +127,7 @@ async fn a_host_that_the_backup_does_not_know_shows_in_the_evidence_and_false_st
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_interrupted_publish_returns_as_unknown_and_a_lost_cancellation_disables_its_destination()
+async fn an_interrupted_publish_is_restored_as_unknown_and_a_lost_cancellation_disables_its_destination()
 -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.host().await?.stop();
@@ -156,7 +157,8 @@ async fn an_interrupted_publish_returns_as_unknown_and_a_lost_cancellation_disab
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_recovery_loses_no_removed_refusal_and_repeats_no_request_release_or_canceled_run() -> anyhow::Result<()> {
+async fn recovery_reports_a_refusal_whose_file_is_gone_and_repeats_no_request_row_resend_or_canceled_run()
+-> anyhow::Result<()> {
     let acme = bank().await?;
     let host = dump_while_stopped(&acme, acme.host().await?).await?;
     let request = "waybill job create --destination acme --idempotency-key order-7 --wait";
@@ -188,7 +190,7 @@ async fn a_recovery_loses_no_removed_refusal_and_repeats_no_request_release_or_c
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_number_of_a_refused_file_can_be_used_again_also_across_a_restore() -> anyhow::Result<()> {
+async fn the_serial_number_of_a_refused_file_can_be_reused_even_across_a_restore() -> anyhow::Result<()> {
     let acme = bank().await?;
     let host = acme.host().await?;
     acme.delivered("a").await?;
@@ -215,7 +217,8 @@ async fn the_number_of_a_refused_file_can_be_used_again_also_across_a_restore() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_journaled_file_of_a_set_brings_back_its_approval_and_the_file_before_it() -> anyhow::Result<()> {
+async fn restoring_a_file_of_a_set_from_the_journal_also_restores_its_approval_and_the_file_before_it()
+-> anyhow::Result<()> {
     let acme = partner_of_sets().await?;
     acme.edit("partners/acme/destinations.toml", "scope = []", "same_content = 'wait'");
     let host = acme.host().await?;
@@ -242,7 +245,8 @@ async fn a_journaled_file_of_a_set_brings_back_its_approval_and_the_file_before_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_begun_set_whose_files_a_restore_has_lost_says_so_and_can_be_given_up() -> anyhow::Result<()> {
+async fn a_partly_sent_set_whose_stored_files_were_lost_in_a_restore_reports_that_and_can_be_given_up()
+-> anyhow::Result<()> {
     let acme = partner_of_sets().await?;
     let mut host = dump_while_stopped(&acme, acme.host().await?).await?;
     let second = Gate::default();
@@ -266,7 +270,7 @@ async fn a_begun_set_whose_files_a_restore_has_lost_says_so_and_can_be_given_up(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_job_returns_whole_although_the_backup_has_only_the_beginning_of_its_kept_file() -> anyhow::Result<()> {
+async fn a_job_is_fully_restored_although_the_backup_has_only_the_beginning_of_its_kept_file() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "keep_files = '1d'").await?;
     let (line, gate) = (Proxy::before(&acme.database)?, Gate::default());
     line.at("complete_upload", proxy::Fault::hold(Moment::Before, gate.clone()));

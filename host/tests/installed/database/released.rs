@@ -1,4 +1,4 @@
-//! What a released version stored opens whole, and the program does not take itself for a released version.
+//! The database of each earlier release is migrated without loss, and this program's version differs from every released one.
 
 use std::collections::BTreeSet;
 
@@ -79,7 +79,7 @@ async fn the_database_of_0_5_0_is_migrated_with_every_row_and_every_job_is_expla
 }
 
 #[tokio::test]
-async fn an_upgrade_brings_back_the_failures_of_the_last_week_and_no_older_ones() -> anyhow::Result<()> {
+async fn an_upgrade_opens_problems_for_the_failures_of_the_last_week_but_not_for_older_ones() -> anyhow::Result<()> {
     let dump = repository().join("tests/released/waybill-0.2.0.sql").display().to_string();
     for (days_ago, expected) in [(6, &["failed", "rejected", "unknown"][..]), (9, &["unknown"])] {
         let database = Database::empty("UTF8").await?;
@@ -102,7 +102,7 @@ async fn prb_02_an_upgrade_lists_a_file_that_was_settled_as_delivered_despite_a_
     for (days_ago, is_listed) in [(29, true), (31, false)] {
         let database = Database::empty("UTF8").await?;
         let installation = Installation::on(&database)?;
-        // No command of this version leaves a refusal without its problem.
+        // This version's commands always open a problem for a refusal, so the test creates that state with SQL.
         installation.ok(&format!(
             "psql -q -v ON_ERROR_STOP=1 $DB -f {dump} -c \"DELETE FROM public.problems WHERE delivery_key = 'payments';
                  UPDATE public.job_answers SET result = 'refused', raised_at = now() - interval '{days_ago} days'\"
@@ -115,7 +115,7 @@ async fn prb_02_an_upgrade_lists_a_file_that_was_settled_as_delivered_despite_a_
 }
 
 #[test]
-fn the_version_names_the_schema_and_is_none_that_was_released() -> anyhow::Result<()> {
+fn the_version_output_names_the_schema_and_is_not_that_of_an_earlier_release() -> anyhow::Result<()> {
     let migrations = std::fs::read_dir(repository().join("migrations"))?;
     let last = migrations.map(|entry| entry.unwrap().file_name().into_string().unwrap()).max().unwrap();
     let version = env!("CARGO_PKG_VERSION");

@@ -70,25 +70,25 @@ async fn migrate_during(request: Action, replies_in_time: bool, state: &str) -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "make upgrade-check builds the released program"]
-async fn a_host_that_was_left_running_finishes_its_upload_and_stops() -> anyhow::Result<()> {
+async fn an_old_host_that_runs_during_the_migration_finishes_its_upload_and_stops() -> anyhow::Result<()> {
     Box::pin(migrate_during(Action::Write, true, "Completed")).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "make upgrade-check builds the released program"]
-async fn the_rows_of_an_upload_that_it_abandons_arrive_in_a_later_file() -> anyhow::Result<()> {
+async fn the_rows_of_an_upload_that_the_old_host_abandons_arrive_in_a_later_file() -> anyhow::Result<()> {
     Box::pin(migrate_during(Action::Write, false, "Failed/NotDelivered")).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "make upgrade-check builds the released program"]
-async fn a_publish_that_it_abandons_is_settled_and_not_repeated() -> anyhow::Result<()> {
+async fn a_publish_that_the_old_host_abandons_is_settled_and_not_repeated() -> anyhow::Result<()> {
     Box::pin(migrate_during(Action::Link, false, "Completed")).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "make upgrade-check builds the released program"]
-async fn its_journal_recovers_the_file_and_rows_that_its_backup_lacks() -> anyhow::Result<()> {
+async fn the_journal_of_the_old_host_restores_the_file_and_rows_that_the_backup_lacks() -> anyhow::Result<()> {
     let (acme, old_host) = Box::pin(released_installation()).await?;
     old_host.stop();
     acme.ok("pg_dump --clean --exclude-schema source $DB >dump.sql");

@@ -1,4 +1,4 @@
-//! A database that forgot sends nothing again by itself.
+//! A database that has lost commits in a restore or a failover sends nothing again until a person decides.
 
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::{Database, Installation, SftpPartner, repository};
@@ -8,7 +8,7 @@ use super::recoveries::hold_name_check;
 const REFUSED: &str = "history_known=false";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_dump_loaded_into_its_cluster_holds_its_jobs_until_each_is_closed_or_released() -> anyhow::Result<()> {
+async fn after_a_dump_is_restored_jobs_wait_until_each_is_settled_or_the_loss_is_accepted() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.host().await?.stop();
     let [taken, kept, missed] = ["taken", "kept", "missed"].map(|key| acme.create(key));
@@ -20,7 +20,8 @@ async fn a_dump_loaded_into_its_cluster_holds_its_jobs_until_each_is_closed_or_r
     host.logs("key=\"taken\"").await?;
     host.stop();
     assert!(acme.server.collect("/taken.csv"));
-    // The host's machine is new too, so no witness helps.
+    // The host's data directory is lost too. It held the witness, the host's own note of its last publish, so the restore
+    // must be detected without that.
     acme.ok("rm -r data; psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
 
     acme.run("waybill database show").says(0, &[&taken, &kept, "new jobs wait too"]);
@@ -48,7 +49,7 @@ async fn a_dump_loaded_into_its_cluster_holds_its_jobs_until_each_is_closed_or_r
     Ok(())
 }
 
-/// The backup is put in place under a running host, and a scheduler repeats a job that it has forgotten.
+/// The backup is restored while a host is running, and then a job that was lost in the restore is created again.
 async fn a_forgotten_key_waits(promoted: bool) -> anyhow::Result<()> {
     let (acme, postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
     let host = acme.host().await?;
@@ -56,7 +57,7 @@ async fn a_forgotten_key_waits(promoted: bool) -> anyhow::Result<()> {
     acme.delivered("a").await?;
     assert!(acme.server.collect("/a.csv"));
     let _postgres = postgres.restore(backup, promoted).await?;
-    // `database show` presents no witness: the host does, when it connects again.
+    // `database show` does not check the witness, the host's own note of its last publish. The host does that when it reconnects.
     acme.until("waybill database show", "new jobs wait too").await?;
     let again = acme.create("a");
     host.logs(REFUSED).await?;
@@ -70,7 +71,7 @@ async fn a_forgotten_key_waits(promoted: bool) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_base_backup_that_is_simply_started_is_noticed_by_the_witness() -> anyhow::Result<()> {
+async fn a_base_backup_started_without_promotion_is_detected_by_the_hosts_witness() -> anyhow::Result<()> {
     a_forgotten_key_waits(false).await?;
     Ok(())
 }
@@ -82,7 +83,7 @@ async fn after_a_failover_new_jobs_wait_too() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_declared_restore_stops_an_upload_at_the_fence() -> anyhow::Result<()> {
+async fn declaring_a_restore_stops_a_running_upload_at_the_publish_fence() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let host = acme.host().await?;
     let upload = acme.hold_close(".part");
@@ -97,7 +98,8 @@ async fn a_declared_restore_stops_an_upload_at_the_fence() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn ops_02_after_a_restore_nothing_promises_that_a_running_or_failed_job_has_not_arrived() -> anyhow::Result<()> {
+async fn ops_02_after_a_restore_a_running_or_failed_job_is_not_reported_as_certainly_undelivered() -> anyhow::Result<()>
+{
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let host = acme.host().await?;
     let failed = acme.unsent("failed").await?;
@@ -133,7 +135,7 @@ async fn ops_05_commits_are_durable_whatever_the_default_and_fsync_off_is_an_err
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_schema_that_is_missing_older_or_newer_is_said_at_once() -> anyhow::Result<()> {
+async fn a_missing_older_or_newer_schema_is_reported_at_once() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
     let installation = Installation::on(&database)?;
     let refused = |words: &[&str]| {
@@ -144,7 +146,7 @@ async fn a_schema_that_is_missing_older_or_newer_is_said_at_once() -> anyhow::Re
     refused(&["no Waybill schema", "waybill migrate"]);
     installation.ok(&format!("psql -q $DB -f {}", repository().join("tests/released/waybill-0.1.0.sql").display()));
     refused(&["schema 0021", "waybill migrate"]);
-    // What a later release's `migrate` leaves.
+    // This is the row that the `migrate` of a later release would add.
     installation.ok(r#"waybill migrate --admin-url $DB; psql $DB -c "INSERT INTO _sqlx_migrations VALUES (9999, 'later', now(), true, '', 0)""#);
     refused(&["schema 9999", "too new"]);
     Ok(())

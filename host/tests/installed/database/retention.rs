@@ -5,7 +5,7 @@ use waybill_tests::ApiHost;
 use waybill_tests::sftp_partner::DECIDED;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_purge_takes_settled_history_and_leaves_what_guards_against_a_second_delivery() -> anyhow::Result<()> {
+async fn a_purge_removes_settled_history_but_keeps_what_prevents_a_second_delivery() -> anyhow::Result<()> {
     let api_host = ApiHost::start().await?;
     let purge = |more: &str| api_host.run(&format!("waybill purge --admin-url $DB {more}"));
     let cursor = api_host.admin.get("/v1/events").at("/next");
@@ -27,7 +27,7 @@ async fn a_purge_takes_settled_history_and_leaves_what_guards_against_a_second_d
     api_host.edit("waybill.toml", "[http]", "[retention]\nhistory = '1 day'\nevents = '1 day'\nidempotency_keys = '1 day'\nexport_directory = 'old'\n[http]");
     purge("").says(0, &["0 jobs, 0 events and 0 idempotency keys"]);
     api_host.edit("waybill.toml", "1 day", "1s");
-    // A file that is still owed keeps its history, without which it could not be replaced.
+    // A failed delivery keeps its history until it is given up, because a retry needs that history.
     api_host.until("waybill purge --admin-url $DB --dry-run", "1 job would").await?;
     api_host.ok(&format!("waybill job give-up {failed} --reason 'no longer needed'"));
     api_host.until("waybill purge --admin-url $DB --dry-run", "2 jobs would").await?;
@@ -52,7 +52,8 @@ async fn a_purge_takes_settled_history_and_leaves_what_guards_against_a_second_d
         api_host.run(&format!("waybill job {command}")).says(4, &["Purged"]);
     }
     api_host.run("waybill job retry --destination acme --reason r").says(0, &["0 jobs"]);
-    // Each of those commands has shown the witness, whose job is purged.
+    // Each of those commands has checked the witness (the host's note of its last publish) against the database. The
+    // witness's job is purged, which must not be mistaken for a restore.
     api_host.run("waybill database show").says(0, &["paused     no jobs"]);
     api_host.ok("waybill database restored --reason snapshot");
     purge("").says(4, &[]);

@@ -1,4 +1,4 @@
-//! PostgreSQL as sites have it: an owner who is no superuser, passwords, TLS, a pooler.
+//! Typical production set-ups of PostgreSQL: an owner who is not a superuser, passwords, TLS, a connection pooler.
 
 use rustix::process::Signal;
 use waybill_tests::certificates::Authority;
@@ -6,12 +6,12 @@ use waybill_tests::installation::ROWS;
 use waybill_tests::services::free_port;
 use waybill_tests::{Database, Installation, Process};
 
-/// A cluster on loopback that asks for passwords, with the database `ours` of the login `boss`. Its authority is in `ca`.
+/// A cluster on loopback that asks for passwords. The role `boss` owns the database `ours`, and the CA certificate is in `ca`.
 struct Cluster {
     server: Process,
     installation: Installation,
     port: u16,
-    /// Runs a server under an account that it accepts.
+    /// A command prefix that runs a server as an unprivileged user, because the servers refuse to run as root.
     as_server: &'static str,
 }
 
@@ -26,7 +26,7 @@ impl Cluster {
             identity.pem(),
             identity.key_pem()
         ));
-        // Of the version that the tests run on.
+        // Use the PostgreSQL version that the other tests run on.
         let programs: String = sqlx::query_scalar("SELECT setting FROM pg_config() WHERE name = 'BINDIR'")
             .fetch_one(&Database::empty("UTF8").await?.admin().await?)
             .await?;
@@ -58,7 +58,8 @@ impl Drop for Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql() -> anyhow::Result<()> {
+async fn a_database_owner_can_set_up_the_roles_and_urls_are_interpreted_as_psql_interprets_them() -> anyhow::Result<()>
+{
     let Cluster { installation, port, server, .. } = &Box::pin(Cluster::start()).await?;
     let logins = installation.read("logins")?;
     assert!(logins == installation.read("first")? && logins.lines().count() == 7);
@@ -67,7 +68,7 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
     installation
         .run(&format!("waybill migrate --admin-url 'postgres://boss@localhost:{port}/postgres?password=a+b'"))
         .says(1, &["waybill_owner", "must own"]);
-    // Only a superuser can compare the passwords without a login.
+    // Only a superuser can compare the stored passwords without logging in, so both kinds of user are tried.
     installation.ok(&format!("psql -h $PWD/pg -p {port} -U top postgres -c 'CREATE DATABASE staging OWNER boss'"));
     for url in ["${DB/ours/staging}".to_owned(), format!("\"postgres://top@localhost:{port}/staging?host=$PWD/pg\"")] {
         installation
@@ -77,7 +78,7 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
             .ok(&format!("[ ! -e second ]; waybill migrate --admin-url {url} --passwords logins"))
             .omits(&["shares"]);
     }
-    // This password has what a literal must escape.
+    // This password has characters that must be escaped in an SQL literal.
     let plain = r#"export WAYBILL_PASSWORD_API="o'k\ay"; echo $DB >admin"#;
     installation.ok(&format!(
         "{plain}; WAYBILL_ADMIN_URL_FILE=admin waybill migrate --passwords-from-env --plain-passwords
@@ -111,12 +112,12 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
         if parameters.contains("wrong") {
             query.says(4, &["does not trust", "sslrootcert"]).omits(&["credentials"]);
         }
-        // What the machine trusts does not count beside a named authority.
+        // If `sslrootcert` names a CA, the system's trusted certificates are ignored.
         installation
             .run(&format!("SSL_CERT_FILE=ca WAYBILL_DATABASE_URL={url} waybill tenant list"))
             .says((!connects).into(), if connects { &[] } else { &["sslrootcert"] });
     }
-    // A query's login is bound to its channel, so it needs no authority, but it needs TLS.
+    // A query's connection can use channel binding, which needs TLS but no CA certificate.
     let bound = |url: &str| format!("rm -rf partners; DB={url} waybill partner add acme --to out {ROWS}");
     installation.ok(&bound(&url("localhost", "sslmode=require&channel_binding=require&user=waybill_reader")));
     installation
@@ -150,7 +151,7 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_pooler_works_in_session_mode_and_is_named_in_transaction_mode() -> anyhow::Result<()> {
+async fn a_pooler_works_in_session_mode_and_is_refused_with_an_explanation_in_transaction_mode() -> anyhow::Result<()> {
     let (Cluster { installation, port, as_server, .. }, pooled) = (&Box::pin(Cluster::start()).await?, free_port()?);
     let behind = format!("host=127.0.0.1 port={port} dbname=ours");
     std::fs::write(

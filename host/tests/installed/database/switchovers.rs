@@ -11,8 +11,8 @@ const TRUST_THE_STANDBY: &str =
     "waybill database accept --all --standing --fences-intact --lost 'nothing: the standby is synchronous'";
 const LISTENERS: &str =
     "psql $DB -Atc \"SELECT count(*) || ' listen' FROM pg_stat_activity WHERE query LIKE 'LISTEN %'\"";
-/// Gives the worker's login a new password in the database, and ends the sessions that have used the old one. It also
-/// ends those that queries have kept.
+/// Changes the password of the worker's database role, and ends the sessions that used the old one. It also ends the
+/// connections that are kept open for tenants' queries.
 const ROTATE: &str = "waybill migrate --admin-url $DB --passwords-from-env
     psql $DB -c \"SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
                   WHERE usename = 'waybill_worker' OR application_name = 'waybill-source'\"";
@@ -25,7 +25,8 @@ fn ended_after(api_host: &ApiHost, cursor: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_host_goes_on_through_a_switchover_and_a_new_password_and_is_held_after_a_loss() -> anyhow::Result<()> {
+async fn a_host_survives_a_switchover_and_a_password_change_and_enters_recovery_mode_after_lost_commits()
+-> anyhow::Result<()> {
     let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;
     acme.ok(TRUST_THE_STANDBY).omits(&["synchronous_standby_names"]);
     // Without `target_session_attrs`, Waybill still takes only the primary. The query asks for a standby.
@@ -75,7 +76,8 @@ async fn a_host_goes_on_through_a_switchover_and_a_new_password_and_is_held_afte
         .await?;
     api_host.run("waybill database show").says(0, &["timeline   2", "paused     no jobs"]);
 
-    // The standby misses a delivery. Whatever was accepted in advance, the host's witness shows that.
+    // The standby misses a delivery. The host's witness (its own note of its last publish) reveals the loss, even though
+    // failovers were accepted in advance.
     pair.cut_off_standby().await?;
     api_host.run(&format!("{TRUST_THE_STANDBY} --dry-run")).says(0, &["synchronous_standby_names"]);
     api_host.run(TRUST_THE_STANDBY).says(0, &["synchronous_standby_names"]);
@@ -91,7 +93,7 @@ async fn a_host_goes_on_through_a_switchover_and_a_new_password_and_is_held_afte
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_refusal_by_a_second_server_stands_until_that_server_accepts_the_login() -> anyhow::Result<()> {
+async fn a_host_does_not_start_until_a_second_server_that_refused_its_login_accepts_it() -> anyhow::Result<()> {
     let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;
     pair.require_passwords(&["waybill_worker"]).await?;
     let start_waiting_host = async |password: &str, seconds: u32| {
@@ -109,7 +111,7 @@ async fn a_refusal_by_a_second_server_stands_until_that_server_accepts_the_login
     host.logs("the bundle is served").await?;
     host.stop();
 
-    // The server that refuses could be the true primary, and its silence does not disprove that.
+    // The server that refused the login could be the true primary, and becoming unreachable does not prove otherwise.
     let host = start_waiting_host("second", 10).await?;
     let _primary = pair.lose_standby().await?;
     host.logs("password authentication failed").await?;
@@ -118,14 +120,14 @@ async fn a_refusal_by_a_second_server_stands_until_that_server_accepts_the_login
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn after_a_failover_only_a_reader_that_has_seen_lost_events_loses_its_place() -> anyhow::Result<()> {
+async fn after_a_failover_only_an_event_cursor_that_has_passed_lost_events_becomes_invalid() -> anyhow::Result<()> {
     let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;
     acme.ok(TRUST_THE_STANDBY);
     let api_host = ApiHost::of(acme, "").await?;
     api_host.delivered("first").await?;
     let behind = api_host.admin.get("/v1/events").at("/next");
     pair.cut_off_standby().await?;
-    // This job is never published, so no witness knows of it.
+    // This job never publishes a file, so no host's witness reveals that it was lost.
     api_host.admin.queued();
     let ahead = api_host.admin.get("/v1/events").at("/next");
     assert_ne!(ahead, behind);
@@ -135,7 +137,7 @@ async fn after_a_failover_only_a_reader_that_has_seen_lost_events_loses_its_plac
     let events =
         format!("curl -s -H 'Authorization: Bearer {}' {}/v1/events", api_host.admin.token, api_host.admin.url);
     api_host.until(&events, "caught_up").await?;
-    // The stream has given that position again by now.
+    // By now, the event stream has assigned that position to another event.
     api_host.admin.get(&format!("/v1/events?cursor={ahead}")).is(409, &["CursorLost"]);
     assert_eq!(ended_after(&api_host, &behind), ["second"]);
     Ok(())
@@ -166,7 +168,7 @@ async fn a_former_primary_that_starts_again_is_not_used() -> anyhow::Result<()> 
     frozen.logs("are both primaries").await?;
     acme.run(&format!("{elsewhere}; waybill job cancel pay --reason late")).says(1, &["are both primaries"]);
 
-    // A host that has worked with the successor does not return, even when there is no other server.
+    // A host that has used the new primary does not go back to the former one, even when no other server is available.
     let succeed = async |_: &Path| {
         acme.delivered("next").await?;
         promoted.stop().await
@@ -178,7 +180,8 @@ async fn a_former_primary_that_starts_again_is_not_used() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn who_ends_a_hold_is_told_of_a_delivery_that_a_witness_shows_to_be_forgotten() -> anyhow::Result<()> {
+async fn the_person_who_ends_recovery_mode_is_told_of_a_lost_delivery_that_a_hosts_witness_reveals()
+-> anyhow::Result<()> {
     let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;
     acme.host().await?.stop();
     let job = acme.create("pay");

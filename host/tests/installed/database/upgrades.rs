@@ -3,7 +3,7 @@
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, Database, Installation, SftpPartner};
 
-/// A migration that only adds, and that admits the programs of the schema before it.
+/// A migration that only adds to the schema, and declares itself compatible with programs of the previous schema.
 const ADDS: &str = "
     ALTER TABLE export_jobs ADD COLUMN later text;
     ALTER TABLE destinations ADD COLUMN later integer;
@@ -11,7 +11,7 @@ const ADDS: &str = "
     CREATE INDEX ix_export_jobs_later ON export_jobs (later) WHERE later IS NOT NULL;
     CREATE TABLE later (id bigint PRIMARY KEY);
     INSERT INTO migration_compatibility SELECT 9001, max(version) FROM _sqlx_migrations;";
-/// A migration of the release after that.
+/// A migration of the release after that. It is compatible only with programs that know migration 9001.
 const ADMITS_ONLY_THE_LAST: &str = "INSERT INTO migration_compatibility VALUES (9002, 9001);";
 
 /// A command that does what the `migrate` of a later release does.
@@ -23,7 +23,7 @@ fn migrate(version: u32, statements: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_host_runs_on_through_a_migration_that_admits_it_and_stops_at_one_that_does_not() -> anyhow::Result<()> {
+async fn a_host_keeps_running_after_a_compatible_migration_and_stops_after_an_incompatible_one() -> anyhow::Result<()> {
     let api_host = ApiHost::of(SftpPartner::new(&[KEEPS]).await?, "").await?;
     api_host.delivered("before").await?;
     let upload = api_host.hold_close(".part");
@@ -53,7 +53,7 @@ async fn a_host_runs_on_through_a_migration_that_admits_it_and_stops_at_one_that
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_migration_gives_way_while_a_table_is_in_use() -> anyhow::Result<()> {
+async fn a_migration_backs_off_and_retries_while_a_table_is_in_use() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
     let installation = Installation::on(&database)?;
     let dump = waybill_tests::repository().join("tests/released/waybill-0.1.0.sql");

@@ -1,4 +1,4 @@
-//! Each member of a set is judged by its own size.
+//! The limits for empty and small exports apply to each member of a set separately.
 
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::KEEPS;
@@ -36,7 +36,7 @@ async fn an_emptied_member_waits_although_the_set_has_hardly_shrunk() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_name_that_our_own_earlier_set_has_is_not_blamed_on_a_stranger() -> anyhow::Result<()> {
+async fn a_name_taken_by_our_own_earlier_set_is_not_reported_as_a_foreign_file() -> anyhow::Result<()> {
     let acme = with_set("").await?;
     acme.edit(DESTINATIONS, "scope = []", "scope = ['week']");
     for member in ["few", "many"] {

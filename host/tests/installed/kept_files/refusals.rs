@@ -48,7 +48,7 @@ async fn apr_01_a_refusal_needs_attention_until_its_file_is_rebuilt_under_the_sa
     assert_eq!(story["recommended"]["action"]["kind"], "retry");
     mail.logs("anna refused it").await?;
 
-    // Nothing was corrected, which the next approver is told in every place.
+    // The file is rebuilt unchanged. The preview, the console and the mail all warn the next approver of that.
     acme.ok("waybill job retry june --reason again");
     waiting(&acme, "june").await?;
     let warning = ["anna refused", REASON, "has not changed"];
@@ -56,7 +56,7 @@ async fn apr_01_a_refusal_needs_attention_until_its_file_is_rebuilt_under_the_sa
     bob.get("/jobs/june").is(200, &warning);
     mail.logs("has not changed").await?;
 
-    // A second refusal blocks later jobs no more than the first.
+    // Like the first refusal, a second one does not block later jobs.
     refuse(&acme, &bob.environment(), "june").await?;
     acme.create("july");
     approve(&acme, &anna.environment(), "july").await?;

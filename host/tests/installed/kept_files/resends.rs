@@ -1,4 +1,4 @@
-//! Resends, replacements and approvals send the bytes that were built first, whatever the source holds by now.
+//! Resends, replacements and approvals send the bytes that were built first, even if the source has changed since.
 
 use serde_json::Value;
 use waybill_tests::SftpPartner;
@@ -88,7 +88,7 @@ async fn a_resend_never_puts_an_older_file_over_a_newer_one() -> anyhow::Result<
     assert_eq!(acme.server.read("/feed.csv").unwrap(), ONE_ROW);
     acme.delivered("next").await?;
 
-    // Nor does a resend make the old file the newer one.
+    // Resending the old file does not make it count as newer than a later delivery.
     acme.server.collect("/feed.csv");
     let failed = acme.unsent("failed").await?;
     acme.becomes(&resend(&acme, "old"), "Completed").await?;
@@ -98,7 +98,7 @@ async fn a_resend_never_puts_an_older_file_over_a_newer_one() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_resend_is_answered_under_the_first_key_and_is_not_sent_in_clear_once_files_are_encrypted()
+async fn a_resend_is_acknowledged_under_the_original_key_and_is_not_sent_unencrypted_once_encryption_is_on()
 -> anyhow::Result<()> {
     let acme = with_table(&[KEEPS, ANSWERS], "keep_files = '1h'").await?;
     let _host = acme.host().await?;
@@ -122,7 +122,8 @@ async fn a_resend_is_answered_under_the_first_key_and_is_not_sent_in_clear_once_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_replacement_sends_the_kept_file_unless_it_is_built_anew_and_then_says_so() -> anyhow::Result<()> {
+async fn a_replacement_sends_the_kept_file_unless_it_is_rebuilt_and_then_reports_the_difference() -> anyhow::Result<()>
+{
     let acme = with_table(&[KEEPS], "keep_files = '1h'").await?;
     let _host = acme.host().await?;
     let (kept, anew) = (acme.unsent("kept").await?, acme.delivered("anew").await?);
@@ -178,7 +179,7 @@ async fn the_same_content_under_a_new_key_waits_and_names_the_earlier_delivery()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_edit_discards_the_file_that_waits_and_a_small_export_leaves_as_it_was_approved() -> anyhow::Result<()> {
+async fn an_edit_discards_the_waiting_file_and_a_small_export_is_sent_exactly_as_approved() -> anyhow::Result<()> {
     let acme = with_table(&[KEEPS, "min_rows = 5"], "keep_files = '1h'").await?;
     let _host = acme.host().await?;
     let job = acme.create("small");

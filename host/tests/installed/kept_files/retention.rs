@@ -1,4 +1,4 @@
-//! A kept file goes when its time is over, and never while something may still need it.
+//! A kept file is removed when its retention period ends, but never while something may still need it.
 
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::wait;
@@ -6,7 +6,7 @@ use waybill_tests::wait;
 use super::resends::{ONE_ROW, add_row, with_table};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_file_outlasts_its_time_while_it_is_needed_and_a_purge_waits_for_it() -> anyhow::Result<()> {
+async fn a_kept_file_outlasts_its_retention_period_while_it_is_needed_and_a_purge_waits_for_it() -> anyhow::Result<()> {
     let acme = with_table(&[KEEPS], "keep_files = '1s'").await?;
     acme.edit("waybill.toml", "sweeper =", "retention.history = '1s'\nsweeper =");
     let _host = acme.host().await?;
@@ -32,7 +32,7 @@ async fn a_file_outlasts_its_time_while_it_is_needed_and_a_purge_waits_for_it() 
     acme.until("waybill purge --admin-url $DB; waybill job explain later", "purged").await?;
     acme.ok("waybill job resend long --name copy.csv --reason lost --wait");
 
-    // An erasure through the resend takes the uploaded file too, which differs from the one that left.
+    // Removing the file through its resend also removes the original upload, which differs from the compressed file that was sent.
     acme.edit("partners/acme/destinations.toml", "tenant = ", "settings = { compress = 'gzip' }\ntenant = ");
     acme.until("waybill audit", "settings.compress").await?;
     acme.ok("echo private >upload");
@@ -44,7 +44,7 @@ async fn a_file_outlasts_its_time_while_it_is_needed_and_a_purge_waits_for_it() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_job_waits_while_the_store_is_full_and_keeps_its_attempts() -> anyhow::Result<()> {
+async fn a_job_waits_while_file_storage_is_full_and_does_not_use_up_its_attempts() -> anyhow::Result<()> {
     let acme = with_table(&[KEEPS], "keep_files = '1h'").await?;
     acme.edit("waybill.toml", "worker = {", "worker = { max_attempts = 1,");
     acme.ok(

@@ -35,7 +35,8 @@ pub(crate) fn delivery_state(acme: &SftpPartner, job: &str) -> serde_json::Value
     acme.ok(&format!("waybill job explain {job} --json")).json()["delivery"]["state"].clone()
 }
 
-/// Lets the upload of this file meet a fault, once. The host looks at a final name just before it uploads that file.
+/// Injects a fault into the upload of this file, once. The upload is recognized by the check of the final name that the host
+/// makes just before it.
 fn at_upload_of(acme: &SftpPartner, name: &'static str, fault: Fault) {
     let (mut is_next, mut fault) = (false, Some(fault));
     acme.server.hook(move |event| {
@@ -166,14 +167,14 @@ async fn a_partly_delivered_set_can_be_given_up_once_its_partner_is_retired() ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_standing_order_completes_a_set_and_a_restore_holds_each_of_its_files() -> anyhow::Result<()> {
+async fn an_automatic_retry_completes_a_set_and_recovery_mode_covers_each_of_its_files() -> anyhow::Result<()> {
     let acme = with_members("keep_files = '1h'").await?;
     let host = acme.host().await?;
     acme.ok("waybill job retry --destination acme --automatically 1 --reason flaky");
     at_upload_of(&acme, "a-orders.csv", Fault::Cut);
     acme.delivered("a").await?;
 
-    // A stranger's file is in the way, and the backup is made while the set waits.
+    // A foreign file has one of the names, and the backup is made while the set waits.
     acme.server.put("/b-orders.csv", "theirs")?;
     let set = acme.create("b");
     acme.until("waybill job explain b", "--file-removed").await?;
@@ -200,7 +201,7 @@ async fn a_standing_order_completes_a_set_and_a_restore_holds_each_of_its_files(
     assert_eq!(publishes(&acme, "a"), [1; 4]);
     assert_eq!(publishes(&acme, "b"), [1; 4]);
 
-    // A person says that the partner has a whole set whose files are held. They stay kept, and none leaves.
+    // In recovery mode, a person settles a whole set as delivered. None of its files is sent, but they stay stored for a resend.
     acme.server.put("/c-customers.csv", "theirs")?;
     let closed = acme.create("c");
     acme.until("waybill job explain c", "--file-removed").await?;
@@ -215,7 +216,7 @@ async fn a_standing_order_completes_a_set_and_a_restore_holds_each_of_its_files(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_part_that_is_no_longer_needed_does_not_stay_behind_unnoticed() -> anyhow::Result<()> {
+async fn a_set_waits_while_the_partner_still_has_a_surplus_part_of_the_previous_set() -> anyhow::Result<()> {
     let acme = with_table(&[KEEPS, REUSED], "keep_files = '1h'").await?;
     set_members(
         &acme,
@@ -233,7 +234,7 @@ async fn a_part_that_is_no_longer_needed_does_not_stay_behind_unnoticed() -> any
     acme.becomes(&one, "Completed").await?;
     assert_eq!([acme.publishes("part-1"), acme.publishes("done")], [2, 2]);
 
-    // The resend of a smaller set meets the same check.
+    // The same check applies to the resend of a smaller set.
     add_row(&acme);
     acme.delivered("two-again").await?;
     for name in ["/part-1.csv", "/done.csv"] {
@@ -245,7 +246,8 @@ async fn a_part_that_is_no_longer_needed_does_not_stay_behind_unnoticed() -> any
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_set_that_may_overwrite_nothing_waits_until_all_of_the_last_one_is_taken() -> anyhow::Result<()> {
+async fn a_set_that_may_not_overwrite_waits_until_the_partner_has_collected_all_of_the_previous_set()
+-> anyhow::Result<()> {
     let acme = with_table(&[KEEPS, "names_reused = true"], "").await?;
     set_members(
         &acme,

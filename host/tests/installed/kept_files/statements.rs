@@ -23,7 +23,7 @@ fn totals(acme: &SftpPartner, options: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn replacements_resends_unknown_outcomes_and_purges_leave_a_months_totals_true() -> anyhow::Result<()> {
+async fn monthly_totals_stay_correct_through_replacements_resends_unknown_outcomes_and_purges() -> anyhow::Result<()> {
     let rules = "keep_files = '1h'\nkeep_rows = '1d'";
     let acme = with_payments(SftpPartner::with_clock(&[KEEPS]).await?, "once", rules);
     acme.edit("partners/acme/destinations.toml", "row_key =", "amount = 'amount'\ncurrency = 'currency'\nrow_key =");

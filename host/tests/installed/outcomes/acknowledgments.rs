@@ -1,10 +1,11 @@
-//! No answer of a partner is dropped in silence.
+//! No acknowledgment of a partner is ignored without a report.
 
 use waybill_tests::sftp_partner::{ANSWERS, DECIDED, KEEPS, REUSED};
 use waybill_tests::{SftpPartner, repository};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn answers_that_a_reused_name_cannot_tie_are_refused_at_load() -> anyhow::Result<()> {
+async fn acknowledgment_settings_that_cannot_identify_a_delivery_under_a_reused_name_are_refused_at_load()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[REUSED, ANSWERS]).await?;
     let mut agreed = ANSWERS.to_owned();
     for (answers, is_sound) in [
@@ -24,7 +25,8 @@ async fn answers_that_a_reused_name_cannot_tie_are_refused_at_load() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_answer_that_names_no_delivery_is_shown_and_one_about_another_delivery_is_not() -> anyhow::Result<()> {
+async fn an_acknowledgment_that_matches_no_delivery_is_reported_and_one_about_another_delivery_is_not()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, &ANSWERS.replace("{final}.ack", "status-*.txt")]).await?;
     let host = acme.host().await?;
     let (job, other) = (acme.delivered("a").await?, acme.delivered("b").await?);
@@ -47,7 +49,7 @@ async fn an_answer_that_names_no_delivery_is_shown_and_one_about_another_deliver
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_refusal_that_the_plugin_reports_is_shown_and_holds_back_completed() -> anyhow::Result<()> {
+async fn a_refusal_that_the_plugin_reports_is_shown_and_prevents_completion() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     let plugin = repository().join("target/plugins/misbehaving-destination.wasm");
     std::fs::copy(plugin, acme.path("partners/acme/destination.wasm"))?;

@@ -1,4 +1,4 @@
-//! A file that we do not know under a reused name is replaced only once a person has adopted that very file.
+//! An unknown file under a reused name is overwritten only after a person has adopted that exact file.
 
 use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED};
 use waybill_tests::{ApiHost, SftpPartner};
@@ -6,7 +6,8 @@ use waybill_tests::{ApiHost, SftpPartner};
 const OCCUPIED: &str = "Failed/FinalNameOccupied";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_file_that_a_restore_has_forgotten_is_adopted_and_the_failed_delivery_is_made() -> anyhow::Result<()> {
+async fn a_file_whose_delivery_was_lost_in_a_restore_can_be_adopted_and_the_blocked_delivery_retried()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, REUSED]).await?;
     acme.set_query("SELECT :n::integer AS n");
     acme.rule("acme", "scope = ['n']");
@@ -31,7 +32,7 @@ async fn a_file_that_a_restore_has_forgotten_is_adopted_and_the_failed_delivery_
     acme.run(&format!("waybill job adopt {first} --reason ours")).says(4, &["NothingToAdopt"]);
     acme.run(&format!("waybill job adopt {blocked} --reason 'ours, forgotten'")).says(0, &["feed.csv", "job retry"]);
     acme.run("waybill audit").says(0, &["job.adopt", "rosa", "ours, forgotten"]);
-    // Its file is still owed.
+    // The blocked job's file is still undelivered.
     acme.run("waybill doctor").says(4, &["PROBLEM undelivered", &blocked]).omits(&["unknown_file"]);
     acme.explain(&blocked).says(0, &["rosa adopted", "overwrites the adopted"]).omits(&["not delete"]);
     assert_eq!(acme.publishes("feed"), 2);
@@ -70,7 +71,7 @@ async fn another_tools_file_is_adopted_in_the_console_and_only_that_very_file_is
     api_host.becomes(&api_host.replace(&uploaded, ""), "Completed").await?;
     assert_eq!(api_host.server.read("/feed.csv"), Some("older\n".into()));
 
-    // The adoption has ended with the first delivery.
+    // The adoption expired with the first delivery after it.
     api_host.server.put("/feed.csv", "friday")?;
     api_host.becomes(&api_host.create("d"), OCCUPIED).await
 }

@@ -1,4 +1,4 @@
-//! Counters that start again after their last number or with each period, and counters that run out.
+//! Serial number counters that wrap around or reset with each period, and counters that run out.
 
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::sftp_server::{Action, Fault, When};
@@ -27,14 +27,14 @@ fn created_at(acme: &SftpPartner, key: &str, time: &str) -> String {
     let job = acme.create(key);
     let moved = format!("UPDATE export_jobs SET created_at = '{time}' WHERE id = '{job}'");
     acme.ok(&format!("psql $DB -v ON_ERROR_STOP=1 -c 'SET session_replication_role = replica' -c \"{moved}\""));
-    // Unlike `partner resume`, this succeeds while the counter is still held.
+    // Unlike `partner resume`, this succeeds while the counter still awaits confirmation after a restore.
     acme.ok("waybill destination enable acme --reason clock");
     job
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_counter_starts_again_by_the_date_in_the_name_and_each_date_is_stated_after_a_restore() -> anyhow::Result<()>
-{
+async fn a_counter_resets_by_the_date_in_the_name_and_each_date_needs_confirmation_after_a_restore()
+-> anyhow::Result<()> {
     let acme = numbered("N{date}.{serial:1}", "{ first = 1, last = 3, reset = 'daily' }").await?;
     acme.edit(DESTINATIONS, "\nuser =", "\ntime_zone = 'Asia/Tokyo'\nuser =");
     acme.edit(MANIFEST, "{date}", "{date:%Y%m}");
@@ -54,7 +54,7 @@ async fn a_counter_starts_again_by_the_date_in_the_name_and_each_date_is_stated_
     acme.run(&format!("waybill job give-up {dropped} --reason dropped")).says(0, &["3, goes to"]);
     acme.becomes(&created_at(&acme, "d", late), "Completed").await?;
 
-    // A day does not go round.
+    // A daily counter does not wrap around within a day.
     let fourth = created_at(&acme, "e", late);
     acme.becomes(&fourth, "Failed/BuildFailed").await?;
     acme.explain(&fourth).says(0, &["left for a job of 2026-03-01"]);
@@ -71,7 +71,7 @@ async fn a_counter_starts_again_by_the_date_in_the_name_and_each_date_is_stated_
     serial("--last 5 --date 2026-03-02 --reason asked").says(0, &["Counting:", "2026-03-02", "number 6."]);
     acme.becomes(&waiting, "Completed").await?;
 
-    // A longer period goes on from its highest number, and so does a counter without periods.
+    // After a change to a longer period, or to no period, the counter continues from the highest number used in that time.
     let host = changed(&acme, host, "'daily'", "'monthly'").await?;
     acme.becomes(&created_at(&acme, "g", late), "Completed").await?;
     serial("--date 2026-04-30").says(0, &["April 2026", "number 1."]);
@@ -83,7 +83,7 @@ async fn a_counter_starts_again_by_the_date_in_the_name_and_each_date_is_stated_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_counter_that_has_run_out_is_announced_and_goes_on_once_it_may_start_again() -> anyhow::Result<()> {
+async fn a_counter_that_runs_out_is_reported_and_continues_once_a_reset_is_configured() -> anyhow::Result<()> {
     wait::clear_of_new_year().await;
     let acme = numbered("N{date:%Y}.{serial:3}", "{ first = 1 }").await?;
     let host = acme.host().await?;
@@ -105,7 +105,7 @@ async fn a_counter_that_has_run_out_is_announced_and_goes_on_once_it_may_start_a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_number_that_comes_round_waits_for_its_name() -> anyhow::Result<()> {
+async fn after_a_counter_wraps_around_a_job_waits_until_its_file_name_is_free() -> anyhow::Result<()> {
     let acme = numbered("N{serial:1}", "{ first = 1, last = 10 }").await?;
     acme.run("waybill partner show acme").says(4, &["number 10", "{serial:1}"]);
     acme.edit(DESTINATIONS, "last = 10", "last = 3");
@@ -137,7 +137,8 @@ async fn a_number_that_comes_round_waits_for_its_name() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_acknowledgment_is_about_the_file_that_has_taken_the_number_of_a_refused_one() -> anyhow::Result<()> {
+async fn an_acknowledgment_is_matched_to_the_file_that_reuses_the_serial_number_of_a_refused_one() -> anyhow::Result<()>
+{
     let answers = "acknowledgment = { name = '{final}.ack', accept = '^OK', refuse = '^NO', period_seconds = 600 }";
     let acme = SftpPartner::new(&[KEEPS, answers]).await?;
     acme.rule("acme", "scope = []\nserial = { first = 1 }");
@@ -152,7 +153,7 @@ async fn an_acknowledgment_is_about_the_file_that_has_taken_the_number_of_a_refu
     acme.explain("b").says(0, &["remove this file and their answer", "partner serial acme --last 1"]);
     acme.ok("waybill job give-up a --reason corrected; waybill job give-up b --reason corrected");
 
-    // Tidying up is no new evidence.
+    // Removing the refused files and their acknowledgments must not count as new evidence.
     assert!(["/1.csv", "/1.csv.ack", "/2.csv", "/2.csv.ack"].iter().all(|name| acme.server.collect(name)));
     acme.run("waybill job look a");
     acme.ok("waybill partner serial acme --last 1 --reason gap");

@@ -1,10 +1,11 @@
-//! A destination's rules hold however a job came about, and a repeated request is not judged again.
+//! A destination's rules apply however a job was created, but a repeated request is not checked against them again.
 
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::KEEPS;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_file_is_judged_at_the_claim_and_a_repeated_request_gets_its_first_answer() -> anyhow::Result<()> {
+async fn an_uploaded_file_is_checked_again_at_the_claim_and_a_repeated_request_gets_its_first_response()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.ok("mkdir bank small; echo payments >file; echo other >other; /usr/bin/head -c 1048577 /dev/zero >large");
     for name in ["bank", "small"] {

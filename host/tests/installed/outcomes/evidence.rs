@@ -1,4 +1,4 @@
-//! What was seen is kept, and what was not read is not absent.
+//! Evidence that was observed is never discarded, and a file that could not be read is not taken to be absent.
 
 use waybill_tests::installation::CSV;
 use waybill_tests::sftp_partner::{ANSWERS, DECIDED, KEEPS, REUSED, TRIGGER};
@@ -6,7 +6,7 @@ use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
 use waybill_tests::{ObjectStore, PartnerServer, Product, SftpPartner, object_store};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_confirmed_link_never_ends_as_not_delivered() -> anyhow::Result<()> {
+async fn a_publish_by_link_that_the_server_confirmed_never_ends_as_not_delivered() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_looks();
     let _host = acme.host().await?;
@@ -53,7 +53,8 @@ async fn a_partner_that_takes_file_and_trigger_at_once_has_a_completed_job() -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_collecting_partner_gets_a_rename_which_needs_no_sighting() -> anyhow::Result<()> {
+async fn a_partner_that_collects_files_gets_a_rename_which_completes_the_job_even_if_the_file_is_gone()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&["collects = true"]).await?;
     let _host = acme.host().await?;
     acme.collects(".csv");
@@ -63,7 +64,7 @@ async fn a_collecting_partner_gets_a_rename_which_needs_no_sighting() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_later_look_sees_the_trigger_of_a_worker_that_died() -> anyhow::Result<()> {
+async fn a_later_check_finds_the_trigger_file_that_a_crashed_worker_wrote() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, TRIGGER]).await?;
     acme.short_leases();
     let host = acme.host().await?;
@@ -78,7 +79,7 @@ async fn a_later_look_sees_the_trigger_of_a_worker_that_died() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_answer_that_is_rewritten_counts() -> anyhow::Result<()> {
+async fn an_acknowledgment_file_that_is_overwritten_is_read_again() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, REUSED, ANSWERS]).await?;
     let _host = acme.host().await?;
     acme.delivered("week1").await?;
@@ -91,7 +92,7 @@ async fn an_answer_that_is_rewritten_counts() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn only_a_look_that_read_the_answers_ends_the_wait_for_them() -> anyhow::Result<()> {
+async fn only_a_check_that_could_read_the_acknowledgments_ends_the_wait_for_them() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, &ANSWERS.replace("600", "1")]).await?;
     let _host = acme.host().await?;
     let upload = acme.hold_close(".part");
@@ -108,7 +109,7 @@ async fn only_a_look_that_read_the_answers_ends_the_wait_for_them() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_answer_that_is_too_large_or_not_understood_is_reported_as_that() -> anyhow::Result<()> {
+async fn an_acknowledgment_that_is_too_large_or_not_understood_is_reported_as_such() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     waybill_tests::cap_resources()?;
     let _host = acme.host().await?;
@@ -129,7 +130,8 @@ async fn an_answer_that_is_too_large_or_not_understood_is_reported_as_that() -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_delivered_file_that_changed_or_went_early_leads_the_advice() -> anyhow::Result<()> {
+async fn a_delivered_file_that_changed_or_vanished_early_raises_an_alert_and_determines_the_advice()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let (emptied, gone) = (acme.delivered("a").await?, acme.delivered("b").await?);
@@ -147,7 +149,7 @@ async fn a_delivered_file_that_changed_or_went_early_leads_the_advice() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_buckets_yes_and_no_are_taken_at_their_word() -> anyhow::Result<()> {
+async fn the_http_status_of_a_bucket_decides_the_outcome_unless_it_is_a_server_error() -> anyhow::Result<()> {
     let (acme, store) = (SftpPartner::new(&[]).await?, ObjectStore::start().await?);
     let keys = store.key_files();
     let to = format!(

@@ -1,11 +1,11 @@
-//! Whose a final name is, and which names can be used.
+//! Which delivery owns a final name, and which names can be used.
 
 use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED, login};
 use waybill_tests::sftp_server::{Action, Fault, When};
 use waybill_tests::{Reach, SftpPartner};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_name_that_windows_reads_otherwise_needs_the_contracts_word() -> anyhow::Result<()> {
+async fn a_name_that_is_unsafe_on_windows_needs_any_names_in_the_contract() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let host = acme.host().await?;
     acme.run("waybill job create --destination acme --key 10:00").says(4, &["`:`", "any_names"]);

@@ -1,11 +1,11 @@
-//! What becomes of order and serial numbers when a job does not deliver; and exports that are too small.
+//! The delivery order and serial numbers when a job does not deliver, and exports that are too small.
 
 use waybill_simulated::{Action, Fault, When};
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::{KEEPS, REUSED};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_number_stays_with_its_key_until_it_is_released_and_is_reused_only_if_it_cannot_have_arrived()
+async fn a_serial_number_stays_with_its_key_until_job_release_and_is_reused_only_if_its_file_cannot_have_arrived()
 -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_looks();
@@ -65,7 +65,8 @@ async fn an_empty_export_replaces_a_full_file_only_once_a_person_approves() -> a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_contract_says_what_an_empty_or_small_export_means_and_neither_costs_a_number() -> anyhow::Result<()> {
+async fn the_contract_decides_how_empty_and_small_exports_are_handled_and_neither_uses_a_serial_number()
+-> anyhow::Result<()> {
     let acme = counting(&[KEEPS, "empty = 'skip'\nmin_rows = 3\nmin_percent = 50"], "serial = { first = 1 }").await?;
     let _host = acme.host().await?;
     acme.delivered("full --scope n=100").await?;

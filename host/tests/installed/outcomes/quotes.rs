@@ -6,7 +6,7 @@ use waybill_tests::sftp_partner::{DECIDED, TRIGGER};
 
 const MANIFEST: &str = "partners/acme/partner.toml";
 
-/// Only the partner's word completes a job here, because nothing is read back.
+/// A partner whose files are not read back, so only the partner's confirmation can complete a job.
 async fn partner(contract: &[&str]) -> anyhow::Result<SftpPartner> {
     let acme = SftpPartner::new(contract).await?;
     std::fs::write(acme.path(MANIFEST), acme.read(MANIFEST)? + "\n[limits]\nread_back_mib = 0\n")?;
@@ -14,7 +14,8 @@ async fn partner(contract: &[&str]) -> anyhow::Result<SftpPartner> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_name_a_serial_number_or_a_reference_ties_an_acknowledgment_if_it_fits_one_delivery() -> anyhow::Result<()> {
+async fn an_acknowledgment_is_matched_by_name_serial_number_or_reference_if_that_fits_one_delivery()
+-> anyhow::Result<()> {
     let acme = partner(&[
         r"acknowledgment = { name = 'status-*.txt', accept = 'OK (?:#(?P<serial>\d+)|(?P<reference>\S+))', accept_name = '{final.stem}.ok', refuse_name = 'no-{serial}.err', period_seconds = 600 }",
     ])
@@ -59,7 +60,8 @@ async fn a_trigger_that_the_partner_removes_completes_the_job_where_that_is_agre
     acme.becomes(&taken, "Completed").await?;
     acme.explain(&taken).says(0, &["a.csv.done says received"]);
 
-    // Whoever clears a delivery away after giving it up does not speak for the partner, even while a look is under way.
+    // If someone removes the files of a job that was settled as not delivered, the missing trigger must not count as the
+    // partner's confirmation. This holds even if a check is already under way.
     acme.becomes(&given_up, "OutcomeUnknown").await?;
     let look = Gate::default();
     let mut fault = Some(Fault::Wait(look.clone()));

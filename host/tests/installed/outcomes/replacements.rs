@@ -1,11 +1,11 @@
-//! A replacement is weighed against every attempt of its key that may have arrived, and no other.
+//! Before it sends, a replacement checks every earlier attempt of its delivery key that may have arrived, and no other attempt.
 
 use waybill_tests::sftp_partner::{ANSWERS, DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{Proxy, SftpPartner, proxy, wait};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_replacement_fences_an_open_attempt_whatever_a_person_said() -> anyhow::Result<()> {
+async fn a_replacement_prevents_a_late_publish_of_the_original_even_if_a_person_ruled_that_out() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_looks();
     let _host = acme.host().await?;
@@ -53,8 +53,8 @@ async fn the_file_of_an_earlier_replacement_is_not_taken_for_the_originals() -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_acceptance_during_the_replacements_upload_completes_the_original_and_closes_the_fence() -> anyhow::Result<()>
-{
+async fn an_acceptance_during_the_replacements_upload_completes_the_original_and_stops_the_publish()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     let _host = acme.host().await?;
     acme.collects(".csv");
@@ -72,7 +72,7 @@ async fn an_acceptance_during_the_replacements_upload_completes_the_original_and
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_original_that_never_passed_the_fence_is_no_rival() -> anyhow::Result<()> {
+async fn an_original_that_never_passed_the_publish_fence_does_not_block_its_replacement() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let original = acme.unsent("a").await?;
@@ -83,7 +83,7 @@ async fn an_original_that_never_passed_the_fence_is_no_rival() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_decision_whose_answer_is_lost_is_not_known_and_can_be_repeated() -> anyhow::Result<()> {
+async fn a_decision_whose_database_reply_is_lost_is_reported_as_unknown_and_can_be_repeated() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let job = acme.delivered("a").await?;
@@ -105,7 +105,7 @@ async fn a_decision_whose_answer_is_lost_is_not_known_and_can_be_repeated() -> a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn only_what_cannot_have_arrived_is_replaced_in_bulk() -> anyhow::Result<()> {
+async fn a_bulk_retry_replaces_only_jobs_whose_files_cannot_have_arrived() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let unsent = [acme.unsent("a").await?, acme.unsent("b").await?];
@@ -125,7 +125,8 @@ async fn only_what_cannot_have_arrived_is_replaced_in_bulk() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_standing_order_replaces_later_unsent_jobs_so_many_times_in_its_givers_name() -> anyhow::Result<()> {
+async fn automatic_retries_cover_only_later_unsent_jobs_keep_to_their_limit_and_name_who_enabled_them()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     acme.unsent("earlier").await?;
@@ -144,7 +145,7 @@ async fn a_standing_order_replaces_later_unsent_jobs_so_many_times_in_its_givers
     acme.becomes(second, "Failed/NotDelivered").await?;
     acme.explain(second).says(0, &["ida", "1: flaky"]);
 
-    // The run that replaces this one has passed over all the others.
+    // The sweep that retries this job has also considered all the others, and skipped them.
     acme.tells(&acme.unsent("once").await?, "delivered the file").await?;
     let counts = ["earlier", "sent", "twice", "once"].map(|key| (jobs(key).len(), acme.publishes(key)));
     assert_eq!(counts, [(1, 0), (1, 1), (2, 0), (2, 1)]);

@@ -1,11 +1,12 @@
-//! A delivery is a key with all its jobs: what a standing order does about it, and what people are told meanwhile.
+//! Automatic retries ("standing orders" in the schema). They apply to a delivery key with all its jobs, and people are told
+//! while one is pending.
 
 use serde_json::Value;
 use waybill_tests::sftp_partner::{KEEPS, REUSED};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{Process, Proxy, SftpPartner, proxy};
 
-/// An installation with a standing order, whose host does not carry it out. `sweeper` starts one that does.
+/// Turns on automatic retries, and starts a host that does not create them. `sweeper` starts a host that does.
 async fn with_an_order(acme: &SftpPartner) -> anyhow::Result<Process> {
     acme.ok("cp waybill.toml sweeper.toml");
     acme.edit("waybill.toml", "sweeper = { every_seconds = 1 }", "sweeper = { every_seconds = 3600 }");
@@ -71,7 +72,7 @@ async fn explain_and_wait_follow_the_key_before_and_after_its_replacement_and_af
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn every_recorded_cancellation_takes_its_key_out_of_standing_orders() -> anyhow::Result<()> {
+async fn any_recorded_cancellation_excludes_its_delivery_key_from_automatic_retries() -> anyhow::Result<()> {
     const OUT: &str = "will not be retried";
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = with_an_order(&acme).await?;
@@ -121,7 +122,7 @@ async fn every_recorded_cancellation_takes_its_key_out_of_standing_orders() -> a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn no_order_puts_an_older_file_over_a_newer_one() -> anyhow::Result<()> {
+async fn an_automatic_retry_never_overwrites_a_newer_file_with_an_older_one() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, REUSED]).await?;
     acme.set_query("SELECT 'from the query' AS text FROM pg_advisory_xact_lock_shared(7)");
     let _host = with_an_order(&acme).await?;
@@ -130,7 +131,7 @@ async fn no_order_puts_an_older_file_over_a_newer_one() -> anyhow::Result<()> {
     let partner_has =
         |number: u8| assert_eq!(acme.server.read("/feed.csv"), Some(format!("version {number}\n").into()));
 
-    // The newer file is delivered, or on its way, when the order looks.
+    // The newer file is delivered, or on its way, when the automatic retry is considered.
     let first = acme.unsent(&version(1)).await?;
     acme.delivered(&version(2)).await?;
     acme.explain(&first).says(0, &["must not follow", "v2 has used"]);
@@ -142,13 +143,13 @@ async fn no_order_puts_an_older_file_over_a_newer_one() -> anyhow::Result<()> {
     upload.open();
     acme.becomes(&fourth, "Completed").await?;
 
-    // The order replaces both, and the newer one gets the name first.
+    // Both are retried automatically, and the newer one gets the name first.
     acme.unsent(&version(5)).await?;
     acme.unsent(&version(6)).await?;
     let upload = acme.hold_close(".part");
     let sweeping = sweeper(&acme)?;
     upload.reached().await?;
-    // The older one must be in the queue when the newer one arrives. A running one is refused at its fence, as below.
+    // The older one must be in the queue when the newer one arrives. A running one is refused at its publish fence, as below.
     let (older, newer) = (replacement(&acme, "v5").await?, replacement(&acme, "v6").await?);
     acme.ok("waybill partner disable acme --reason 'to keep the older one queued'");
     acme.becomes(&older, "Queued").await?;
@@ -181,7 +182,7 @@ async fn no_order_puts_an_older_file_over_a_newer_one() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_changed_order_keeps_what_it_had_promised_and_a_withdrawn_one_does_not() -> anyhow::Result<()> {
+async fn changing_the_retry_limit_keeps_pending_retries_and_turning_them_off_drops_them() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = with_an_order(&acme).await?;
     let order =

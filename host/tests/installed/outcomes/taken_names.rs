@@ -24,7 +24,7 @@ fn take(acme: &SftpPartner) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn jobs_wait_for_the_partner_and_leave_oldest_first() -> anyhow::Result<()> {
+async fn jobs_wait_until_the_partner_collects_the_previous_file_and_are_sent_oldest_first() -> anyhow::Result<()> {
     let acme = ApiHost::of(constant_name(&[]).await?, "").await?;
     acme.delivered("a --scope n=1").await?;
     let second = acme.create("b --scope n=2");
@@ -37,7 +37,7 @@ async fn jobs_wait_for_the_partner_and_leave_oldest_first() -> anyhow::Result<()
     acme.run("waybill job list --json").says(0, &["not collected", "“b” will"]);
     acme.admin.get(&format!("/jobs/{second}")).is(200, &["not collected"]);
 
-    // Further checks claim nothing, and so build and read nothing.
+    // Further checks of the name do not claim the job, so they build no file and read no rows.
     acme.until("psql $DB -Atc \"SELECT 'checked' FROM name_waits WHERE checks > 2\"", "checked").await?;
     assert_eq!(acme.count(&format!("export_attempt_events WHERE kind = 'Claimed' AND job_id = '{second}'")), 1);
     acme.run("waybill doctor").omits(&["PROBLEM name_taken"]);
@@ -57,7 +57,7 @@ async fn jobs_wait_for_the_partner_and_leave_oldest_first() -> anyhow::Result<()
     }
     acme.becomes(&fourth, "Completed").await?;
 
-    // A stranger's file in place of ours ends the wait.
+    // If a foreign file replaces ours, the waiting job fails.
     let fifth = acme.create("e --scope n=5");
     acme.tells(&fifth, UNTAKEN).await?;
     acme.server.put("/feed.csv", "from another tool")?;
@@ -67,7 +67,8 @@ async fn jobs_wait_for_the_partner_and_leave_oldest_first() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_wait_covers_the_trigger_and_replacements_and_ends_at_not_after() -> anyhow::Result<()> {
+async fn the_wait_for_a_name_also_applies_to_trigger_files_and_replacements_and_ends_when_the_job_expires()
+-> anyhow::Result<()> {
     let acme = constant_name(&[TRIGGER]).await?;
     let _host = acme.host().await?;
     acme.server.once(When::Before, Action::Write, Fault::Cut);
@@ -75,7 +76,7 @@ async fn the_wait_covers_the_trigger_and_replacements_and_ends_at_not_after() ->
     acme.becomes(&failed, "Failed/NotDelivered").await?;
     acme.delivered("b --scope n=2").await?;
 
-    // The failed job's one later look may have seen the second file, and the command then asks for this word.
+    // The one later check of the failed job may have seen the second file. The retry then needs `--file-removed`.
     let replacement = acme.replace(&failed, "--file-removed");
     acme.tells(&replacement, UNTAKEN).await?;
     assert!(acme.server.collect("/feed.csv.done"));

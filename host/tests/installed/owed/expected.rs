@@ -1,4 +1,4 @@
-//! A file that another program should have asked for, and did not.
+//! Expected files: Waybill reports when another program has not created a job that it should have.
 
 use serde_json::Value;
 use waybill_tests::SftpPartner;
@@ -11,8 +11,8 @@ fn files_on(acme: &SftpPartner, date: &str) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn prb_01_an_expected_file_is_overdue_without_a_job_and_until_its_late_job_has_delivered_it() -> anyhow::Result<()>
-{
+async fn prb_01_an_expected_file_is_overdue_while_it_has_no_job_and_until_its_late_job_has_delivered_it()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     // A job that was canceled does not count as the file. It comes first, so that New Year does not become its deadline.
@@ -30,7 +30,7 @@ async fn prb_01_an_expected_file_is_overdue_without_a_job_and_until_its_late_job
     let tomorrow = files_on(&acme, &due.date().next_day().unwrap().to_string());
     assert_eq!((tomorrow.len(), tomorrow[0]["state"].as_str()), (1, Some("planned")));
 
-    // A job that was due long before is an earlier file, whenever it is created.
+    // A job whose deadline was long before counts as an earlier file, however late it is created.
     acme.becomes(&acme.create("earlier --deadline 2020-01-01T00:00Z"), "Completed").await?;
     acme.ok("waybill partner disable acme --reason test");
     let late = acme.create("late");
@@ -48,7 +48,7 @@ async fn prb_01_an_expected_file_is_overdue_without_a_job_and_until_its_late_job
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_job_in_time_is_the_expected_file_and_one_that_never_comes_can_be_dismissed() -> anyhow::Result<()> {
+async fn a_punctual_job_counts_as_the_expected_file_and_a_missing_file_can_be_given_up() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let early = acme.delivered("early").await?;

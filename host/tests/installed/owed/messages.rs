@@ -1,4 +1,4 @@
-//! Mail and chat, with a mail server of another project as the judge.
+//! Mail and chat notifications. A third-party mail server receives the mails.
 
 use serde_json::Value;
 use waybill_tests::api_host::{documents, receiver};
@@ -17,7 +17,7 @@ pub(super) async fn with_broken_export() -> anyhow::Result<SftpPartner> {
     acme.frequent_checks();
     acme.ok("psql $DB -c \"CREATE TABLE orders AS SELECT 'Ann Canary' AS name, 0 AS quantity\"");
     acme.set_query("SELECT name, 100 / quantity AS price FROM orders");
-    // The tests' database does not sync, which would be a message too.
+    // The tests' database runs without fsync, which would cause a notification too.
     acme.ok("waybill doctor snooze database_settings --for 1h --reason tests");
     Ok(acme)
 }
@@ -48,7 +48,8 @@ fn mails(server: &Process) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn con_01_a_nightly_export_breaks_one_mail_leads_to_the_cause_and_one_click_delivers_it() -> anyhow::Result<()> {
+async fn con_01_a_broken_nightly_export_sends_one_mail_that_leads_to_the_cause_and_to_a_one_click_retry()
+-> anyhow::Result<()> {
     let acme = with_broken_export().await?;
     let (server, channel) = mail_server(&acme).await?;
     let api_host = ApiHost::of(acme, &channel).await?;
@@ -97,7 +98,7 @@ async fn an_approver_gets_one_request_however_long_the_file_waits() -> anyhow::R
     let mail = mails(&server).remove(0);
     assert_eq!(mail["subject"], "[Waybill] Please approve pay for acme: 20 EUR in 2 rows");
     assert_eq!(mail["to"][0], "finance@example.com");
-    // The tests' database does not sync, which is a problem for the operators alone.
+    // The tests' database runs without fsync. Only the operators' channel must be told of that problem.
     server.logs("fsync").await?;
     assert_eq!(api_host.count("outbox_claims WHERE channel = 'notify:finance'"), 1);
     assert!(mail["text"].as_str().unwrap().contains(&format!("/jobs/{job}")), "{mail}");
@@ -115,7 +116,8 @@ async fn an_approver_gets_one_request_however_long_the_file_waits() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_another() -> anyhow::Result<()> {
+async fn a_hundred_failures_with_one_cause_send_one_message_and_their_resolution_sends_one_more() -> anyhow::Result<()>
+{
     const HOSTILE: &str = "<!channel> [x](y) *z* Jürg";
     let acme = with_broken_export().await?;
     acme.edit("partners/acme/partner.toml", "[contract]", "[contract]\nany_names = true");
@@ -161,7 +163,7 @@ async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_anothe
     }
     assert!(!(server.log() + &chats.log()).contains("Canary"));
 
-    // What is no file's failure is told too, and so is its end.
+    // A problem that is not about a file is announced too, and so is its end.
     api_host.edit("partners/acme/partner.toml", "[contract]", "[contrct]");
     server.logs("[Waybill] A host could not load").await?;
     api_host.edit("partners/acme/partner.toml", "[contrct]", "[contract]");
@@ -183,7 +185,7 @@ async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_anothe
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_new_channel_hears_of_an_open_incident_and_of_its_end_only_after_its_beginning() -> anyhow::Result<()> {
+async fn a_new_channel_is_told_of_an_open_incident_and_gets_its_opening_before_its_closing() -> anyhow::Result<()> {
     let acme = with_broken_export().await?;
     let announced = async |event: &str| {
         acme.until("psql $DB -Atc \"SELECT type FROM events WHERE detail #>> '{incident,state}' = 'failed'\"", event)
@@ -194,7 +196,7 @@ async fn a_new_channel_hears_of_an_open_incident_and_of_its_end_only_after_its_b
     announced("incident.opened").await?;
     host.stop();
 
-    // The chat refuses the beginning until the incident has ended.
+    // The chat server refuses the opening message until the incident has ended.
     let (chats, url) = receiver(&acme).await?;
     acme.ok(&format!("echo {url}/slack >slack; echo >down"));
     acme.ok("printf \"[[notify]]\\nname = 'chat'\\nkind = 'slack'\\nsecret_file = 'slack'\\n\" >>waybill.toml");

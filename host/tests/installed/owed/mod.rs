@@ -1,4 +1,4 @@
-//! What is owed stays open until it is delivered or dismissed, and people are told.
+//! A problem with a delivery stays open until the file is delivered or given up, and people are notified of it.
 
 mod expected;
 pub(crate) mod messages;
@@ -10,8 +10,8 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use waybill_tests::SftpPartner;
 
-/// Sets acme's one `cron` to a time of day that is a few seconds away, and returns that time. If a host takes the change in
-/// only after it, a later time is tried.
+/// Sets acme's only `cron` to a time of day that is a few seconds away, and returns that time. If the host loads the change
+/// only after that time, this tries again with a later one.
 async fn daily_at_once(acme: &SftpPartner) -> anyhow::Result<OffsetDateTime> {
     for seconds in [6, 15, 45] {
         let soon = acme.ok(&format!("/usr/bin/date -u +%FT%TZ -d '{seconds} seconds'")).stdout;

@@ -1,4 +1,4 @@
-//! A file that was not delivered needs a person, by the word of `status`, the doctor, the metrics and the events alike.
+//! An undelivered file needs attention, and `status`, the doctor, the metrics and the events all agree on that.
 
 use serde_json::json;
 use waybill_tests::api_host::{documents, receiver};
@@ -21,7 +21,7 @@ fn are_open(api_host: &ApiHost, keys: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn prb_01_a_file_that_failed_was_rejected_or_refused_needs_a_person_until_it_is_delivered_or_dismissed()
+async fn prb_01_a_file_that_failed_or_was_rejected_or_refused_needs_attention_until_it_is_delivered_or_dismissed()
 -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     acme.ok("echo whsec_YSBzZWNyZXQgb2YgdGhlIHRlc3RzLCBsb25nIGVub3VnaA== >secret");
@@ -38,13 +38,13 @@ async fn prb_01_a_file_that_failed_was_rejected_or_refused_needs_a_person_until_
     api_host.until("waybill doctor", "PROBLEM contradiction").await?;
     api_host.until("waybill doctor", "acme: rejected").await?.says(4, &["PROBLEM undelivered", "acme: failed (job"]);
     are_open(&api_host, &["failed", "refused", "rejected"]);
-    // The watcher puts the cause into words in its next round.
+    // The watcher adds the description of the cause in its next round.
     let disputed = "Disputed: acme, refused. The partner refused";
     api_host.until("waybill status", disputed).await?.says(4, &[]);
     api_host.admin.get("/v1/concerns").is(200, &["undelivered", "contradiction"]);
     receiver.logs("refused.csv").await?;
 
-    // A dismissal covers what was known. A replacement that fails too needs a person again.
+    // A dismissal covers only the failure known at the time. If a replacement fails too, the problem opens again.
     api_host.run("waybill job explain failed").says(0, &["waybill job give-up"]);
     api_host.run("waybill job dismiss failed --reason 'sent by post'").says(0, &["1 of 1"]);
     api_host.run("waybill job explain failed").says(0, &["rosa", "sent by post"]);
@@ -57,7 +57,7 @@ async fn prb_01_a_file_that_failed_was_rejected_or_refused_needs_a_person_until_
     api_host.becomes(&api_host.replace(&second, ""), "Completed").await?;
     are_open(&api_host, &["refused", "rejected"]);
 
-    // An unknown outcome is never dismissed, not even with all of its destination.
+    // An unknown outcome cannot be dismissed, not even by dismissing all problems of its destination.
     api_host.collects(".part");
     api_host.becomes(&api_host.create("unknown"), "OutcomeUnknown").await?;
     api_host.run("waybill job dismiss unknown --reason bored").says(4, &["may have"]);
@@ -80,7 +80,7 @@ async fn prb_01_a_file_that_failed_was_rejected_or_refused_needs_a_person_until_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_acknowledged_finding_is_quiet_for_its_time_and_hides_no_other() -> anyhow::Result<()> {
+async fn an_acknowledged_finding_is_silenced_for_the_given_time_and_hides_no_other_finding() -> anyhow::Result<()> {
     let api_host = ApiHost::of(SftpPartner::new(&[KEEPS]).await?, "").await?;
     let acknowledge = |options: &str| api_host.run(&format!("waybill doctor acknowledge {options} --reason known"));
     acknowledge("database_settings --for 1h --matching fsync").says(0, &["1 finding", "fsync"]);
@@ -120,7 +120,7 @@ async fn dismissing_a_dispute_leaves_the_failed_replacement_of_that_job_open() -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_standing_order_spares_people_until_it_is_used_up_and_a_cancellation_ends_what_is_overdue()
+async fn no_problem_opens_until_automatic_retries_are_used_up_and_canceling_an_overdue_job_closes_its_problem()
 -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;

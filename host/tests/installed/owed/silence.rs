@@ -1,4 +1,4 @@
-//! Silence means that all is well: each failure reaches somebody, and no all-clear is false.
+//! If Waybill sends no notification, all is well: each failure is reported to somebody, and no all-clear is false.
 
 use waybill_tests::api_host::{documents, receiver};
 use waybill_tests::installation::ROWS;
@@ -16,7 +16,7 @@ async fn one_cause_at_three_tenants_is_one_mail_although_one_mailbox_is_gone() -
              --sql 'SELECT name, 100 / quantity AS price FROM orders'"
         ));
     }
-    // All three fail before a watcher looks.
+    // All three jobs fail before a watcher runs.
 
     let (server, channel) = mail_server(&acme).await?;
     acme.edit("waybill.toml", "watcher = { every_seconds = 1,", "watcher = { every_seconds = 3600,");
@@ -92,7 +92,8 @@ async fn an_expired_token_gives_no_all_clear_until_its_successor_is_in_use() -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_host_without_a_usable_database_writes_directly_and_a_mute_one_stops_its_heartbeat() -> anyhow::Result<()> {
+async fn a_host_reports_an_unusable_database_directly_and_stops_its_heartbeat_if_it_cannot_work_or_notify()
+-> anyhow::Result<()> {
     let (acme, postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
     acme.frequent_checks();
     let (receiver, url) = receiver(&acme).await?;
@@ -136,7 +137,7 @@ async fn a_host_without_a_usable_database_writes_directly_and_a_mute_one_stops_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_full_database_disk_and_a_gap_in_the_journal_are_named_until_they_end() -> anyhow::Result<()> {
+async fn a_full_database_disk_and_a_gap_in_the_journal_are_reported_until_they_are_resolved() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.frequent_checks();
     let (server, channel) = mail_server(&acme).await?;

@@ -1,4 +1,4 @@
-//! A snooze belongs to a finding's identity, and covers only the jobs and rows that the person saw.
+//! A snooze applies to a finding whatever its wording, and covers only the jobs and rows that the person saw.
 
 use waybill_tests::installation::ROWS;
 use waybill_tests::sftp_partner::{ANSWERS, KEEPS};

@@ -1,11 +1,11 @@
-//! Rows that a builder fails on, or passes over.
+//! Invalid rows, on which a builder fails, and rows that a builder omits.
 
 use waybill_tests::repository;
 
 use super::{DESTINATIONS, MANIFEST, dump_while_stopped, edited, next_file, sql, state, with_margin};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn row_03_bad_rows_are_named_and_then_held_while_the_others_leave() -> anyhow::Result<()> {
+async fn row_03_invalid_rows_are_listed_and_can_be_left_out_while_the_other_rows_are_sent() -> anyhow::Result<()> {
     let acme = with_margin("once", "", "").await?;
     sql(
         &acme,
@@ -35,7 +35,8 @@ async fn row_03_bad_rows_are_named_and_then_held_while_the_others_leave() -> any
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn no_row_is_held_for_a_templates_own_fault_or_where_several_are_all_bad() -> anyhow::Result<()> {
+async fn no_row_is_left_out_as_invalid_if_the_template_is_at_fault_or_all_of_several_new_rows_fail()
+-> anyhow::Result<()> {
     let acme = with_margin("once", "", "").await?;
     let template = "{% for row in rows %}{{ row.amuont if row.amount == 10 else fail('odd') if row.amount == 13 else '' }}{% endfor %}END";
     acme.edit(MANIFEST, "builtin = \"csv\"", "builtin = 'template'");
@@ -51,7 +52,7 @@ async fn no_row_is_held_for_a_templates_own_fault_or_where_several_are_all_bad()
     let owed = acme.ok("waybill row owed acme --json").json();
     assert_eq!(owed["rows"].as_array().unwrap().iter().filter(|row| row["why"] == "bad").count(), 5, "{owed}");
 
-    // A recovery remembers which rows a lost file has held, so they are not taken for new ones.
+    // Recovery also restores which rows a lost job left out as invalid, so they are not taken for new invalid rows.
     let host = dump_while_stopped(&acme, host).await?;
     sql(&acme, "INSERT INTO source.payments VALUES (6, 13), (7, 13), (8, 13), (9, 11)");
     acme.delivered("lost").await?;
@@ -66,7 +67,8 @@ async fn no_row_is_held_for_a_templates_own_fault_or_where_several_are_all_bad()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_builder_that_reports_fewer_rows_delivers_and_needs_a_person_unless_it_merges_them() -> anyhow::Result<()> {
+async fn a_file_with_fewer_rows_than_selected_is_delivered_but_needs_attention_unless_the_builder_merges_rows()
+-> anyhow::Result<()> {
     let acme = with_margin("once", "", "").await?;
     std::fs::copy(
         repository().join("target/plugins/misbehaving-builder.wasm"),

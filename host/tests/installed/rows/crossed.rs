@@ -1,4 +1,4 @@
-//! The promise where the record of rows meets a restore, a dismissal, a new key, and hosts with different bundles.
+//! Each row is still sent once after a restore, a dismissal or a new row key, and when hosts have different bundles.
 
 use waybill_tests::sftp_partner::{ANSWERS, DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
@@ -6,7 +6,7 @@ use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use super::{DESTINATIONS, add, ids, next_file, payments};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_job_that_is_rebuilt_after_a_restore_and_then_closed_loses_no_row() -> anyhow::Result<()> {
+async fn a_job_that_is_rebuilt_after_a_restore_and_then_settled_as_delivered_loses_no_row() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     let host = acme.host().await?;
     acme.delivered("a").await?;
@@ -22,7 +22,7 @@ async fn a_job_that_is_rebuilt_after_a_restore_and_then_closed_loses_no_row() ->
     acme.ok("waybill database accept --all --lost an-hour; echo 3 >keys");
     acme.ok("waybill row skip acme --keys keys --reason received; waybill partner resume acme --rows-complete --reason compared");
 
-    // The second build takes the row 4, and finds the file of the lost time under its name.
+    // The second build selects row 4, and finds its name taken by the file whose delivery was lost in the restore.
     let _host = acme.host().await?;
     acme.becomes(&job, "Failed/FinalNameOccupied").await?;
     acme.ok(&format!("waybill job settle b --outcome delivered --anyway {DECIDED}"));
@@ -31,7 +31,8 @@ async fn a_job_that_is_rebuilt_after_a_restore_and_then_closed_loses_no_row() ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_dismissal_returns_no_row_of_a_file_that_the_partner_says_they_have() -> anyhow::Result<()> {
+async fn dismissing_a_disputed_file_that_the_partner_acknowledged_does_not_make_its_rows_owed_again()
+-> anyhow::Result<()> {
     let acme = payments(&[KEEPS, ANSWERS], "once", "").await?;
     let _host = acme.host().await?;
     acme.delivered("a").await?;
@@ -48,7 +49,7 @@ async fn a_dismissal_returns_no_row_of_a_file_that_the_partner_says_they_have() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_file_from_before_the_key_is_not_replaced_with_other_rows() -> anyhow::Result<()> {
+async fn a_file_built_before_the_row_key_was_set_is_not_replaced_by_one_with_other_rows() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     acme.no_looks();
     acme.ok(&format!("cp {DESTINATIONS} keyed; sed -i '/^row_key/d; /^send/d' {DESTINATIONS}"));

@@ -1,4 +1,4 @@
-//! People ask which file carried a row, and skip, release and confirm rows.
+//! Finding the file that had a row, skipping rows, sending them again, and confirming the ledger.
 
 use serde_json::json;
 use waybill_tests::ApiHost;
@@ -10,7 +10,7 @@ use crate::http::console::browse;
 use super::{DESTINATIONS, add, dump_while_stopped, ids, next_file, payments, sql};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn rows_are_found_skipped_and_released_and_a_dry_run_changes_nothing() -> anyhow::Result<()> {
+async fn rows_can_be_found_skipped_and_sent_again_and_a_dry_run_changes_nothing() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     acme.no_looks();
     let acme = ApiHost::of(acme, "").await?;
@@ -83,7 +83,7 @@ async fn a_new_partner_gets_its_row_key_from_an_option() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn after_a_restore_jobs_wait_until_the_rows_of_the_lost_time_are_named() -> anyhow::Result<()> {
+async fn after_a_restore_jobs_wait_until_a_person_lists_the_rows_whose_delivery_was_lost() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     let host = acme.host().await?;
     acme.delivered("a").await?;
@@ -113,7 +113,7 @@ async fn after_a_restore_jobs_wait_until_the_rows_of_the_lost_time_are_named() -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_new_row_key_waits_for_a_skip_and_rows_of_a_waiting_file_are_not_released() -> anyhow::Result<()> {
+async fn after_a_new_row_key_jobs_wait_for_a_skip_and_rows_of_a_waiting_file_cannot_be_resent() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS, "min_rows = 2"], "once", "keep_files = '1h'").await?;
     let host = acme.host().await?;
     acme.delivered("a").await?;

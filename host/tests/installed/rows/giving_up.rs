@@ -1,4 +1,4 @@
-//! A decision about a file says what it does to rows.
+//! Giving up or retrying a file: the decision states what happens to the file's rows.
 
 use waybill_tests::ApiHost;
 use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
@@ -29,7 +29,7 @@ async fn rows_that_were_paid_by_hand_are_not_paid_again_and_later_jobs_go_on() -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_approver_sees_sums_and_withdrawn_rows_and_refuses_a_file_whose_rows_are_then_held() -> anyhow::Result<()> {
+async fn an_approver_sees_totals_and_withdrawn_rows_and_refusing_a_file_puts_its_rows_on_hold() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "approval = true").await?;
     acme.edit(DESTINATIONS, "row_key =", "amount = 'amount'\nrow_key =");
     let acme = ApiHost::of(acme, "").await?;
@@ -54,7 +54,7 @@ async fn an_approver_sees_sums_and_withdrawn_rows_and_refuses_a_file_whose_rows_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn prb_01_a_refused_file_closes_when_its_released_rows_have_arrived() -> anyhow::Result<()> {
+async fn prb_01_the_problem_of_a_refused_file_closes_when_its_retried_rows_have_arrived() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS, ANSWERS], "once", "").await?;
     let _host = acme.host().await?;
     acme.delivered("a").await?;
@@ -90,7 +90,7 @@ async fn an_edit_cannot_take_its_period_from_a_scheduled_job() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_refusal_of_one_copy_lets_no_row_leave_again_while_the_other_copy_stands() -> anyhow::Result<()> {
+async fn refusing_one_copy_of_a_file_does_not_resend_its_rows_while_the_other_is_not_refused() -> anyhow::Result<()> {
     let acme =
         ApiHost::of(payments(&[KEEPS, ANSWERS], "once", "keep_files = '1d'\napproval = true").await?, "").await?;
     let approver = acme.client("anna --role approver");

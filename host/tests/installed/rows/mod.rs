@@ -1,4 +1,4 @@
-//! Each row once: queries with a `row_key`. The files at the partner are the judge.
+//! Queries with a `row_key`, which send each row once. The tests check the files that the partner has received.
 
 mod bad_rows;
 mod crossed;
@@ -40,7 +40,8 @@ pub(super) fn with_payments(acme: SftpPartner, send: &str, rules: &str) -> SftpP
     acme
 }
 
-/// Like `payments`, with the guide's query and these further keys of it. The rows 1 and 2 are three days old.
+/// Like `payments`, but the query has a watermark and a lookback of one day, as in the guide. `keys` are further settings of
+/// the query. The rows 1 and 2 are three days old.
 async fn with_margin(send: &str, keys: &str, rules: &str) -> anyhow::Result<SftpPartner> {
     let acme = with_payments(SftpPartner::with_clock(&[waybill_tests::sftp_partner::KEEPS]).await?, send, rules);
     acme.edit(
@@ -53,7 +54,7 @@ async fn with_margin(send: &str, keys: &str, rules: &str) -> anyhow::Result<Sftp
     Ok(acme)
 }
 
-/// How the delivery stands with its rows.
+/// The state of the delivery, taking its owed rows into account.
 pub(super) fn state(acme: &SftpPartner, key: &str) -> String {
     acme.ok(&format!("waybill job explain {key} --json")).json()["keyed_rows"]["owed"]["state"]
         .as_str()

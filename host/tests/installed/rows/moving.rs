@@ -7,7 +7,8 @@ use waybill_tests::{Database, Installation, SftpPartner};
 use super::{MANIFEST, ids, payments};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn row_01_a_new_ledger_asks_before_it_sends_to_a_server_that_has_its_bundles_files() -> anyhow::Result<()> {
+async fn row_01_a_new_ledger_asks_before_it_sends_to_a_server_that_already_has_files_named_like_its_own()
+-> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     acme.edit(MANIFEST, "{key}.csv", "acme-{key}.csv");
     acme.server.put("/acme-trial.csv", "id,amount\n1,10\n")?;
@@ -23,7 +24,8 @@ async fn row_01_a_new_ledger_asks_before_it_sends_to_a_server_that_has_its_bundl
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_yes_covers_only_the_same_query_and_cannot_be_contradicted() -> anyhow::Result<()> {
+async fn confirming_a_moved_source_covers_only_destinations_with_the_same_query_and_cannot_be_reversed()
+-> anyhow::Result<()> {
     let (acme, moved) = (SftpPartner::new(&[KEEPS]).await?, Database::fresh().await?);
     // They share a folder and a pattern of names, which must not make one take another's files for earlier ones.
     acme.ok("mkdir out; for name in one two other; do echo $DB >$name.url; done");

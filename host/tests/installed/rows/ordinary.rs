@@ -1,4 +1,4 @@
-//! What happens to rows in every company's ordinary week needs nobody, and loses or repeats no row.
+//! Everyday changes to the source's rows need no attention, and no row is lost or sent twice.
 
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::KEEPS;
@@ -20,7 +20,8 @@ async fn pass_lookback(acme: &SftpPartner, time: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn row_03_a_new_row_that_is_put_on_hold_needs_nobody_and_is_sent_when_it_returns() -> anyhow::Result<()> {
+async fn row_03_a_new_row_that_is_withdrawn_needs_no_attention_and_is_sent_when_the_query_returns_it_again()
+-> anyhow::Result<()> {
     for daily_balance in ["balance = '30d'", ""] {
         let acme = quiet(with_margin("once", "", &format!("{daily_balance}\nkeep_rows = '20d'")).await?);
         let _host = acme.host().await?;
@@ -49,7 +50,8 @@ async fn row_03_a_new_row_that_is_put_on_hold_needs_nobody_and_is_sent_when_it_r
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_row_that_a_build_saw_needs_a_decision_when_it_leaves_and_can_be_sent_if_it_returns() -> anyhow::Result<()> {
+async fn a_row_withdrawn_after_a_build_selected_it_needs_a_decision_and_can_be_sent_if_it_comes_back()
+-> anyhow::Result<()> {
     let acme = quiet(with_margin("once", "amount = 'amount'\nmax_rows = 2", "balance = '30d'").await?);
     let _host = acme.host().await?;
     acme.unsent("a").await?;
@@ -109,7 +111,7 @@ async fn a_balance_does_not_offer_to_send_rows_that_were_purged_soon_after_keep_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn naming_a_currency_changes_no_amount_and_a_purge_settles_no_changed_one() -> anyhow::Result<()> {
+async fn adding_a_currency_is_not_a_changed_amount_and_a_purge_does_not_clear_a_changed_amount() -> anyhow::Result<()> {
     let acme = with_margin("once", "amount = 'amount'", "balance = '90d'\nkeep_rows = '40d'").await?;
     acme.edit(DESTINATIONS, "AND amount > 0", "OR true");
     acme.edit(DESTINATIONS, "id, amount", "id, amount, at");
@@ -204,7 +206,7 @@ async fn row_01_a_purge_keeps_each_key_that_the_query_still_returns() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_answer_with_only_a_header_is_complete_for_an_empty_file_alone() -> anyhow::Result<()> {
+async fn an_answer_with_only_a_header_counts_as_acceptance_only_for_an_empty_file() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(
         &acme,

@@ -1,4 +1,4 @@
-//! A row that was found stays owed until it has arrived, and a balance finds those that no run takes.
+//! A row that was found stays owed until it has arrived, and a balance finds the rows that no run selects.
 
 use serde_json::json;
 use waybill_tests::sftp_partner::KEEPS;
@@ -8,7 +8,7 @@ use super::{DESTINATIONS, MANIFEST, add, edited, next_file, sql, state, with_mar
 use crate::http::console::browse;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_limit_is_noticed_and_moves_no_time_and_max_rows_lets_the_rest_follow() -> anyhow::Result<()> {
+async fn a_limit_is_reported_and_keeps_the_watermark_and_max_rows_sends_the_rest_later() -> anyhow::Result<()> {
     let acme = with_margin("once", "", "").await?;
     sql(&acme, "INSERT INTO source.payments SELECT n, 10, now() - interval '3 days' FROM generate_series(3, 7) AS n");
     acme.edit(DESTINATIONS, "ORDER BY id", "ORDER BY id LIMIT 2");
@@ -26,7 +26,8 @@ async fn a_limit_is_noticed_and_moves_no_time_and_max_rows_lets_the_rest_follow(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_canceled_empty_export_moves_no_time_and_a_backlog_closes_when_its_rows_arrive() -> anyhow::Result<()> {
+async fn a_canceled_empty_export_keeps_the_watermark_and_a_failed_build_closes_when_its_rows_arrive()
+-> anyhow::Result<()> {
     let acme = with_margin("once", "", "").await?;
     acme.edit(MANIFEST, "[contract]", "[contract]\nempty = 'wait'");
     let _host = acme.host().await?;

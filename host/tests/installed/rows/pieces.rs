@@ -127,7 +127,7 @@ async fn each_order_gets_its_file_and_the_run_is_one_line_that_is_green_only_whe
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_restore_and_a_cancellation_in_the_middle_of_a_run_lose_no_order_and_repeat_none() -> anyhow::Result<()> {
     let acme = warehouse().await?;
-    // The build is one start, so only one piece can leave.
+    // The rate limit allows two starts, and the build counts as one, so only one piece can be sent.
     acme.edit(DESTINATIONS, "[destination.rules]", "[destination.rules]\nrate = { jobs = 2, seconds = 3600 }");
     number_pieces(&acme);
     let host = dump_while_stopped(&acme, acme.host().await?).await?;
@@ -155,7 +155,8 @@ async fn a_restore_and_a_cancellation_in_the_middle_of_a_run_lose_no_order_and_r
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_retried_piece_keeps_its_number_and_a_lost_one_that_was_left_owed_disables_nothing() -> anyhow::Result<()> {
+async fn a_retried_piece_keeps_its_serial_number_and_losing_a_give_up_with_owed_rows_disables_no_destination()
+-> anyhow::Result<()> {
     let acme = warehouse().await?;
     number_pieces(&acme);
     let host = dump_while_stopped(&acme, acme.host().await?).await?;
@@ -233,7 +234,7 @@ fn has_no_content(text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn values_and_amounts_of_pieces_reach_only_a_downloader_and_a_purge_keeps_only_their_names_taken()
+async fn only_downloaders_see_the_values_and_amounts_of_pieces_and_their_names_stay_taken_after_a_purge()
 -> anyhow::Result<()> {
     let acme = warehouse().await?;
     acme.edit(DESTINATIONS, "SELECT id, amount FROM source.payments", "SELECT id, amount FROM source.pay");
@@ -262,7 +263,7 @@ async fn values_and_amounts_of_pieces_reach_only_a_downloader_and_a_purge_keeps_
         process.logs("order-***.csv").await?;
     }
 
-    // Every route that reads is asked about the run and about each piece.
+    // Every GET route is requested for the run and for each piece.
     let clerk = acme.client("clerk --role operator --role replacer --all-tenants");
     let document = clerk.get("/v1/openapi.json").json;
     let routes = document["paths"].as_object().unwrap().iter().filter(|(_, route)| route["get"].is_object());
@@ -304,7 +305,7 @@ async fn values_and_amounts_of_pieces_reach_only_a_downloader_and_a_purge_keeps_
     }
 
     acme.ok(&format!("for job in {sent} tue-p1 tue-p2; do waybill job remove-file $job --reason erasure; done"));
-    // The file of the piece that was given up never left, so the host may already have removed it.
+    // The file of the piece that was given up was never sent, so the host may already have removed it.
     acme.until(&format!("waybill job remove-file {failed} --reason erasure"), "NotKept").await?;
     // Events may be kept for longer than the history.
     let values = "psql $DB -Atc \"SELECT 'left', count(piece_value) FROM deliveries\"";

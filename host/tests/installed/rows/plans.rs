@@ -1,4 +1,4 @@
-//! A verb says what it will send, and sends nothing else.
+//! Retry, give-up and the other commands on a job show a plan of what they will send, and send nothing else.
 
 use serde_json::json;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
@@ -120,7 +120,7 @@ async fn rows_that_were_refused_in_an_abandoned_set_still_need_a_decision() -> a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_write_off_covers_the_files_of_a_set_that_end_after_its_last_one() -> anyhow::Result<()> {
+async fn a_write_off_also_covers_the_files_of_a_set_whose_jobs_end_after_the_last_files_job() -> anyhow::Result<()> {
     let acme = payments_in_sets().await?;
     let host = acme.host().await?;
     acme.server.put("/a-2.csv", "a stranger's file")?;
@@ -158,7 +158,8 @@ async fn a_row_can_be_sent_again_after_its_file_of_a_set_was_replaced() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_advice_on_a_file_whose_rows_were_sent_again_puts_the_refusals_in_its_set_first() -> anyhow::Result<()> {
+async fn the_advice_for_a_file_whose_rows_were_sent_again_first_points_to_other_refusals_in_its_set()
+-> anyhow::Result<()> {
     let acme = payments_in_sets().await?;
     let _host = acme.host().await?;
     acme.delivered("a").await?;
@@ -225,7 +226,8 @@ async fn set_without_proof() -> anyhow::Result<(SftpPartner, Process)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_unknown_outcome_in_a_set_comes_before_the_failure_of_an_earlier_file() -> anyhow::Result<()> {
+async fn an_unknown_outcome_in_a_set_must_be_settled_before_the_failure_of_an_earlier_file_is_handled()
+-> anyhow::Result<()> {
     let (acme, _host) = set_without_proof().await?;
     acme.ok(&format!("waybill job settle a/1 --outcome not-delivered --anyway {DECIDED}"));
     assert_eq!(super::state(&acme, "a"), "unknown");
@@ -251,7 +253,7 @@ async fn row_03_giving_up_a_refused_file_writes_off_no_row_of_a_file_with_an_unk
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_refused_file_whose_rows_are_sent_again_hides_no_file_at_which_its_set_is_stuck() -> anyhow::Result<()> {
+async fn retrying_a_refused_file_does_not_hide_another_file_that_blocks_its_set() -> anyhow::Result<()> {
     let acme = payments_in_sets().await?;
     acme.edit(MANIFEST, "publishes_whole = true", "publishes_whole = false");
     acme.edit(MANIFEST, "[options]", "[limits]\nread_back_mib = 0\n[options]");

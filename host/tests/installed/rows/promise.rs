@@ -1,4 +1,4 @@
-//! A row leaves once, whatever becomes of the file that had it first.
+//! A row is sent once, whatever happens to the first file that had it.
 
 use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED, login};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
@@ -16,7 +16,7 @@ async fn unknown(acme: &SftpPartner, key: &str) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn row_01_rows_of_a_failed_file_leave_in_the_next_file_or_in_its_kept_copy_but_never_in_both()
+async fn row_01_rows_of_a_failed_file_are_sent_in_the_next_file_or_in_its_kept_copy_but_never_in_both()
 -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "keep_files = '1h'").await?;
     let _host = acme.host().await?;
@@ -45,7 +45,8 @@ async fn row_01_rows_of_a_failed_file_leave_in_the_next_file_or_in_its_kept_copy
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn row_01_an_unknown_outcome_keeps_its_rows_and_their_newer_versions_until_it_is_settled() -> anyhow::Result<()> {
+async fn row_01_an_unknown_outcome_blocks_its_rows_and_their_newer_versions_until_it_is_settled() -> anyhow::Result<()>
+{
     let acme = payments(&[KEEPS], "changes", "").await?;
     acme.edit(DESTINATIONS, "ORDER BY id", "WHERE at >= :delivered_until::timestamptz ORDER BY id");
     acme.no_looks();
@@ -69,14 +70,14 @@ async fn row_01_an_unknown_outcome_keeps_its_rows_and_their_newer_versions_until
     acme.becomes(&acme.replace(&second, "--cannot-upload surely"), "Completed").await?;
     assert_eq!((lines(&acme, "d"), next_file(&acme, "e").await?), (vec!["2,12".to_owned()], vec![4]));
 
-    // Everything is delivered, so the query no longer reaches back.
+    // Everything is delivered, so the watermark has advanced, and the query does not select the row that is an hour old.
     sql(&acme, "INSERT INTO source.payments VALUES (5, 10, now() - interval '1 hour'), (6, 10, now())");
     assert_eq!(next_file(&acme, "f").await?, [6]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_file_that_waits_holds_its_rows_until_it_is_canceled_or_they_turn_out_to_have_arrived() -> anyhow::Result<()>
+async fn a_waiting_file_reserves_its_rows_until_it_is_canceled_or_they_turn_out_to_have_arrived() -> anyhow::Result<()>
 {
     let acme = payments(&[KEEPS, "min_rows = 3"], "once", "keep_files = '1h'").await?;
     acme.no_looks();
@@ -116,7 +117,8 @@ async fn row_02_an_older_version_is_not_sent_again_and_a_bad_key_fails_the_build
     acme.run("waybill job resend a --name again.csv --reason lost").says(4, &["newer version"]);
     acme.ok("waybill job resend b --name again.csv --reason lost --wait");
 
-    // Both rows with this key would be withheld. The rows before the fault span several statements.
+    // Both rows with the duplicate key would be filtered out as already sent, but the build must still fail. The rows before
+    // the null key take several statements to record.
     sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 40000) UNION ALL SELECT 1");
     let twice = acme.create("twice");
     acme.becomes(&twice, "Failed/BuildFailed").await?;
@@ -133,7 +135,7 @@ async fn row_02_an_older_version_is_not_sent_again_and_a_bad_key_fails_the_build
     Ok(())
 }
 
-/// The record has shortcuts for a result that is nearly all new, and for one that is nearly all old.
+/// The ledger has fast paths for a query result that is nearly all new, and for one that is nearly all already sent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn single_rows_are_told_apart_among_thousands() -> anyhow::Result<()> {
     for (send, due) in [("once", vec![0, 700]), ("changes", vec![0, 700, 2000])] {
@@ -153,7 +155,7 @@ async fn single_rows_are_told_apart_among_thousands() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_set_that_is_given_up_returns_the_rows_of_the_parts_that_did_not_leave() -> anyhow::Result<()> {
+async fn giving_up_a_set_makes_the_rows_of_its_unsent_parts_owed_again() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     acme.ok(&format!("sed -i '/^name = /d' {MANIFEST}"));
     let member = "[[member]]\nname = '{key}-{part}.csv'\nquery = 'rows'\nsplit = { rows = 2 }\n[options]";
@@ -176,7 +178,8 @@ async fn a_set_that_is_given_up_returns_the_rows_of_the_parts_that_did_not_leave
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_template_counts_the_rows_that_leave_and_a_host_without_the_key_sends_nothing() -> anyhow::Result<()> {
+async fn a_template_counts_only_the_rows_being_sent_and_a_host_without_the_row_key_sends_nothing() -> anyhow::Result<()>
+{
     let acme = payments(&[KEEPS], "once", "").await?;
     acme.ok(&format!("sed -i 's/^builtin = \"csv\"/builtin = \"template\"/' {MANIFEST}"));
     let template = "{{ rows|length }} {{ rows|sum('amount') }}\\n{% for row in rows %}{{ row.id }}\\n{% endfor %}";

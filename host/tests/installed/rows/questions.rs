@@ -1,4 +1,4 @@
-//! When something changes on which the record of rows rests, jobs wait for a person.
+//! The ledger is valid only while its key, source and receiver are unchanged. After a change, jobs wait for a person's answer.
 
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
@@ -27,7 +27,7 @@ async fn a_new_receiver_gets_all_rows_and_one_that_has_moved_or_has_a_new_id_get
     acme.run("waybill partner resume acme").says(4, &["2 rows (total 20)"]);
     acme.run("waybill partner resume acme --answer no --dry-run").says(0, &["2 rows (total 20)", "answer yes"]);
     answered(&acme, "b", "same receiver?", "no").await?;
-    // A return before anything has left goes on with the earlier record too.
+    // If the destination changes back before anything was sent, it can continue with the earlier ledger.
     let host = edited(&acme, host, "\"/live\"", "\"/trial\"").await?;
     acme.ok("waybill partner resume acme --answer no --reason trial");
     let host = edited(&acme, host, "\"/trial\"", "\"/live\"").await?;
@@ -46,7 +46,7 @@ async fn a_new_receiver_gets_all_rows_and_one_that_has_moved_or_has_a_new_id_get
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn another_type_of_the_key_and_new_parameters_after_a_purge_need_an_answer() -> anyhow::Result<()> {
+async fn a_changed_key_type_and_new_parameters_after_a_purge_each_need_a_persons_answer() -> anyhow::Result<()> {
     let acme = with_margin("once", "", "keep_rows = '30d'").await?;
     let host = acme.host().await?;
     acme.delivered("a").await?;
@@ -66,7 +66,7 @@ async fn another_type_of_the_key_and_new_parameters_after_a_purge_need_an_answer
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn after_a_restore_a_skip_needs_keys_that_match_and_a_confirmation_names_what_the_record_lacks()
+async fn after_a_restore_a_skip_needs_matching_keys_and_confirming_lists_the_deliveries_that_the_ledger_lacks()
 -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     acme.host().await?.stop();
@@ -87,7 +87,7 @@ async fn after_a_restore_a_skip_needs_keys_that_match_and_a_confirmation_names_w
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn after_a_restore_the_partner_ends_with_the_version_of_the_source() -> anyhow::Result<()> {
+async fn after_a_restore_the_partner_ends_up_with_the_current_version_of_each_row() -> anyhow::Result<()> {
     let acme = with_margin("changes", "", "").await?;
     let host = acme.host().await?;
     acme.delivered("a").await?;

@@ -1,4 +1,4 @@
-//! People find one row by what they call it, read its story, and decide about it alone.
+//! Finding a single row by a familiar value such as its order number, reading its history, and deciding about that row alone.
 
 use serde_json::{Value, json};
 use waybill_tests::sftp_partner::KEEPS;

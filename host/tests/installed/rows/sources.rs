@@ -1,4 +1,4 @@
-//! A source whose time is not Waybill's.
+//! A source database that lags behind Waybill's own.
 
 use waybill_tests::failover::Server;
 use waybill_tests::sftp_partner::KEEPS;
@@ -7,7 +7,7 @@ use waybill_tests::switchover::Pair;
 use super::{DESTINATIONS, ids, next_file, payments};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn neither_a_period_nor_the_delivered_time_passes_what_a_standby_has_replayed() -> anyhow::Result<()> {
+async fn neither_a_period_nor_the_watermark_passes_what_a_standby_has_replayed() -> anyhow::Result<()> {
     let (acme, pair) = (payments(&[KEEPS], "once", "").await?, Box::pin(Pair::of(Server::primary().await?)).await?);
     let (primary, standby) = (pair.url("postgres"), pair.url("postgres").replace("read-write", "standby"));
     let write = |commit: &str, sql: &str| {

@@ -154,8 +154,8 @@ async fn a_tenant_learns_of_its_refused_settings_and_of_jobs_that_wait_for_its_l
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn prb_02_a_changed_amount_needs_a_person_even_when_it_is_older_than_the_balance_looks_back() -> anyhow::Result<()>
-{
+async fn prb_02_a_changed_amount_needs_attention_even_when_its_row_is_older_than_the_range_of_the_balance()
+-> anyhow::Result<()> {
     let acme = quiet(with_margin("once", "amount = 'amount'", "balance = '30d'").await?);
     let host = acme.host().await?;
     acme.delivered("a").await?;

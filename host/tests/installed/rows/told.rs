@@ -6,7 +6,7 @@ use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use super::{DESTINATIONS, add, ids, payments, sql};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn previews_and_explanations_say_which_rows_leave_and_which_arrived_twice() -> anyhow::Result<()> {
+async fn previews_and_explanations_say_which_rows_are_sent_and_which_arrived_twice() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     acme.edit(DESTINATIONS, "ORDER BY id", "WHERE at >= :delivered_until::timestamptz - interval '1 day' ORDER BY id");
     acme.no_looks();
@@ -44,7 +44,8 @@ async fn previews_and_explanations_say_which_rows_leave_and_which_arrived_twice(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_purge_considers_only_settled_rows_and_a_restore_names_the_record_that_waits() -> anyhow::Result<()> {
+async fn a_purge_considers_only_settled_rows_and_after_a_restore_the_unconfirmed_ledger_is_reported()
+-> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "keep_rows = '1s'").await?;
     acme.no_looks();
     let host = acme.host().await?;

@@ -28,7 +28,7 @@ async fn a_write_off_a_skip_and_its_undoing_survive_a_restore() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_rest_of_a_partly_sent_release_is_owed_after_a_restore() -> anyhow::Result<()> {
+async fn rows_marked_to_be_sent_again_that_were_not_yet_sent_are_still_owed_after_a_restore() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     let host = acme.host().await?;
     acme.delivered("a").await?;
@@ -88,7 +88,7 @@ async fn the_answers_of_a_destination_that_a_recovery_has_disabled_are_read() ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_renamed_query_keeps_its_write_offs_and_a_new_key_counts_them_and_waits() -> anyhow::Result<()> {
+async fn a_renamed_query_keeps_its_write_offs_and_a_new_row_key_reports_their_number_and_waits() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     let host = acme.host().await?;
     acme.unsent("a").await?;
@@ -106,7 +106,7 @@ async fn a_renamed_query_keeps_its_write_offs_and_a_new_key_counts_them_and_wait
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_build_that_reaches_back_for_one_row_sends_no_other_old_row() -> anyhow::Result<()> {
+async fn a_build_that_extends_the_lookback_for_one_row_sends_no_other_old_row() -> anyhow::Result<()> {
     let acme = with_margin("once", "", "").await?;
     let _host = acme.host().await?;
     acme.delivered("a").await?;
@@ -121,7 +121,7 @@ async fn a_build_that_reaches_back_for_one_row_sends_no_other_old_row() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn jobs_wait_after_a_skip_whose_keys_have_lost_their_zeros() -> anyhow::Result<()> {
+async fn jobs_wait_after_a_skip_whose_keys_have_lost_their_leading_zeros() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     sql(&acme, "INSERT INTO source.payments VALUES (10)");
     acme.edit(DESTINATIONS, "SELECT id,", "SELECT lpad(id::text, 2, '0') AS id,");

@@ -1,4 +1,4 @@
-//! A run whose name our own earlier file has.
+//! A scheduled run whose file name is taken by our own earlier file.
 
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::KEEPS;
@@ -19,7 +19,8 @@ async fn daily(name: &str) -> anyhow::Result<SftpPartner> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_period_whose_name_is_ours_joins_the_next_run_and_needs_a_person_only_if_that_recurs() -> anyhow::Result<()> {
+async fn a_period_whose_file_name_is_taken_joins_the_next_run_and_needs_attention_only_if_that_recurs()
+-> anyhow::Result<()> {
     let acme = daily("orders-{date}.csv").await?;
     let _host = acme.host().await?;
     acme.database.pass("2 hours").await?;

@@ -1,4 +1,5 @@
-//! Periods stay whole where a changed schedule meets another schedule, a restore or an older bundle.
+//! Periods have no gaps or overlaps when a schedule is changed and also merged with another, restored, or served by an older
+//! bundle.
 
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{Process, SftpPartner, wait};
@@ -29,7 +30,7 @@ async fn partners_last(acme: &SftpPartner) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn sch_02_the_time_between_two_schedules_that_are_joined_is_an_open_period() -> anyhow::Result<()> {
+async fn sch_02_the_gap_between_two_merged_schedules_is_an_open_period() -> anyhow::Result<()> {
     let (acme, _host) = scheduled().await?;
     change(&acme, OFTEN, NEVER_AGAIN, "acme rare").await?;
     // A new schedule's first period begins at most one step before it is added, and the gap must be longer than that.
@@ -46,7 +47,8 @@ async fn sch_02_the_time_between_two_schedules_that_are_joined_is_an_open_period
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn after_a_restore_a_time_between_changed_runs_is_not_rounded_down() -> anyhow::Result<()> {
+async fn after_a_restore_a_last_run_time_that_does_not_fit_the_changed_schedule_is_not_rounded_down()
+-> anyhow::Result<()> {
     let (acme, host) = scheduled().await?;
     acme.ok("pg_dump --clean $DB >dump.sql");
     more_files(&acme, 3).await?;

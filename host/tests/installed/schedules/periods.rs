@@ -125,7 +125,7 @@ async fn sch_02_a_run_whose_key_is_taken_leaves_its_period_open_until_a_person_a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_hour_that_summer_time_repeats_stays_open_if_its_key_repeats() -> anyhow::Result<()> {
+async fn the_hour_repeated_at_the_end_of_summer_time_stays_an_open_period_if_its_key_repeats() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.rule(
         "acme",
@@ -147,7 +147,7 @@ async fn the_hour_that_summer_time_repeats_stays_open_if_its_key_repeats() -> an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn schedules_that_overlap_repeat_a_key_or_mix_day_and_weekday_are_named() -> anyhow::Result<()> {
+async fn schedules_that_overlap_repeat_a_key_or_mix_day_and_weekday_get_a_warning() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
     let evening = "[[destination.schedule]]\nname = 'evening'\ncron = '0 18 1-7 * MON'\n";

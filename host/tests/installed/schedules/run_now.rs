@@ -59,7 +59,7 @@ async fn an_early_run_is_neither_overwritten_by_the_next_nor_repeated_after_a_re
     acme.run("waybill partner run acme").says(4, &["WouldBeOverwritten"]);
     assert_eq!(acme.count("export_jobs"), 0);
 
-    // The database cannot know whether a run in the lost time ended at the stated time.
+    // The database cannot know whether a run that was lost in the restore ended at the stated time.
     acme.ok("waybill database restored --reason snapshot; waybill database accept --all --lost asked");
     let schedule = acme.ok("waybill schedule list --json").json()[0]["name"].clone();
     let resume = format!("waybill schedule resume acme {schedule} --reason asked --last $(/usr/bin/date -u +%FT%TZ)");

@@ -1,4 +1,4 @@
-//! Jobs that come by themselves, and the times by which they must or must not leave.
+//! Scheduled jobs, and the deadlines, expiry times and windows that limit when a file is sent.
 
 use time::format_description::well_known::Rfc3339;
 use waybill_tests::installation::login;
@@ -15,7 +15,7 @@ fn in_seconds(installation: &Installation, seconds: i32) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_signed_and_numbered_file_leaves_on_a_schedule_in_order_from_two_hosts() -> anyhow::Result<()> {
+async fn two_hosts_send_signed_and_numbered_files_on_schedule_and_in_order() -> anyhow::Result<()> {
     let (acme, mut server) = (SftpPartner::new(&[]).await?, Sshd::start().await?);
     acme.ok("rm -r partners/acme");
     acme.add("acme", &format!("{} --host-key '{}'", login(&server), server.host_key()?), &[KEEPS]);
@@ -59,7 +59,8 @@ async fn a_signed_and_numbered_file_leaves_on_a_schedule_in_order_from_two_hosts
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn after_a_restore_numbers_and_schedules_wait_for_the_last_of_each() -> anyhow::Result<()> {
+async fn after_a_restore_counters_and_schedules_wait_until_the_last_number_and_run_are_confirmed() -> anyhow::Result<()>
+{
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.rule("acme", EVERY_TWO_SECONDS);
     let worker = acme.start("exec waybill serve --roles worker")?;
@@ -87,7 +88,7 @@ async fn after_a_restore_numbers_and_schedules_wait_for_the_last_of_each() -> an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_deadline_alerts_and_a_late_file_does_not_leave() -> anyhow::Result<()> {
+async fn a_missed_deadline_alerts_and_an_expired_job_is_not_sent() -> anyhow::Result<()> {
     let acme = SftpPartner::with_clock(&[KEEPS]).await?;
     let host = acme.host().await?;
     let late = acme.create(&format!("late --not-after {0} --deadline {0}", in_seconds(&acme, -1)));
@@ -100,7 +101,7 @@ async fn a_deadline_alerts_and_a_late_file_does_not_leave() -> anyhow::Result<()
     let slow = acme.create(&format!("slow --not-after {soon} --deadline {soon}"));
     upload.reached().await?;
     let punctual = acme.delivered(&format!("punctual --deadline {soon}")).await?;
-    // This is less than a lease, so the worker keeps the job whose upload is held.
+    // This is shorter than a lease, so the worker keeps the job whose upload is blocked.
     acme.database.pass("40 seconds").await?;
     acme.tells(&slow, "missed its deadline").await?;
     upload.open();
