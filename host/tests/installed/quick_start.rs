@@ -1,4 +1,4 @@
-//! The README's quick start, run as it stands.
+//! The README's quick start, run exactly as written.
 
 use anyhow::Context as _;
 use waybill_tests::{Installation, repository};

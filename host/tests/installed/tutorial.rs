@@ -162,7 +162,7 @@ fn steps(page: &str) -> Vec<Step<'_>> {
     steps
 }
 
-/// Whether a printed line is the shown one, in which `…` stands for any text.
+/// Whether a printed line matches the shown one, in which `…` means any text.
 fn matches(shown: &str, line: &str) -> bool {
     match shown.split_once('…') {
         None => line.trim_end() == shown,

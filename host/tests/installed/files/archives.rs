@@ -1,4 +1,4 @@
-//! ZIP archives, judged by 7-Zip.
+//! ZIP archives, checked with 7-Zip.
 
 use waybill_tests::installation::CSV;
 use waybill_tests::sftp_partner::KEEPS;
@@ -51,7 +51,7 @@ async fn an_archive_has_the_files_name_and_local_time_and_is_the_same_when_built
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn with_a_zip_password_nothing_leaves_in_clear_text_and_the_password_is_never_shown() -> anyhow::Result<()> {
+async fn with_a_zip_password_nothing_is_sent_unencrypted_and_the_password_is_never_shown() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit(MANIFEST, "{key}.csv", "{key}.zip");
     acme.edit(DESTINATIONS, "[[destination]]", "[[destination]]\nzip_password_file = '../../zip.pass'");

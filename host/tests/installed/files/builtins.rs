@@ -4,7 +4,7 @@ use waybill_tests::installation::{CSV, ROWS};
 use waybill_tests::{Database, Installation};
 
 #[tokio::test]
-async fn clm_04_an_upgraded_builtin_needs_no_revision_and_each_claim_names_its_bytes() -> anyhow::Result<()> {
+async fn clm_04_an_upgraded_builtin_needs_no_new_revision_and_each_claim_records_its_digest() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
     let installation = Installation::on(&database)?;
     installation.ok(&format!("mkdir out; waybill partner add acme --to out --file-name '{{key}}.csv' {ROWS}"));

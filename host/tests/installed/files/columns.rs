@@ -1,11 +1,11 @@
-//! A source is checked where its rows enter.
+//! A source's columns and rows are checked when they are read.
 
 use waybill_tests::{Database, Installation};
 
 const ADD: &str = "mkdir -p out; waybill partner add acme --to out --all-rows";
 
 #[tokio::test]
-async fn a_build_fails_if_it_picks_a_column_by_a_name_that_two_have() -> anyhow::Result<()> {
+async fn a_build_fails_if_it_selects_a_column_by_an_ambiguous_name() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
     let shop = Installation::on(&database)?;
     shop.ok(&format!("{ADD} --from-env DB --sql \"SELECT 1 AS id, 'Ann' AS name, 'Chairs' AS title\""));
@@ -56,7 +56,7 @@ async fn adding_a_partner_without_a_terminal_builds_its_first_file() -> anyhow::
 }
 
 #[tokio::test]
-async fn a_check_and_a_balance_note_row_level_security() -> anyhow::Result<()> {
+async fn partner_check_and_balance_point_out_row_level_security() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
     let shop = Installation::on(&database)?;
     shop.ok("psql $DB -c 'CREATE TABLE orders (id int PRIMARY KEY); GRANT SELECT ON orders TO waybill_reader'");

@@ -1,9 +1,10 @@
-//! Files to the byte, by the built-in builders' settings alone.
+//! The exact bytes of files that are made with only the built-in builders' settings.
 
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::KEEPS;
 
-/// Settings, the rows of the columns `a` and `b`, and the file at the partner or a part of why the build failed.
+/// The settings, the rows of the columns `a` and `b`, and the expected result: the file at the partner, or a part of the
+/// build's error.
 pub type Case = (&'static str, &'static str, Result<&'static [u8], &'static str>);
 
 pub async fn check(builder: &str, cases: &[Case]) -> anyhow::Result<()> {
@@ -118,7 +119,7 @@ async fn a_template_escapes_by_format_and_neither_rounds_nor_overflows() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_payment_examples_pass_a_schema_and_a_parser_of_others() -> anyhow::Result<()> {
+async fn the_payment_examples_pass_a_third_party_schema_and_parser() -> anyhow::Result<()> {
     let (acme, root) = (SftpPartner::new(&[]).await?, waybill_tests::repository().display().to_string());
     let python = waybill_tests::extra_tool("target/tools/python/bin/python");
     for (bundle, ending) in [("sepa", "xml"), ("nacha", "ach")] {
@@ -132,7 +133,7 @@ async fn the_payment_examples_pass_a_schema_and_a_parser_of_others() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_setting_that_nothing_reads_or_that_is_wrong_is_refused_at_its_line() -> anyhow::Result<()> {
+async fn an_unused_or_invalid_setting_is_refused_with_its_line_number() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[]).await?;
     for (file, table) in [("partner.toml", ""), ("destinations.toml", "\n[destination.settings]")] {
         let path = format!("partners/acme/{file}");

@@ -158,7 +158,8 @@ list = { line = "{md5}  {name}" }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn members_leave_in_one_archive_and_the_same_rows_in_another_order_wait() -> anyhow::Result<()> {
+async fn members_are_sent_in_one_archive_and_the_same_rows_in_another_order_count_as_the_same_content()
+-> anyhow::Result<()> {
     const MEMBERS: &str = r#"
 [[member]]
 name = "data/{key}.csv"

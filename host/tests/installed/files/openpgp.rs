@@ -1,10 +1,11 @@
-//! Encrypted and signed files, judged by GnuPG.
+//! Encrypted and signed files, checked with GnuPG.
 
 use waybill_tests::installation::CSV;
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{CommandOutput, Installation, SftpPartner};
 
-/// Runs a script in which `gpg` has its keys in the installation, and `key NAME ALGORITHM USE END` makes one in 2020 as `$key`.
+/// Runs a script in which `gpg` keeps its keys in the installation. There, `key NAME ALGORITHM USE END` creates a key that is
+/// dated 2020, and sets `$key` to it.
 #[track_caller]
 pub fn gpg(installation: &Installation, script: &str) -> CommandOutput {
     installation.ok(&format!(
@@ -74,7 +75,7 @@ async fn built_and_finished_files_are_compressed_signed_and_encrypted() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn keys_are_judged_as_gnupg_judges_them() -> anyhow::Result<()> {
+async fn keys_are_accepted_or_refused_as_gnupg_does() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("partners/acme/partner.toml", "[options]", "[files]\nrecipients = 'bank.asc'\n[options]");
     gpg(&acme, "key revoker ed25519 cert never");
@@ -148,7 +149,7 @@ async fn a_message_has_its_files_name_and_date_and_can_have_a_compression_packet
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn after_a_rotation_the_usable_key_is_taken_and_the_other_is_named() -> anyhow::Result<()> {
+async fn after_a_key_rotation_the_usable_key_is_used_and_the_expired_one_is_reported() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("partners/acme/partner.toml", "[options]", "[files]\nrecipients = 'bank.asc'\n[options]");
     acme.edit(
@@ -173,7 +174,7 @@ async fn after_a_rotation_the_usable_key_is_taken_and_the_other_is_named() -> an
     gpg(&acme, "gpg -d got").says(0, &["Good signature from \"third\"", "Jürg"]);
     host.stop();
 
-    // Another owner's key is no successor: the bank could not read its files.
+    // A key of another owner cannot replace the expired one, because the bank could not read files encrypted to it.
     acme.ok("cat ended.asc archive.asc >partners/acme/bank.asc");
     acme.run("waybill partner check acme").says(4, &["expired on 2020-12-31", "2 keys"]);
     let host = acme.serve(&["acme"]).await?;
@@ -188,7 +189,7 @@ async fn after_a_rotation_the_usable_key_is_taken_and_the_other_is_named() -> an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_empty_export_waits_whatever_is_wrapped_around_it() -> anyhow::Result<()> {
+async fn an_empty_export_waits_even_if_it_is_compressed_or_encrypted() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     seal(&acme);
     acme.edit("partners/acme/partner.toml", "[options]", "[options]\ncompress = 'gzip'\nheader = 'no'");

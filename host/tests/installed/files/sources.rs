@@ -1,4 +1,4 @@
-//! What is in a file is what the query gives in psql.
+//! A file contains the same values that its query returns in psql.
 
 use waybill_tests::installation::ROWS;
 use waybill_tests::sftp_partner::{KEEPS, login};
@@ -40,7 +40,7 @@ async fn another_kind_of_database_is_refused_when_the_bundle_is_read() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn each_row_of_mysql_leaves_once_and_none_after_a_warning() -> anyhow::Result<()> {
+async fn each_row_from_mysql_is_sent_once_and_none_is_sent_after_a_warning() -> anyhow::Result<()> {
     const DESTINATIONS: &str = "partners/acme/destinations.toml";
     let (acme, server) = (SftpPartner::new(&[KEEPS]).await?, MysqlServer::start().await?);
     let table = "CREATE TABLE payments (id int(3) zerofill, amount text, fee decimal(4, 2) zerofill DEFAULT 0.5, at timestamp DEFAULT current_timestamp)";

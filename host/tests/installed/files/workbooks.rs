@@ -1,4 +1,4 @@
-//! The workbooks of the builder `xlsx`, judged by openpyxl.
+//! The workbooks of the builder `xlsx`, checked with openpyxl.
 
 use serde_json::{Value, json};
 use waybill_tests::SftpPartner;

@@ -6,7 +6,8 @@ use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{SftpPartner, repository};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_bundle_that_was_read_half_copied_does_not_go_on_delivering() -> anyhow::Result<()> {
+async fn a_bundle_that_was_loaded_while_half_copied_stops_delivering_until_the_copy_is_complete() -> anyhow::Result<()>
+{
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let (manifest, plugins) = ("partners/acme/partner.toml", repository().join("target/plugins"));
     let copy = |plugin: &str| std::fs::copy(plugins.join(plugin), acme.path("partners/acme/builder.wasm"));
@@ -27,7 +28,7 @@ async fn a_bundle_that_was_read_half_copied_does_not_go_on_delivering() -> anyho
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_host_that_starts_waits_for_a_bundle_that_is_being_edited() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    // With the plugins in the cache, nothing but the edits holds it back.
+    // This first run caches the plugins, so that only the edits delay the next start.
     acme.host().await?.stop();
     acme.edit("waybill.toml", "plugins = { every_seconds = 1 }", "plugins = { every_seconds = 2 }");
     let edit = async || loop {

@@ -43,7 +43,7 @@ async fn a_reload_applies_all_or_nothing_and_loses_neither_an_event_nor_a_delive
     let during = api_host.create("during");
     upload.reached().await?;
 
-    // A host that applied the sound parts of these files would have sign-in, or another channel.
+    // A host that applied only the valid parts of these files would offer sign-in, or have another channel.
     let (own, port) = (&api_host.admin.url, free_port()?);
     api_host.ok("echo 'a secret+/' >client-secret");
     let oidc = |group: &str| {
@@ -62,7 +62,7 @@ async fn a_reload_applies_all_or_nothing_and_loses_neither_an_event_nor_a_delive
     assert_eq!(api_host.count("webhooks"), 1);
     api_host.until("waybill doctor", "PROBLEM reload").await?;
 
-    // An ended webhook still has its event to send.
+    // A webhook that is subscribed to no more events still has one to send, so it cannot be removed yet.
     reload(&api_host, &format!("{base}{}events = []\n", shop("/busy")), RELOADED, &[]).await?;
     reload(&api_host, &base, REFUSED, &["without webhook:shop"]).await?;
 
@@ -89,7 +89,7 @@ async fn a_reload_applies_all_or_nothing_and_loses_neither_an_event_nor_a_delive
     assert!(!api_host.host.log().split_off(quiet_from).contains(" INFO "), "{}", api_host.host.log());
     api_host.until("waybill doctor --json", "[http] read_only, [worker] concurrency").await?;
     api_host.run("waybill doctor").omits(&["PROBLEM reload"]);
-    // `read_only` is not in force yet.
+    // `read_only` has not taken effect yet.
     api_host.admin.queued();
 
     let tools = extra_tool("target/tools/node");
@@ -108,7 +108,7 @@ async fn a_reload_applies_all_or_nothing_and_loses_neither_an_event_nor_a_delive
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_host_stops_in_good_order_when_its_terminal_is_closed() -> anyhow::Result<()> {
+async fn a_host_stops_gracefully_when_its_terminal_is_closed() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let terminal = acme.start("exec script -qfc 'exec waybill serve' /dev/null")?;
     terminal.logs("changes are picked up").await?;
@@ -118,7 +118,7 @@ async fn a_host_stops_in_good_order_when_its_terminal_is_closed() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn config_check_lists_all_faults_without_a_secret_and_without_a_connection() -> anyhow::Result<()> {
+async fn config_check_lists_all_errors_without_a_secret_and_without_a_connection() -> anyhow::Result<()> {
     const CHECK: &str = "unset WAYBILL_DATABASE_URL DB; waybill config check";
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let servers = std::net::TcpListener::bind("127.0.0.1:0")?;

@@ -20,7 +20,8 @@ fn has_a_schedule_in_force(acme: &SftpPartner) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_host_that_starts_with_an_older_file_takes_nothing_away_but_an_edit_does() -> anyhow::Result<()> {
+async fn a_host_that_starts_with_an_older_file_does_not_change_the_active_version_but_an_edit_does()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
     acme.ok("cp -r partners old");
@@ -37,7 +38,8 @@ async fn a_host_that_starts_with_an_older_file_takes_nothing_away_but_an_edit_do
     outdated.stop();
     more_files(&acme, 2).await?;
 
-    // With all hosts stopped, the earlier file takes effect. The edited one returns with its host, although the other runs.
+    // With all hosts stopped, the earlier file becomes the active version. The edited file becomes active again when its host
+    // starts, even though the other host is running.
     current.stop();
     acme.ok("mv old unseen; cp -r unseen old");
     acme.edit("old/acme/destinations.toml", "scope = ['unseen']", "scope = []");
@@ -49,7 +51,8 @@ async fn a_host_that_starts_with_an_older_file_takes_nothing_away_but_an_edit_do
     more_files(&acme, 2).await?;
     outdated.stop();
 
-    // An edit under a running host takes effect. The schedule's last jobs leave, although the rules no longer list their scope.
+    // An edit under a running host takes effect. The schedule's last jobs are still sent, although the rules no longer list
+    // their scope.
     acme.ok("waybill partner disable acme --reason test");
     acme.until("waybill job list --status queued", "often-").await?;
     acme.ok("cp old/acme/destinations.toml partners/acme/");
@@ -105,7 +108,7 @@ async fn neither_an_error_nor_an_outdated_copy_undoes_encryption_but_an_edit_doe
     assert!(acme.server.read("/a.csv.pgp").is_some() && acme.server.read("/b.csv.pgp").is_some());
     current.stop();
 
-    // Going back is deliberate in a directory that had the version in force, with or without a running host.
+    // Reverting counts as deliberate in a directory that had the active version, with or without a running host.
     acme.ok(&format!("cp {MANIFEST} encrypted.toml; cp old/acme/partner.toml {MANIFEST}"));
     let current = acme.serve(&["acme"]).await?;
     assert_eq!(in_force(), "[]");
@@ -143,7 +146,8 @@ async fn a_schedule_that_a_failover_lost_is_registered_again_and_waits() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn sch_03_a_scheduled_job_never_runs_with_the_query_of_a_revision_that_was_put_back() -> anyhow::Result<()> {
+async fn sch_03_a_scheduled_job_never_runs_with_the_query_of_a_revision_that_was_rolled_back_to() -> anyhow::Result<()>
+{
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.ok("sed -i '1i revision = 1' partners/acme/partner.toml");
     acme.ok("cp -r partners old");

@@ -8,7 +8,7 @@ use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{ApiHost, SftpPartner, repository};
 
-/// Eight jobs from two hosts to a server that allows one session. Answers how many logins it refused.
+/// Sends eight jobs from two hosts to a server that allows one session. Returns how many logins the server refused.
 async fn one_session(rules: &str) -> anyhow::Result<usize> {
     let (acme, port, root) = (SftpPartner::new(&[KEEPS]).await?, free_port()?, repository().display().to_string());
     acme.ok("mkdir theirs; echo right >single; ssh-keygen -q -t ed25519 -N '' -f host_key; /bin/chmod 600 single");
@@ -44,7 +44,7 @@ async fn a_server_that_allows_one_session_gets_all_its_jobs_without_a_rule() -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn swp_02_jobs_that_wait_for_a_rate_or_their_turn_are_not_swept_and_those_without_a_wakeup_raise_an_alert()
+async fn swp_02_jobs_that_wait_for_a_rate_limit_are_not_swept_and_a_job_without_a_wakeup_raises_an_alert()
 -> anyhow::Result<()> {
     let (acme, nats) = (SftpPartner::new(&[KEEPS]).await?, NatsServer::start().await?);
     acme.rule("acme", "rate = { jobs = 3, seconds = 3600 }");
@@ -114,7 +114,7 @@ async fn a_host_without_the_bundle_leaves_recovery_to_one_that_has_it() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn brk_02_no_job_is_stranded_by_a_broker_that_is_away_or_loses_its_stream_under_load() -> anyhow::Result<()> {
+async fn brk_02_no_job_is_stranded_by_a_broker_that_is_down_or_loses_its_stream_under_load() -> anyhow::Result<()> {
     let (acme, mut nats) = (SftpPartner::new(&[KEEPS]).await?, NatsServer::start().await?);
     acme.use_nats(&nats);
     nats.kill().await?;
@@ -147,7 +147,7 @@ async fn a_broker_without_jetstream_is_named_by_the_log_the_doctor_and_the_job()
     api_host.run("waybill doctor | cat").says(0, &["cannot reach it", "`-js`"]);
     nats.restart().await?;
     api_host.completes(1).await?;
-    // A broker that works is no finding.
+    // Once the broker works, the doctor no longer reports it.
     api_host.until("[[ $(waybill doctor) == *'cannot reach it'* ]] || echo reached", "reached").await?;
     api_host.run("waybill doctor | cat").says(0, &["checks passed"]);
     Ok(())

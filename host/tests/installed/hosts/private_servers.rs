@@ -1,4 +1,4 @@
-//! What the program started ends with it, however it ends.
+//! Servers that the program has started end with it, however it ends.
 
 use rustix::process::Signal;
 use waybill_tests::{Installation, wait};

@@ -60,7 +60,7 @@ async fn api_02_every_route_against_every_role_and_another_tenant() -> anyhow::R
                 let query = if name == "answer.hand_in" && query.is_empty() { "?reason=r" } else { query };
                 let path =
                     path.replace("{job}", job).replace("{destination}", destination).replace(['{', '}'], "") + query;
-                // Of the requests about the installation, only the role is tried.
+                // For requests about the whole installation, only the role check is tested.
                 let body = if needs.ends_with('*') { json!({}) } else { valid_body(operation, job, destination) };
                 client.send(&method.to_uppercase(), &path, &body.to_string(), &[&new_key(), "If-Match: \"1-Failed\""])
             };
@@ -134,7 +134,7 @@ async fn api_02_another_tenants_job_takes_the_same_statements_as_a_missing_one()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn tokens_end_are_never_stored_and_what_they_ask_is_in_the_audit() -> anyhow::Result<()> {
+async fn tokens_can_expire_or_be_revoked_are_never_stored_and_their_requests_are_audited() -> anyhow::Result<()> {
     let api_host = ApiHost::of(SftpPartner::new(&[KEEPS]).await?, "trusted_proxies = ['127.0.0.1']").await?;
     let (api, brief) = (&api_host.admin, api_host.client("brief --role reader --expires-in 1s"));
     let create = || api.send("POST", "/v1/tokens", r#"{"name":"shop","roles":["creator"]}"#, &["Idempotency-Key: t"]);
@@ -192,7 +192,7 @@ async fn a_read_only_host_changes_nothing_and_limits_are_refused() -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn beyond_loopback_needs_tls_whose_certificate_the_doctor_watches() -> anyhow::Result<()> {
+async fn listening_beyond_loopback_needs_tls_and_the_doctor_watches_the_certificate() -> anyhow::Result<()> {
     let (acme, authority) = (SftpPartner::new(&[KEEPS]).await?, Authority::new("ours")?);
     acme.run("echo \"http.listen = '0.0.0.0:0'\" >open.toml; waybill serve --config open.toml")
         .says(1, &["certificate_file", "trusted_proxies"]);

@@ -39,7 +39,7 @@ async fn api_01_a_fuzzer_finds_no_answer_outside_the_document() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn api_03_a_write_needs_a_key_and_is_done_once_for_it() -> anyhow::Result<()> {
+async fn api_03_a_write_needs_an_idempotency_key_and_is_performed_once_per_key() -> anyhow::Result<()> {
     let api_host = ApiHost::start().await?;
     let (api, failed) = (&api_host.admin, api_host.unsent("a").await?);
     let missing = api
@@ -75,7 +75,7 @@ async fn api_03_a_write_needs_a_key_and_is_done_once_for_it() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn api_03_edits_and_corrections_need_the_current_tag_and_pages_hold_under_writes() -> anyhow::Result<()> {
+async fn api_03_edits_and_corrections_need_the_current_etag_and_paging_is_stable_under_writes() -> anyhow::Result<()> {
     let api_host = ApiHost::start().await?;
     let api = &api_host.admin;
     let mut jobs: Vec<_> = (0..5).map(|_| api.queued()).collect();
@@ -118,7 +118,7 @@ async fn api_03_edits_and_corrections_need_the_current_tag_and_pages_hold_under_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn can_08_the_status_of_a_cancellation_says_what_came_of_it() -> anyhow::Result<()> {
+async fn can_08_the_http_status_of_a_cancellation_reports_its_outcome() -> anyhow::Result<()> {
     let api_host = ApiHost::start().await?;
     let cancel = |job: &str| api_host.admin.post(&format!("/v1/jobs/{job}/cancellations"), &json!({}));
     cancel(&api_host.admin.queued()).is(200, &["CanceledWhileQueued"]);
@@ -180,7 +180,7 @@ async fn events_resume_without_a_gap_although_an_earlier_one_commits_later() -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn hosts_with_one_role_each_need_only_its_logins_and_share_a_trace() -> anyhow::Result<()> {
+async fn hosts_with_one_role_each_need_only_that_roles_database_logins_and_share_a_trace() -> anyhow::Result<()> {
     const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let ((collector, address), api) = (receiver(&acme).await?, listen(&acme, "api.toml", "")?);

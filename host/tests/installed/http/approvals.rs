@@ -22,7 +22,7 @@ async fn waiting(api_host: &ApiHost, key: &str) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn apr_01_only_a_proven_other_person_with_the_role_and_the_checksum_approves() -> anyhow::Result<()> {
+async fn apr_01_only_an_authenticated_second_person_with_the_role_and_the_checksum_can_approve() -> anyhow::Result<()> {
     let api_host = with_rules("approval = true").await?;
     api_host.create("pay --as 'Ada Byron'");
     let checksum = waiting(&api_host, "pay").await?;
@@ -52,7 +52,7 @@ async fn apr_01_only_a_proven_other_person_with_the_role_and_the_checksum_approv
     for spelling in ["ADA.BYRON", "ada_byron+pay@example.com", "'A. B. <ada.byron@example.com>'", r"'CORP\adabyron'"] {
         approve(&api_host.client(&format!("{spelling} --role approver")), Some(&checksum)).is(403, &["SamePerson"]);
     }
-    // A link keeps the proof of the token that asked for it.
+    // A sign-in link carries the authenticated identity of the token that requested it.
     let rosa = by_link(&format!("{} waybill console", api_host.admin.environment()));
     approve(&rosa, None).is(409, &["ChecksumMissing"]);
     approve(&rosa, Some(&"0".repeat(64))).is(409, &["OtherChecksum"]);

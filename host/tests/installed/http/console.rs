@@ -44,9 +44,9 @@ async fn con_01_a_phone_call_is_answered_at_the_address_that_an_embedded_host_pr
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn con_01_cancellations_of_one_and_of_many_say_what_they_met() -> anyhow::Result<()> {
+async fn con_01_canceling_one_job_or_many_reports_the_outcome_for_each() -> anyhow::Result<()> {
     let api_host = ApiHost::start().await?;
-    // The flow creates the job that this holds as late as it can, because a worker waits only a minute for a reply.
+    // The flow creates the job that this gate blocks as late as it can, because a worker waits only a minute for a reply.
     let gate = api_host.hold_close(".part");
     as_admin(&api_host, "cancellations");
     gate.open();

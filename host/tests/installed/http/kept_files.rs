@@ -8,7 +8,7 @@ use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, SftpPartner, wait};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_kept_file_is_read_only_with_its_role_and_on_record_until_it_is_removed() -> anyhow::Result<()> {
+async fn reading_a_kept_file_needs_the_role_and_is_audited_until_the_file_is_removed() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.rule("acme", "keep_files = '30d'");
     acme.ok("mkdir out; waybill partner add plain --to out --format file --no-check");

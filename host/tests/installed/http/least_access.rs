@@ -77,7 +77,7 @@ async fn a_limited_token_sees_and_changes_nothing_of_another_destination() -> an
     shop.get("/v1/answers").is(400, &["must name one"]);
     shop.get(&format!("/v1/answers?job={job}")).is(400, &["unknown field"]);
 
-    // Keys are unique in the tenant, but their refusals do not say whose they are.
+    // Delivery keys are unique within a tenant, but the refusal of a taken key does not reveal which destination has it.
     tells_nothing(shop.post("/v1/jobs", &json!({ "destination": "acme", "delivery_key": "zenith-1" })))
         .is(409, &["KeyTaken"]);
     let wider = acme.ok("waybill token create shop --role admin").stdout.trim().to_owned();
@@ -123,7 +123,7 @@ async fn a_limited_token_sees_and_changes_nothing_of_another_destination() -> an
     admin.get("/v1/attention").is(200, &[&problem]);
     assert_eq!(admin.get(&format!("/v1/jobs/{queued}")).at("/etag"), "\"1-Queued\"");
 
-    // The first answer to a wider token of the same name is not given again.
+    // The stored response to a wider token of the same name is not replayed to the limited one.
     cancel(&ApiClient { token: wider, ..admin.clone() }).is(200, &[&queued]);
     tells_nothing(cancel(&shop)).is(422, &["OtherContent"]);
 

@@ -22,8 +22,7 @@ async fn with_webhooks() -> anyhow::Result<(ApiHost, Process)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn ops_03_what_needs_a_person_reaches_webhooks_metrics_and_doctor_beside_a_receiver_that_hangs()
--> anyhow::Result<()> {
+async fn ops_03_problems_reach_webhooks_metrics_and_the_doctor_although_another_receiver_hangs() -> anyhow::Result<()> {
     let (api_host, receiver) = with_webhooks().await?;
     let job = api_host.delivered("a").await?;
     api_host.server.put("/a.csv", "")?;
@@ -127,7 +126,7 @@ async fn out_11_a_failed_webhook_becomes_a_dead_letter_which_a_person_replays() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_host_lives_without_its_database_and_is_ready_with_it() -> anyhow::Result<()> {
+async fn a_host_without_its_database_is_live_but_not_ready() -> anyhow::Result<()> {
     let (acme, postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
     let api_host = ApiHost::of(acme, "").await?;
     api_host.admin.get("/readyz").is(200, &[]);
@@ -144,7 +143,7 @@ async fn a_host_lives_without_its_database_and_is_ready_with_it() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn out_02_out_08_leases_that_are_off_and_owners_that_collide_are_said() -> anyhow::Result<()> {
+async fn out_02_out_08_disabled_outbox_leases_and_duplicate_owner_names_are_reported() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.run("waybill doctor").says(4, &["PROBLEM hosts", "role worker"]);
     let hosts = tokio::try_join!(acme.host(), acme.host())?;
@@ -163,7 +162,7 @@ async fn out_02_out_08_leases_that_are_off_and_owners_that_collide_are_said() ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_doctor_names_a_partners_key_that_ends_soon() -> anyhow::Result<()> {
+async fn the_doctor_reports_a_partners_key_that_expires_soon() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let key = acme.ok("PATH=$PROGRAMS; gpg --batch --passphrase '' --quick-gen-key them future-default default 3d; gpgconf --kill all; gpg -a --export").stdout;
     acme.edit("partners/acme/partner.toml", "[options]", &format!("[options]\nrecipients = '''{key}'''"));

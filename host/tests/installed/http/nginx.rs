@@ -1,4 +1,4 @@
-//! The example for nginx, with the real nginx before a host that has its `[http]` from variables.
+//! The example for nginx, with the real nginx in front of a host whose `[http]` settings come from variables.
 
 use waybill_tests::certificates::Identity;
 use waybill_tests::services::free_port;

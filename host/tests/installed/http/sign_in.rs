@@ -14,7 +14,7 @@ const RULES: &str = "access = [
 ]";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_claims_of_common_providers_give_roles_and_a_refusal_says_what_came() -> anyhow::Result<()> {
+async fn the_claims_of_common_providers_give_roles_and_a_refusal_shows_the_claims_received() -> anyhow::Result<()> {
     let (acme, port) = (SftpPartner::new(&[KEEPS]).await?, free_port()?);
     acme.ok("echo 'a secret+/' >secret");
     let oidc = format!(

@@ -1,4 +1,5 @@
-//! The program itself, given what it cannot work with: exit code 1, one sentence on standard error, nothing else.
+//! When the program gets input that it cannot use, it exits with code 1 and prints one sentence on standard error, and
+//! nothing else.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -13,7 +14,7 @@ fn waybill(directory: &Path, arguments: &[&str], settings: &[(&str, &str)]) -> a
     Ok(command.envs(settings.iter().copied()).output()?)
 }
 
-/// The one sentence of a failed command, after checking that it is that.
+/// Checks that a failed command printed exactly one sentence, and returns it.
 fn sentence(output: &Output) -> anyhow::Result<String> {
     let said = String::from_utf8(output.stderr.clone())?;
     assert_eq!(output.status.code(), Some(1), "{said}");
@@ -59,7 +60,7 @@ fn bad_input_a_misspelt_key_of_the_configuration_is_named_with_its_line() -> any
 }
 
 #[test]
-fn bad_input_an_unreachable_database_is_named_and_no_password_is_told() -> anyhow::Result<()> {
+fn bad_input_an_unreachable_database_is_named_without_revealing_the_password() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
     let url = format!("postgres://somebody:canary-77@127.0.0.1:{port}/waybill");

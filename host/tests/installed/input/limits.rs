@@ -18,14 +18,14 @@ const HELPERS: &str = r#"PATH=$PATH:$PROGRAMS; x() { head -c $1 /dev/zero | tr '
 const PLUGIN_LIMITS: [(&str, u32, u32); 3] =
     [("memory_mib", 1, 4096), ("output_mib", 1, 1_048_576), ("read_back_mib", 0, 1_048_576)];
 
-/// Checks that the script ends with this exit code, and says these words.
+/// Checks that the script ends with this exit code, and that its output contains these texts.
 #[track_caller]
 fn refused(installation: &Installation, script: &str, code: i32, words: &str) {
     installation.run(&format!("{HELPERS} {script}")).says(code, &[words]);
 }
 
 #[test]
-fn files_of_a_bundle() -> anyhow::Result<()> {
+fn the_limits_on_the_files_of_a_bundle_are_enforced() -> anyhow::Result<()> {
     cap_resources()?;
     let installation = Installation::new()?;
     installation.ok(&format!("mkdir out; waybill partner add a --to out {ROWS} --no-check"));
@@ -70,7 +70,7 @@ fn files_of_a_bundle() -> anyhow::Result<()> {
 }
 
 #[test]
-fn arguments_and_configuration() -> anyhow::Result<()> {
+fn the_limits_on_arguments_and_configuration_are_enforced() -> anyhow::Result<()> {
     cap_resources()?;
     let installation = Installation::new()?;
     installation.ok("mkdir out");
@@ -94,7 +94,7 @@ fn arguments_and_configuration() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn requests() -> anyhow::Result<()> {
+async fn the_limits_on_requests_are_enforced() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     cap_resources()?;
     acme.set_query("SELECT repeat('x', 201) AS id");
@@ -144,7 +144,7 @@ async fn requests() -> anyhow::Result<()> {
         }
         assert_eq!(status(&open(token, request)), Some(429), "{request:?} after {share}");
     };
-    // Each name gets half of what the others have left.
+    // Each token name may use half of the capacity that the others have left.
     let tokens: Vec<_> = (0..9).map(|name| api_host.client(&format!("t{name} --role creator")).token).collect();
     let unsent_body = "Content-Length: 9\r\nExpect: 100-continue\r\n";
     for (token, share) in tokens.iter().zip([16, 8, 4, 2, 1, 1, 0]) {
@@ -155,7 +155,7 @@ async fn requests() -> anyhow::Result<()> {
     }
     takes(token, ("POST /v1/jobs", unsent_body), 100, (256 - 32) / 2);
 
-    // Idle connections give way, beginning with the oldest. The first upload is older still, and goes on.
+    // Idle connections are closed to make room, beginning with the oldest. The first upload is older still, but continues.
     let idle: Vec<_> = (0..512).map(|_| connect()).collect();
     for request in ["GET /livez", "GET /readyz", "GET /v1/jobs"] {
         assert_eq!(status(&open(&tokens[8], (request, ""))), Some(200), "{request}");
@@ -170,7 +170,7 @@ async fn requests() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn rows_answers_and_secrets() -> anyhow::Result<()> {
+async fn the_limits_on_rows_answers_and_secrets_are_enforced() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, &ANSWERS.replace("{final}", "*")]).await?;
     cap_resources()?;
     acme.edit("partners/acme/partner.toml", "[options]", "[options]\nupload = 'input'");
@@ -186,7 +186,7 @@ async fn rows_answers_and_secrets() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn long_lists() -> anyhow::Result<()> {
+async fn the_limits_on_long_lists_are_enforced() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     cap_resources()?;
     let api_host = ApiHost::of(acme, "requests_per_second = 10000").await?;
@@ -210,7 +210,7 @@ async fn long_lists() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn templates() -> anyhow::Result<()> {
+async fn the_limits_on_templates_are_enforced() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     cap_resources()?;
     let manifest = "partners/acme/partner.toml";
@@ -243,7 +243,7 @@ async fn templates() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn folders_and_reading_back() -> anyhow::Result<()> {
+async fn the_limits_on_folders_and_reading_back_are_enforced() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     cap_resources()?;
     let mut deep = acme.path("").canonicalize()?;
@@ -267,7 +267,7 @@ async fn folders_and_reading_back() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn rounds_and_files_of_a_login() -> anyhow::Result<()> {
+async fn the_limits_on_the_rounds_and_files_of_a_login_are_enforced() -> anyhow::Result<()> {
     let mut servers = RealServers::start(&[]).await?;
     let port = servers.listen("exec PYTHON odd_partner.py PORT host").await?;
     cap_resources()?;
@@ -286,7 +286,7 @@ async fn rounds_and_files_of_a_login() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_servers_address() -> anyhow::Result<()> {
+async fn the_limits_on_a_servers_address_are_enforced() -> anyhow::Result<()> {
     let mut servers = RealServers::start(&[]).await?;
     let server = format!("@127.0.0.1:{}", servers.listen("exec PYTHON odd_partner.py PORT host").await?);
     cap_resources()?;

@@ -21,7 +21,7 @@ async fn a_bundle_and_a_configuration_in_utf_16_are_tested_and_served() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn what_an_editor_or_a_paste_brought_in_is_named() -> anyhow::Result<()> {
+async fn characters_that_an_editor_or_a_paste_introduced_are_named_in_the_error() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     for (file, command) in [
         ("waybill.toml", "tenant list"),

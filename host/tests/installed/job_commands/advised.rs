@@ -1,4 +1,4 @@
-//! What operators are advised: only what works, with the true reason first, and in words of a bounded length.
+//! Advice to operators: it suggests only what works, gives the true reason first, and has a bounded length.
 
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -8,7 +8,7 @@ use waybill_rules::policy::{DestinationFacts, DestinationRules, Load, PolicyInpu
 use waybill_store::{self as store, DeliveryOutcome, Finish, Release};
 use waybill_tests::{Attempt, CommandOutput, SeededDatabase};
 
-/// A job of an attempt that was handed back with these words, after which its destination is paused.
+/// A job whose worker released it with the reason `why`, and whose destination is paused.
 async fn handed_back(db: &SeededDatabase, why: &str) -> anyhow::Result<Uuid> {
     let of = db.running().await?;
     store::pause_destination(&db.worker, db.destination, of.job).await?;
@@ -18,7 +18,7 @@ async fn handed_back(db: &SeededDatabase, why: &str) -> anyhow::Result<Uuid> {
     Ok(of.job)
 }
 
-/// A published file whose trigger was refused, and what a later look read of the partner.
+/// A published file whose trigger was refused. `says` is the partner's acknowledgment, if a later check read one.
 async fn without_trigger(db: &SeededDatabase, says: Option<&str>) -> anyhow::Result<Attempt> {
     let of = db.intended().await?;
     let refused = Answer::Refused { code: Some(4), text: "the name is taken".to_owned() };
@@ -48,7 +48,7 @@ async fn without_trigger(db: &SeededDatabase, says: Option<&str>) -> anyhow::Res
     Ok(of)
 }
 
-/// Checks that these were said in this order.
+/// Checks that the output contains these parts in this order.
 fn in_order(told: &CommandOutput, parts: &[&str]) {
     let mut rest = told.said.as_str();
     for part in parts {
@@ -58,7 +58,7 @@ fn in_order(told: &CommandOutput, parts: &[&str]) {
     }
 }
 
-/// What policy itself says of the scope of [`SeededDatabase::queued`] where only `country` is allowed.
+/// The rejection that policy gives for the scope of [`SeededDatabase::queued`] if only `country` is allowed.
 fn rejection(tenant: Uuid) -> anyhow::Result<Value> {
     let rules = DestinationRules { scope: Some(["country".to_owned()].into()), ..DestinationRules::default() };
     let facts = PolicyInput {
@@ -86,7 +86,7 @@ fn rejection(tenant: Uuid) -> anyhow::Result<Value> {
 }
 
 #[tokio::test]
-async fn cli_01_a_rejected_job_is_advised_only_what_works() -> anyhow::Result<()> {
+async fn cli_01_the_advice_for_a_rejected_job_suggests_only_commands_that_work() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     let rejected = store::reject(&db.worker, job, 1, rejection(db.tenant)?).await?;
@@ -107,7 +107,7 @@ async fn cli_01_a_rejected_job_is_advised_only_what_works() -> anyhow::Result<()
     told.omits(&["edit the job", "waybill job edit", "waybill job retry"]);
     db.waybill(&["explain", &job.to_string()])?.says(0, &["\"region\""]);
 
-    // What the advice is about.
+    // Confirm that the commands which are not advised would fail, and that the advised one works.
     let (id, destination) = (job.to_string(), db.destination.to_string());
     db.waybill(&["edit", &id, "--version", "1", "--scope", "country=DE"])?.says(4, &["NotChanged"]);
     db.waybill(&["retry", &id, "--reason", "the rule is fixed"])?.says(4, &["NotReplaceable"]);
@@ -140,7 +140,7 @@ async fn cli_01_a_taken_key_is_named_with_the_job_that_has_it() -> anyhow::Resul
 }
 
 #[tokio::test]
-async fn vrd_04_the_trigger_that_is_not_confirmed_is_named_with_what_a_person_can_do() -> anyhow::Result<()> {
+async fn vrd_04_an_unconfirmed_trigger_is_reported_with_what_a_person_can_do() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = without_trigger(&db, Some("accepted")).await?;
     let told = db.explain(of.job)?;
@@ -193,7 +193,7 @@ async fn cli_01_a_pause_names_no_cause_that_is_not_known() -> anyhow::Result<()>
 }
 
 #[tokio::test]
-async fn rpl_01_a_file_that_could_not_be_built_is_not_built_by_the_same_scope() -> anyhow::Result<()> {
+async fn rpl_01_the_advice_for_a_failed_build_says_that_another_scope_needs_a_new_job_and_key() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
     let cause = "the query \"rows\" has a parameter :country that nothing binds";
@@ -214,7 +214,7 @@ async fn rpl_01_a_file_that_could_not_be_built_is_not_built_by_the_same_scope() 
 }
 
 #[tokio::test]
-async fn cre_04_a_job_for_later_is_said_to_wait_for_its_time_first() -> anyhow::Result<()> {
+async fn cre_04_the_explanation_of_a_job_for_later_mentions_its_start_time_first() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let destination = db.destination.to_string();
     let made = db
@@ -227,7 +227,7 @@ async fn cre_04_a_job_for_later_is_said_to_wait_for_its_time_first() -> anyhow::
     db.program("partner", &["disable", &destination, "--reason", "they move"])?.says(0, &[]);
     in_order(&db.explain(job)?, &["2130-01-02 03:04:05Z", "disabled by rosa", "they move"]);
 
-    // A time that has passed holds nothing up.
+    // A start time in the past is not given as a reason to wait.
     let past = db
         .waybill(&["create", "--destination", &destination, "--not-before", "2020-01-02T03:04:05Z", "--json"])?
         .only_json()?;
@@ -257,7 +257,7 @@ async fn cli_01_a_long_reason_breaks_no_table_and_stays_readable() -> anyhow::Re
 }
 
 #[tokio::test]
-async fn cli_01_others_words_bring_no_second_mark() -> anyhow::Result<()> {
+async fn cli_01_quoted_text_that_ends_in_punctuation_gets_no_second_punctuation_mark() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.ended(DeliveryOutcome::OutcomeUnknown).await?;
     let alert = "the answers could not be read: is the share still alive?".to_owned();

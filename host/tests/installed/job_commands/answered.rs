@@ -11,13 +11,13 @@ use waybill_tests::{Attempt, SeededDatabase};
 const WORDS: [&str; 4] = ["--reason", "they refused and removed it", "--evidence", "case 4711"];
 const CONTRACT: &str = r#"{"acknowledgment":{"name":"{key}.ack","accept":"ok","refuse":"no","period_seconds":3600}}"#;
 
-/// Our file, under the final name of a job.
+/// A listing entry for our file under the job's final name.
 fn ours(job: Uuid) -> Found {
     let name = format!("contacts-{job}.csv");
     Found::Present(Entry { name, kind: "file".to_owned(), bytes: Some(1_234), modified: None })
 }
 
-/// A later look of a host: an answer, and what lies under the final name of `named`.
+/// Records a later check: the partner's acknowledgment, if any, and what was found under the final name of the job `named`.
 async fn seen(db: &SeededDatabase, of: Attempt, says: Option<&str>, named: Uuid, found: Found) -> anyhow::Result<()> {
     let sha256 = matches!(found, Found::Present(_)).then_some(Sha256([7; 32]));
     let look = Listing { at: format!("contacts-{named}.csv"), found, sha256, hashed_by: None };
@@ -46,7 +46,8 @@ async fn agree(db: &SeededDatabase, contract: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn cor_01_a_refusal_of_what_is_completed_comes_first_and_its_steps_work_in_their_order() -> anyhow::Result<()> {
+async fn cor_01_a_refusal_of_a_completed_job_is_shown_first_and_the_advised_steps_work_in_order() -> anyhow::Result<()>
+{
     let db = SeededDatabase::new().await?;
     let of = db.ended(DeliveryOutcome::Completed).await?;
     seen(&db, of, Some("refused"), of.job, ours(of.job)).await?;
@@ -85,7 +86,7 @@ async fn cor_01_a_refusal_of_what_is_completed_comes_first_and_its_steps_work_in
 }
 
 #[tokio::test]
-async fn rpl_01_no_replacement_is_made_in_passing_while_the_refused_file_lies_there() -> anyhow::Result<()> {
+async fn rpl_01_a_replacement_needs_file_removed_while_the_refused_file_is_still_on_the_server() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.unknown(true).await?;
     seen(&db, of, Some("refused"), of.job, ours(of.job)).await?;
@@ -113,7 +114,7 @@ async fn rpl_01_no_replacement_is_made_in_passing_while_the_refused_file_lies_th
     assert_eq!(db.waybill(&["list", "--json"])?.only_json()?.as_array().map(Vec::len), Some(1), "nothing was created");
     replace(&["--file-removed", "--json"])?.says(0, &["has been removed", "\"Created\""]);
 
-    // A look that finds it gone lets the plain command through.
+    // Once a check has found the file gone, the command needs no `--file-removed`.
     let gone = db.unknown(true).await?;
     seen(&db, gone, Some("refused"), gone.job, ours(gone.job)).await?;
     seen(&db, gone, Some("refused"), gone.job, Found::Absent).await?;
@@ -124,7 +125,7 @@ async fn rpl_01_no_replacement_is_made_in_passing_while_the_refused_file_lies_th
 }
 
 #[tokio::test]
-async fn rpl_03_what_the_partner_is_told_follows_a_replacement_that_found_the_file() -> anyhow::Result<()> {
+async fn rpl_03_the_text_for_the_partner_stays_true_when_a_replacement_finds_the_original_file() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.unknown(true).await?;
     let replacement = db.attempt(db.replaced(of.job, &["--cannot-upload", "its host was scrapped"])?).await?;
@@ -132,7 +133,7 @@ async fn rpl_03_what_the_partner_is_told_follows_a_replacement_that_found_the_fi
     let ended =
         store::finish_failed(&db.worker, replacement.job, replacement.attempt, FailureReason::OriginalDelivered, cause);
     assert!(ended.await?.is_written());
-    // Published once.
+    // The file was published only once, so neither job may say otherwise.
     for job in [of.job, replacement.job] {
         let told = db.explain(job)?.says(0, &["was delivered"]);
         told.omits(&["more than once"]);
@@ -152,7 +153,7 @@ async fn rpl_03_what_the_partner_is_told_follows_a_replacement_that_found_the_fi
 }
 
 #[tokio::test]
-async fn rec_04_an_answer_that_was_agreed_is_awaited_until_its_time_is_over() -> anyhow::Result<()> {
+async fn rec_04_an_agreed_acknowledgment_is_shown_as_awaited_until_its_period_ends() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     agree(&db, CONTRACT).await?;
     let of = db.ended(DeliveryOutcome::Completed).await?;
@@ -173,7 +174,7 @@ async fn rec_04_an_answer_that_was_agreed_is_awaited_until_its_time_is_over() ->
 }
 
 #[tokio::test]
-async fn cli_01_attention_names_the_command_that_ends_it() -> anyhow::Result<()> {
+async fn cli_01_a_destination_that_needs_attention_shows_the_command_that_resumes_it() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     let destination = db.destination;
@@ -195,7 +196,7 @@ async fn cli_01_attention_names_the_command_that_ends_it() -> anyhow::Result<()>
 }
 
 #[tokio::test]
-async fn cli_01_one_failure_is_one_time() -> anyhow::Result<()> {
+async fn cli_01_a_single_failure_is_described_in_the_singular() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     store::pause_destination(&db.worker, db.destination, job).await?;

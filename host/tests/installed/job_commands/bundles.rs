@@ -1,5 +1,5 @@
-//! What `waybill partner list` says of bundles that are not served as they lie there, and a host that is told to end while it
-//! compiles its first one.
+//! What `waybill partner list` says about bundles whose files on disk differ from what is served, and stopping a host while
+//! it compiles its first bundle.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -17,7 +17,7 @@ fn edit(file: &Path, from: &str, to: &str) -> anyhow::Result<()> {
     Ok(std::fs::write(file, text.replace(from, to))?)
 }
 
-/// How the destinations of a bundle stand, and why.
+/// The status of a bundle's destinations, and the reason for it.
 async fn stands(host: &InProcessHost, bundle: &str) -> anyhow::Result<(String, String)> {
     let listed = waybill(host, &["partner", "list", "--json"]).await?.only_json()?;
     let bundles = listed.as_array().context("no list")?;
@@ -30,7 +30,7 @@ async fn stands(host: &InProcessHost, bundle: &str) -> anyhow::Result<(String, S
 }
 
 #[tokio::test]
-async fn plg_02_the_list_says_what_is_not_served_as_it_lies_there() -> anyhow::Result<()> {
+async fn plg_02_the_list_reports_a_bundle_whose_files_differ_from_what_is_served() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let acme = host.partners().join("acme");
@@ -67,7 +67,7 @@ async fn plg_02_the_list_says_what_is_not_served_as_it_lies_there() -> anyhow::R
     said("older than the database's", "revision 7").await?;
     sqlx::query("UPDATE destinations SET revision = 1").execute(&host.admin).await?;
 
-    // Gone, as when it was taken away.
+    // The bundle is removed.
     let aside = host.partners().join(".acme");
     std::fs::rename(&acme, &aside)?;
     let none = waybill(&host, &["partner", "list"]).await?;
@@ -77,7 +77,7 @@ async fn plg_02_the_list_says_what_is_not_served_as_it_lies_there() -> anyhow::R
     explained.says(0, &["serves acme", "waybill partner list"]);
     std::fs::rename(&aside, &acme)?;
 
-    // A neighbour has its names.
+    // A second bundle uses the same names.
     let twin = host.partners().join("twin");
     std::fs::create_dir(&twin)?;
     for entry in std::fs::read_dir(&acme)? {
@@ -96,7 +96,7 @@ async fn plg_02_the_list_says_what_is_not_served_as_it_lies_there() -> anyhow::R
 }
 
 #[tokio::test]
-async fn plg_02_what_hosts_refuse_is_neither_shown_nor_checked_as_if_it_were_in_force() -> anyhow::Result<()> {
+async fn plg_02_a_bundle_that_hosts_refuse_is_neither_shown_nor_checked_as_if_it_were_active() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let acme = host.partners().join("acme");
@@ -132,7 +132,7 @@ async fn plg_02_what_hosts_refuse_is_neither_shown_nor_checked_as_if_it_were_in_
 }
 
 #[tokio::test]
-async fn plg_01_an_older_revision_put_back_is_told_with_what_the_database_has() -> anyhow::Result<()> {
+async fn plg_01_an_older_revision_put_back_is_reported_with_the_revision_in_the_database() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     sqlx::query("UPDATE destinations SET revision = 3").execute(&host.admin).await?;
@@ -147,7 +147,7 @@ async fn plg_01_an_older_revision_put_back_is_told_with_what_the_database_has() 
 }
 
 #[tokio::test]
-async fn plg_01_a_long_reason_is_shortened_in_the_list_and_whole_in_the_bundles_own_view() -> anyhow::Result<()> {
+async fn plg_01_a_long_reason_is_shortened_in_the_list_and_complete_in_partner_show() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let command = "waybill partner resume acme";
@@ -172,14 +172,14 @@ async fn plg_01_a_long_reason_is_shortened_in_the_list_and_whole_in_the_bundles_
 }
 
 #[tokio::test]
-async fn plg_01_a_host_that_is_told_to_end_while_it_compiles_ends_in_good_order() -> anyhow::Result<()> {
+async fn plg_01_a_host_that_is_stopped_while_it_compiles_exits_gracefully() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let directory = tempfile::tempdir()?;
     let data = directory.path().canonicalize()?.join("data");
     let compiled = data.join("compiled");
     std::os::unix::fs::DirBuilderExt::mode(&mut std::fs::DirBuilder::new(), 0o700).recursive(true).create(&compiled)?;
-    // Its compiler waits for its turn, which never comes.
+    // The host's compiler waits for this lock, which is never released.
     let turn = std::fs::File::create(compiled.join("lock"))?;
     turn.lock()?;
     let mut serving = waybill_tests::program::command()

@@ -37,7 +37,7 @@ fn serve(host: &InProcessHost, directory: &Path) -> anyhow::Result<Process> {
     Process::start(command.arg("serve"), directory.join("log"))
 }
 
-/// The second bundle: its builder tells what it reads, and its server wants a key.
+/// Adds the second bundle. Its builder reports the values that it reads, and its server needs a login key.
 fn telling(host: &InProcessHost, server: &Sshd) -> anyhow::Result<()> {
     let (acme, other) = (host.partners().join("acme"), host.partners().join("telling"));
     std::fs::create_dir(&other)?;
@@ -58,7 +58,7 @@ fn telling(host: &InProcessHost, server: &Sshd) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A bundle whose destination misbehaves so, and whose place is a bucket.
+/// Adds a bundle that delivers to a bucket, with a destination plugin that misbehaves as `settings` say.
 fn misbehaving(
     host: &InProcessHost,
     store: &ObjectStore,
@@ -142,7 +142,7 @@ async fn plg_08_planted_secrets_and_personal_data_are_in_nothing_that_comes_out(
     misbehaving(&host, &bucket, "quoting", QUOTING, &quoted)?;
 
     let serving = serve(&host, directory.path())?;
-    // Once it is joined, jobs can name it.
+    // Jobs can name a destination only once the host has registered it.
     for other in [TELLING, DUMPING, QUOTING] {
         wait::until("the other bundles to be served", async || Ok(store::destination_state(&host.api, other).await?))
             .await?;
@@ -185,12 +185,12 @@ async fn plg_08_planted_secrets_and_personal_data_are_in_nothing_that_comes_out(
     tokio::task::spawn_blocking(move || serving.stop()).await?;
     let log = std::fs::read_to_string(directory.path().join("log"))?;
     let database = rows(&host).await?;
-    // What is searched is what was said: the guest's words are there, without the values.
+    // Confirm that the right output is being searched: the plugin's messages are there, with the values masked.
     for said in [&log, &database, &printed] {
         assert!(said.contains("the first row holds (a value) and (a value)"), "{said}");
     }
     assert!(database.contains("they have (a value) of (a value)") && log.contains("they have (a value)"), "{log}");
-    // All that a plugin is told of its job and its destination is among it.
+    // The output includes everything that a plugin is told about its job and its destination.
     let dump = database.lines().find(|line| line.contains("Job {"));
     for told in ["behaviour", "dump", "contacts-{key}.csv", &dumped.simple().to_string()] {
         assert!(dump.is_some_and(|dump| dump.contains(told)), "{told} was not dumped: {dump:?}");

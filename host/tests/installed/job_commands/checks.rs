@@ -1,5 +1,5 @@
-//! `waybill partner check`: what a server hides, replaces or lies about against what a contract counts on, and each query before
-//! its database.
+//! `waybill partner check`: it compares what a server hides, overwrites or misreports with what the contract relies on, and
+//! has the database check each query.
 
 use waybill_tests::in_process_host::{DESTINATION, TENANT};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, Listing, RenameOver, When};
@@ -8,7 +8,7 @@ use waybill_tests::{InProcessHost, Plan, SftpServer, Sshd};
 use super::partners::{against, before, check, enable, waybill};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn del_05_a_server_that_replaces_or_lies_about_links_is_found_out_and_not_enabled() -> anyhow::Result<()> {
+async fn del_05_a_server_that_overwrites_or_lies_about_links_is_detected_and_not_enabled() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let replaces = Behaviour {
         rename_over: RenameOver::Replaces,
@@ -37,12 +37,12 @@ async fn del_05_a_server_that_replaces_or_lies_about_links_is_found_out_and_not_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn plg_01_an_attempts_check_looks_at_all_that_a_persons_does() -> anyhow::Result<()> {
+async fn plg_01_the_server_check_of_an_attempt_covers_as_much_as_partner_check_does() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let server = SftpServer::start(Behaviour::default()).await?;
     let host = before(&server, directory.path(), "").await?;
     check(&host).await?.says(0, &["Agrees"]);
-    // Another server of the same address, which publishes as before and lets nothing be read.
+    // The server at the same address changes: it publishes as before, but forbids reading.
     let mut closed = Behaviour::default();
     closed.extensions.insert("new@example.com".to_owned(), "1".to_owned());
     server.set_behaviour(closed);
@@ -73,7 +73,8 @@ async fn del_05_what_a_server_hides_or_does_not_offer_contradicts_a_contract_tha
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn del_05_what_a_contract_counts_on_and_a_server_does_not_tell_enables_nothing() -> anyhow::Result<()> {
+async fn del_05_a_destination_is_not_enabled_if_its_server_does_not_report_what_the_contract_relies_on()
+-> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let server = SftpServer::start(Behaviour { times: false, ..Behaviour::default() }).await?;
     let answered = "[contract.acknowledgment]\nname = 'answers/{key}.txt'\naccept = 'ok'\nperiod_seconds = 60";
@@ -90,7 +91,7 @@ async fn del_05_what_a_contract_counts_on_and_a_server_does_not_tell_enables_not
         4,
         &["Refused", "CONTRADICTS  acknowledgment", "answers/{key}.txt", "CONTRADICTS  time_proves_overwrite"],
     );
-    // An attempt holds back too, and asks for a person.
+    // An attempt does not send either, and marks the destination as needing attention.
     let (worker, dispatcher) = (host.worker().await?, host.dispatcher().await?);
     host.create().await?;
     let why = host.until_attention().await?;
@@ -172,7 +173,8 @@ async fn plg_01_each_query_is_prepared_by_its_database_and_none_is_run() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn del_05_a_missing_folder_is_named_and_answers_in_a_folder_of_the_final_name_are_noted() -> anyhow::Result<()> {
+async fn del_05_a_missing_folder_is_named_and_acknowledgments_in_a_folder_of_the_final_name_get_a_note()
+-> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
     let manifest = "[names]\nfinal = 'in/{key}.csv'\ntemporary = 'in/.{attempt}.part'\n\
                     [contract.acknowledgment]\naccept_name = 'answers/{final}.ok'\nperiod_seconds = 60\n";
@@ -183,13 +185,13 @@ async fn del_05_a_missing_folder_is_named_and_answers_in_a_folder_of_the_final_n
     missing.says(4, &["NotPossible", "\"in\" does not exist in \"/\""]);
     server.make_directory("in")?;
     let note = "\"answers/{final.name}.ok\"";
-    // Where the answers will lie is what must be there.
+    // The folder that must exist is the one in which the acknowledgments will appear.
     check(&host).await?.says(4, &["CONTRADICTS  acknowledgment: ", "(answers/in: ", note]);
     server.make_directory("answers/in")?;
     check(&host).await?.says(0, &["Agrees", "note         acknowledgment: ", note]);
     waybill(&host, &["partner", "show", "acme"]).await?.says(0, &[note]);
 
-    // What a check found mended does not release what deliveries found.
+    // A passing check does not end a pause that failed deliveries have caused.
     sqlx::query(
         "UPDATE destinations SET pause_failures = 3, paused_at = clock_timestamp(), paused_until = clock_timestamp() + interval '1 hour'",
     )

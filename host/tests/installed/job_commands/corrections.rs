@@ -8,7 +8,8 @@ const NOT_DELIVERED: DeliveryOutcome = DeliveryOutcome::Failed(FailureReason::No
 const WORDS: [&str; 4] = ["--reason", "found in their archive", "--evidence", "case 4711"];
 
 #[tokio::test]
-async fn cor_01_a_person_corrects_once_and_the_second_is_refused_with_its_sentence() -> anyhow::Result<()> {
+async fn cor_01_an_outcome_can_be_corrected_once_and_a_second_correction_is_refused_with_the_reason()
+-> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.ended(DeliveryOutcome::Completed).await?;
     let id = of.job.to_string();
@@ -38,7 +39,8 @@ async fn cor_01_a_person_corrects_once_and_the_second_is_refused_with_its_senten
 }
 
 #[tokio::test]
-async fn cor_03_a_failed_replacement_is_not_completed_while_another_holds_the_slot() -> anyhow::Result<()> {
+async fn cor_03_a_failed_replacement_cannot_be_corrected_to_completed_while_another_replacement_is_open()
+-> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let original = db.ended(NOT_DELIVERED).await?.job;
     let words = ["--cannot-upload", "its host was scrapped"];
@@ -67,7 +69,7 @@ async fn cor_03_a_failed_replacement_is_not_completed_while_another_holds_the_sl
 }
 
 #[tokio::test]
-async fn cor_01_what_was_never_authorized_is_not_corrected() -> anyhow::Result<()> {
+async fn cor_01_a_job_that_was_never_authorized_cannot_be_corrected() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
     let failed = store::finish_failed(&db.worker, of.job, of.attempt, FailureReason::BuildFailed, "no such column");

@@ -31,7 +31,8 @@ async fn cre_03_the_same_command_sent_twice_prints_the_same_job_and_another_one_
 }
 
 #[tokio::test]
-async fn a_delivery_key_that_no_file_can_bear_is_refused_before_anything_is_created() -> anyhow::Result<()> {
+async fn a_delivery_key_that_cannot_be_part_of_a_file_name_is_refused_before_anything_is_created() -> anyhow::Result<()>
+{
     let db = SeededDatabase::new().await?;
     let destination = db.destination.to_string();
     let create = |key: &str| db.waybill(&["create", "--destination", &destination, "--key", key]);
@@ -46,7 +47,7 @@ async fn a_delivery_key_that_no_file_can_bear_is_refused_before_anything_is_crea
 }
 
 #[tokio::test]
-async fn cre_03_a_key_that_the_partner_does_not_accept_creates_nothing_and_a_job_from_before_keeps_its_answer()
+async fn cre_03_a_key_that_the_partner_does_not_accept_creates_nothing_and_an_earlier_request_keeps_its_response()
 -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let destination = db.destination.to_string();
@@ -73,7 +74,7 @@ async fn cre_03_a_key_that_the_partner_does_not_accept_creates_nothing_and_a_job
 }
 
 #[tokio::test]
-async fn ops_04_what_waits_is_shown_and_a_persons_words_set_it_free() -> anyhow::Result<()> {
+async fn ops_04_database_show_lists_waiting_jobs_and_accepting_the_loss_lets_them_continue() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?.to_string();
     db.program("database", &["show"])?.says(0, &["no jobs"]);

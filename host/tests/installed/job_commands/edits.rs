@@ -6,7 +6,7 @@ use waybill_store::{self as store, DeliveryOutcome};
 use waybill_tests::SeededDatabase;
 
 #[tokio::test]
-async fn edt_01_an_edit_carries_over_what_is_not_named_and_is_told() -> anyhow::Result<()> {
+async fn edt_01_an_edit_keeps_the_terms_that_it_does_not_name_and_appears_in_the_explanation() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     let id = job.to_string();
@@ -26,7 +26,7 @@ async fn edt_01_an_edit_carries_over_what_is_not_named_and_is_told() -> anyhow::
 }
 
 #[tokio::test]
-async fn edt_01_not_changed_says_what_was_found_and_what_to_do() -> anyhow::Result<()> {
+async fn edt_01_a_refused_edit_says_what_state_was_found_and_what_to_do() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let edit = |job: Uuid, version: &str| {
         db.waybill(&["edit", &job.to_string(), "--version", version, "--scope", "region=apac"])

@@ -1,11 +1,11 @@
-//! `waybill job explain`: the whole story, what may be said, what can be done.
+//! `waybill job explain`: the job's history, what to tell the partner, and the possible next steps.
 
 use waybill_rules::job::status::{FailureReason, Role};
 use waybill_store::DeliveryOutcome;
 use waybill_tests::SeededDatabase;
 
 #[tokio::test]
-async fn can_08_a_delivery_under_way_is_neither_canceled_nor_delivered() -> anyhow::Result<()> {
+async fn can_08_a_delivery_under_way_is_described_as_neither_canceled_nor_delivered() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.intended().await?;
     let id = of.job.to_string();
@@ -35,7 +35,7 @@ async fn can_08_a_delivery_under_way_is_neither_canceled_nor_delivered() -> anyh
 }
 
 #[tokio::test]
-async fn can_08_an_unknown_outcome_is_neither_delivered_nor_not() -> anyhow::Result<()> {
+async fn can_08_an_unknown_outcome_is_described_as_neither_delivered_nor_undelivered() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.unknown(true).await?;
     let id = of.job.to_string();
@@ -59,7 +59,7 @@ async fn can_08_an_unknown_outcome_is_neither_delivered_nor_not() -> anyhow::Res
     assert_eq!(told.last().unwrap()["kind"], "ResolvedByRecovery");
     assert!(next.iter().any(|step| step["command"].as_str().is_some_and(|command| command.contains("job resend"))));
 
-    // Proven never to have published: a person cannot complete it, so that step is not offered.
+    // This job is proven never to have published. A person cannot settle it as delivered, so that step is not offered.
     let never = db.unknown(false).await?;
     let told = db.waybill(&["explain", &never.job.to_string(), "--full"])?;
     told.says(0, &["--outcome not-delivered"]);
@@ -68,7 +68,7 @@ async fn can_08_an_unknown_outcome_is_neither_delivered_nor_not() -> anyhow::Res
 }
 
 #[tokio::test]
-async fn cli_01_a_job_that_a_rule_puts_off_says_which_and_until_when() -> anyhow::Result<()> {
+async fn cli_01_a_job_that_a_rule_defers_shows_which_rule_and_until_when() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     sqlx::query("UPDATE destinations SET rules = '{\"rate\": {\"jobs\": 2, \"seconds\": 3600}}' WHERE id = $1")
         .bind(db.destination)
@@ -85,7 +85,7 @@ async fn cli_01_a_job_that_a_rule_puts_off_says_which_and_until_when() -> anyhow
 }
 
 #[tokio::test]
-async fn cli_01_evidence_that_this_version_does_not_know_is_shown_as_it_stands() -> anyhow::Result<()> {
+async fn cli_01_evidence_that_this_version_does_not_know_is_shown_verbatim() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.ended(DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?;
     for detail in [r#"{"evidence":"moon","phase":"full"}"#, "[]", "7"] {

@@ -1,4 +1,4 @@
-//! Jobs by their keys, waiting for a job, lists that answer, and the audit's filters.
+//! Naming jobs by their keys, waiting for a job, informative lists, and the audit's filters.
 
 use serde_json::json;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};

@@ -100,7 +100,7 @@ fn cli_01_wrong_arguments_end_with_code_2_and_say_what_is_right() -> anyhow::Res
         (&["edit", id, "--version", "1", "--not-before", "2030-01-01T00:00:00Z", "--no-not-before"], "--no-not-before"),
         (&["edit", id, "--scope", "a=b"], "--version"),
         (&["retry", id], "--reason"),
-        // Left of a command that `job explain` suggested.
+        // A placeholder that is left over from a command that `job explain` suggested.
         (&["retry", id, "--reason", "WHY"], "placeholder"),
         (&["cancel", id, "--reason", "WHY"], "placeholder"),
         (&["settle", id, "--outcome", "delivered", "--reason", "r", "--evidence", "WHERE"], "placeholder"),
@@ -132,7 +132,7 @@ fn cli_01_wrong_arguments_end_with_code_2_and_say_what_is_right() -> anyhow::Res
 
 /// The table is all that the manual says of these commands, so it must be right.
 #[test]
-fn each_superseded_command_still_exists_and_has_left_the_help() -> anyhow::Result<()> {
+fn each_superseded_command_still_works_but_is_hidden_from_the_help() -> anyhow::Result<()> {
     let help = |words: &[&str]| waybill_tests::program::command().args(words).arg("--help").output();
     let table = std::fs::read_to_string(waybill_tests::repository().join("docs/reference/stability.md"))?;
     for command in SUPERSEDED.split(", ") {

@@ -13,7 +13,7 @@ fn in_short(acme: &SftpPartner, job: &str, most_words: usize, says: &[&str]) -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_delivery_has_a_receipt_that_claims_only_what_is_on_record() -> anyhow::Result<()> {
+async fn a_delivery_has_a_receipt_that_claims_only_what_is_recorded() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("partners/acme/destinations.toml", "[[destination]]", "[[destination]]\ntime_zone = 'Asia/Tokyo'");
     acme.no_looks();
@@ -50,7 +50,7 @@ async fn a_delivery_has_a_receipt_that_claims_only_what_is_on_record() -> anyhow
     acme.ok(&format!("waybill job settle {unknown} --outcome delivered {DECIDED}"));
     in_short(&acme, &unknown, 80, &["to /PO-3.csv: 2 rows, confirmed by rosa."]).omits(&["verified"]);
 
-    // The receipt names the folder of that day.
+    // The receipt names the folder to which the file was delivered, even after the setting has changed.
     acme.edit("partners/acme/destinations.toml", "directory = \".\"", "directory = \"moved\"");
     acme.until("waybill audit", "directory").await?;
     acme.run(&format!("waybill job receipt {plain}")).says(0, &[&sentence]);
@@ -79,7 +79,7 @@ async fn the_short_form_and_the_receipt_never_leave_out_a_refusal() -> anyhow::R
 }
 
 #[tokio::test]
-async fn a_job_that_was_given_up_says_why_and_can_be_sent_without_a_question() -> anyhow::Result<()> {
+async fn a_job_whose_attempts_are_exhausted_says_why_and_can_be_retried_without_a_confirmation() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
     let release = Release { why: "the spool is full".to_owned(), max_attempts: 1, ..SeededDatabase::release(of) };

@@ -14,19 +14,19 @@ use waybill_tests::{Attempt, SeededDatabase, wait};
 
 const SOON: Duration = Duration::from_secs(60);
 
-/// What a script reads of the later looks.
+/// The JSON about the job's later checks (`looks`) in `job explain`.
 fn looks(db: &SeededDatabase, job: Uuid) -> anyhow::Result<Value> {
     let told = db.waybill(&["explain", &job.to_string(), "--json"])?.only_json()?;
     Ok(told.get("looks").cloned().unwrap_or_default())
 }
 
-/// A host takes the look that is due; none if there is none.
+/// Claims the check that is due, as a host does. Returns `None` if there is none.
 async fn taken(db: &SeededDatabase) -> anyhow::Result<Option<DueLook>> {
     let pool = db.database.store(Role::Reconciler).await?;
     Ok(store::claim_look(&pool, "reconciler-1", &[db.destination], SOON).await?)
 }
 
-/// The look ends, and the next one comes later.
+/// Finishes the check, and schedules the next one as `next` says.
 async fn looked(db: &SeededDatabase, look: &DueLook, next: NextLook) -> anyhow::Result<()> {
     let pool = db.database.store(Role::Reconciler).await?;
     anyhow::ensure!(store::finish_look(&pool, look, None, next).await?, "the look was another's");
@@ -41,7 +41,7 @@ async fn watched(db: &SeededDatabase, outcome: DeliveryOutcome, until: Duration)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rec_02_a_person_has_a_host_look_now_and_is_told_what_it_found() -> anyhow::Result<()> {
+async fn rec_02_a_person_can_request_a_check_now_and_is_told_what_it_found() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.unknown(true).await?;
     let id = of.job.to_string();
@@ -67,7 +67,7 @@ async fn rec_02_a_person_has_a_host_look_now_and_is_told_what_it_found() -> anyh
     looked(&db, &look, NextLook::After(SOON)).await?;
     db.waybill(&["explain", &id, "--full"])?.says(0, &["server again at ", "(1 check so far)"]);
 
-    // While the command waits, a host looks and finds something.
+    // While the command waits, a host checks the server and records what it found.
     let mut asking = db.start(&["look", &id])?;
     let look = wait::until("the look to be due", async || taken(&db).await).await?;
     let found = Listing { at: "contacts.csv".to_owned(), found: Found::Absent, sha256: None, hashed_by: None };
@@ -84,7 +84,7 @@ async fn rec_02_a_person_has_a_host_look_now_and_is_told_what_it_found() -> anyh
 }
 
 #[tokio::test]
-async fn rec_04_the_end_of_watching_for_an_answer_is_told() -> anyhow::Result<()> {
+async fn rec_04_the_explanation_says_when_the_checks_for_an_acknowledgment_end() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = watched(&db, DeliveryOutcome::Completed, Duration::from_secs(3600)).await?;
     let id = of.job.to_string();
@@ -95,7 +95,7 @@ async fn rec_04_the_end_of_watching_for_an_answer_is_told() -> anyhow::Result<()
     looked(&db, &look, NextLook::Never).await?;
     db.waybill(&["explain", &id, "--full"])?.says(0, &["No further check", "(1 check so far)"]);
 
-    // The partner calls weeks later: what is under its name is looked at once more.
+    // Even after the checks have ended, a person can have the final name checked once more.
     db.waybill(&["look", &id, "--wait", "0"])?.says(0, &["Due: "]);
     let again = taken(&db).await?.context("it is due")?;
     assert!(again.last, "one look was asked for");
@@ -108,7 +108,7 @@ async fn rec_04_the_end_of_watching_for_an_answer_is_told() -> anyhow::Result<()
 }
 
 #[tokio::test]
-async fn rec_02_where_nothing_is_to_be_found_no_look_is_asked_for() -> anyhow::Result<()> {
+async fn rec_02_no_check_is_requested_for_a_job_that_has_sent_nothing_or_has_not_ended() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let look = |job: Uuid| db.waybill(&["look", &job.to_string()]);
     let queued = db.queued().await?;

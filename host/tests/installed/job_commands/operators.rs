@@ -54,7 +54,7 @@ async fn a_bulk_cancellation_takes_the_jobs_that_were_shown_and_answers_for_each
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn cli_02_text_from_outside_neither_reverses_nor_swamps_our_own() -> anyhow::Result<()> {
+async fn cli_02_text_from_outside_can_neither_reverse_nor_flood_the_output() -> anyhow::Result<()> {
     const REVERSES: char = '\u{202e}';
     let answers = ANSWERS.replace(r"^NO (?P<key>\S+)", r"^NO (?P<key>\S+) (?P<reason>.*)");
     let api_host = ApiHost::of(SftpPartner::new(&[KEEPS, &answers]).await?, "").await?;

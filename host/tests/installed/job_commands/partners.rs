@@ -26,13 +26,13 @@ pub async fn enable(host: &InProcessHost) -> anyhow::Result<CommandOutput> {
     waybill(host, &["partner", "enable", &DESTINATION.to_string(), "--reason", "the partner confirmed"]).await
 }
 
-/// Before the in-process server, whose password lies in this directory.
+/// A host that delivers to the in-process server. The server's password file is in `directory`.
 pub async fn before(server: &SftpServer, directory: &Path, contract: &str) -> anyhow::Result<InProcessHost> {
     let manifest = format!("[names]\nfinal = 'contacts-{{key}}.csv'\n[contract]\n{contract}\n");
     InProcessHost::before(&Reach::in_process(server, directory)?, Plan { manifest, ..Plan::default() }).await
 }
 
-/// The points that contradict, by their words.
+/// The subjects of the findings that contradict the contract.
 pub fn against(report: &Value) -> Vec<String> {
     let findings = report.get("findings").and_then(Value::as_array).cloned().unwrap_or_default();
     let against =
@@ -141,8 +141,8 @@ async fn plg_01_a_directory_is_checked_shown_and_enabled_as_a_server_is() -> any
 }
 
 #[tokio::test]
-async fn del_05_a_store_that_replaces_all_the_same_is_found_out_and_one_that_refuses_is_enabled() -> anyhow::Result<()>
-{
+async fn del_05_a_store_that_overwrites_despite_the_condition_is_detected_and_one_that_refuses_is_enabled()
+-> anyhow::Result<()> {
     let store = ObjectStore::start().await?;
     let host = InProcessHost::at(&store.place(), Plan::default()).await?;
     store.set_manners(Manners { keeps_condition: false, ..Manners::default() });
@@ -177,7 +177,7 @@ async fn del_05_a_store_that_replaces_all_the_same_is_found_out_and_one_that_ref
 }
 
 #[tokio::test]
-async fn plg_01_the_switch_is_recorded_with_who_and_why_and_holds_jobs() -> anyhow::Result<()> {
+async fn plg_01_disabling_and_enabling_a_destination_is_audited_with_who_and_why() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let id = DESTINATION.to_string();
@@ -209,7 +209,7 @@ async fn plg_01_the_switch_is_recorded_with_who_and_why_and_holds_jobs() -> anyh
 }
 
 #[tokio::test]
-async fn cli_01_what_needs_attention_is_told_with_the_command_that_ends_it() -> anyhow::Result<()> {
+async fn cli_01_a_destination_that_needs_attention_is_shown_with_the_command_that_resumes_it() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let command = "waybill partner resume acme\n";
@@ -253,7 +253,7 @@ async fn plg_01_a_destination_is_named_by_its_id_or_by_its_name() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn plg_01_a_check_of_another_server_enables_nothing() -> anyhow::Result<()> {
+async fn plg_01_a_check_of_a_different_server_does_not_allow_enabling_the_destination() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let here = SftpServer::start(Behaviour::default()).await?;
     let replaces =
@@ -270,7 +270,7 @@ async fn plg_01_a_check_of_another_server_enables_nothing() -> anyhow::Result<()
     let first = std::fs::read_to_string(&entry)?;
     let port = |server: &SftpServer| format!("port = {}", server.port());
     let moved = first.replace(&port(&here), &port(&there)).replace(here.host_key(), there.host_key());
-    // Contents are taken in once two looks found the same.
+    // The registrar loads changed files only once two scans have found the same content.
     let join = async |text: &str| -> anyhow::Result<()> {
         std::fs::write(&entry, text)?;
         registrar.run_once().await?;
@@ -290,7 +290,7 @@ async fn plg_01_a_check_of_another_server_enables_nothing() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn plg_08_a_check_that_is_not_possible_says_why_and_no_secret() -> anyhow::Result<()> {
+async fn plg_08_a_check_that_is_not_possible_says_why_and_reveals_no_secret() -> anyhow::Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
     let directory = tempfile::tempdir()?;
     let server = SftpServer::start(Behaviour::default()).await?;
@@ -316,7 +316,7 @@ async fn plg_08_a_check_that_is_not_possible_says_why_and_no_secret() -> anyhow:
 }
 
 #[tokio::test]
-async fn plg_02_inspect_tells_what_a_bundle_is_and_everything_that_is_wrong_with_it() -> anyhow::Result<()> {
+async fn plg_02_inspect_describes_a_bundle_and_lists_everything_that_is_wrong_with_it() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let manifest = Plan::default().manifest.replace("[contract]", "key = '[0-9]{6}'\n[contract]");
     let host = InProcessHost::openssh(&server, Plan { manifest, ..Plan::default() }).await?;
@@ -340,7 +340,7 @@ async fn plg_02_inspect_tells_what_a_bundle_is_and_everything_that_is_wrong_with
             "`waybill plugin test`",
         ],
     );
-    // As its author has it.
+    // A bundle's author has no `destinations.toml`.
     std::fs::remove_file(bundle.join("destinations.toml"))?;
     inspect(&[])?.says(0, &["Sound"]);
     std::fs::write(bundle.join("builder.wasm"), "#!/bin/sh\n")?;
@@ -356,7 +356,7 @@ async fn plg_02_inspect_tells_what_a_bundle_is_and_everything_that_is_wrong_with
     Ok(())
 }
 
-/// Policy has put its wake-up off for minutes.
+/// Policy has deferred the job's wake-up by minutes, so enabling must wake the job.
 #[tokio::test]
 async fn clm_06_a_job_that_waits_at_a_disabled_destination_runs_once_that_is_enabled() -> anyhow::Result<()> {
     let server = Sshd::start().await?;

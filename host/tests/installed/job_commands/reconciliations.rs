@@ -7,7 +7,7 @@ use waybill_tests::SeededDatabase;
 const WORDS: [&str; 4] = ["--reason", "their log names it", "--evidence", "case 4711"];
 
 #[tokio::test]
-async fn rec_01_a_person_sees_the_record_settles_it_and_settles_it_once() -> anyhow::Result<()> {
+async fn rec_01_a_person_sees_the_evidence_and_can_settle_an_outcome_only_once() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.unknown(true).await?;
     let (id, attempt) = (of.job.to_string(), of.attempt.to_string());
@@ -30,7 +30,7 @@ async fn rec_01_a_person_sees_the_record_settles_it_and_settles_it_once() -> any
 }
 
 #[tokio::test]
-async fn rec_01_what_never_published_is_not_completed_by_a_person() -> anyhow::Result<()> {
+async fn rec_01_a_job_that_never_published_cannot_be_settled_as_delivered() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.unknown(false).await?;
     let id = of.job.to_string();
@@ -49,7 +49,7 @@ async fn rec_01_what_never_published_is_not_completed_by_a_person() -> anyhow::R
 }
 
 #[tokio::test]
-async fn rec_01_a_job_without_an_unknown_outcome_is_refused_with_what_it_is() -> anyhow::Result<()> {
+async fn rec_01_settling_a_job_without_an_unknown_outcome_is_refused_with_its_actual_status() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let run = |job: Uuid, words: &[&str]| {
         db.waybill(&[&["settle", &job.to_string(), "--outcome", "delivered"], words].concat())
@@ -65,7 +65,7 @@ async fn rec_01_a_job_without_an_unknown_outcome_is_refused_with_what_it_is() ->
 }
 
 #[tokio::test]
-async fn rec_04_the_contracts_acknowledgments_are_looked_for_after_a_person_settled_it() -> anyhow::Result<()> {
+async fn rec_04_checks_for_acknowledgments_continue_after_a_person_settles_the_job() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     for (contract, goes_on) in
         [("{}", false), (r#"{"acknowledgment":{"name":"{key}.ack","accept":"ok","period_seconds":3600}}"#, true)]

@@ -11,7 +11,7 @@ use super::partners::{before, check, waybill};
 const NOT_DELIVERED: DeliveryOutcome = DeliveryOutcome::Failed(FailureReason::NotDelivered);
 
 #[tokio::test]
-async fn rpl_09_open_attempts_are_named_with_what_the_words_would_state() -> anyhow::Result<()> {
+async fn rpl_09_a_resend_lists_the_open_attempts_and_asks_for_the_cannot_upload_statement() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let unknown = db.unknown(true).await?;
     let id = unknown.job.to_string();
@@ -59,7 +59,7 @@ async fn rpl_01_a_replacement_of_a_replacement_is_resolved_to_its_original() -> 
 }
 
 #[tokio::test]
-async fn rpl_01_what_cannot_be_replaced_is_refused_in_plain_words() -> anyhow::Result<()> {
+async fn rpl_01_a_job_that_cannot_be_replaced_is_refused_with_a_clear_reason() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let completed = db.ended(DeliveryOutcome::Completed).await?.job.to_string();
     let refused = db.waybill(&["replace", &completed, "--reason", "once more", "--cannot-upload", "no"])?;
@@ -75,7 +75,7 @@ async fn rpl_01_what_cannot_be_replaced_is_refused_in_plain_words() -> anyhow::R
 }
 
 #[tokio::test]
-async fn rpl_07_an_overwrite_is_not_agreed_on_for_a_server_that_cannot_replace() -> anyhow::Result<()> {
+async fn rpl_07_an_overwrite_agreement_is_refused_for_a_server_that_cannot_overwrite() -> anyhow::Result<()> {
     for offered in [false, true] {
         let server = SftpServer::start(Behaviour { posix_rename: offered, ..Behaviour::default() }).await?;
         let directory = tempfile::tempdir()?;

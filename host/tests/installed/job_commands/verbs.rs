@@ -1,4 +1,5 @@
-//! Each verb does the right thing in every state, or says why not. The partner's server is the judge.
+//! Retry, settle, resend, give-up and resume do the right thing in every state, or say why they cannot. The tests check what
+//! the partner's server has received.
 
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
@@ -6,7 +7,7 @@ use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use crate::rows::{ids, payments};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn retry_sends_only_what_has_not_arrived_and_give_up_lets_nothing_leave() -> anyhow::Result<()> {
+async fn retry_sends_only_what_has_not_arrived_and_give_up_sends_nothing() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     acme.unsent("a").await?;
@@ -65,7 +66,7 @@ async fn an_unknown_outcome_is_settled_or_resent_on_purpose_and_never_retried() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn later_jobs_pass_an_unknown_outcome_only_on_an_explicit_word() -> anyhow::Result<()> {
+async fn later_jobs_pass_an_unknown_outcome_only_after_give_up_with_anyway() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.rule("acme", "in_order = true");
     acme.collects("a.csv");

@@ -4,7 +4,7 @@ use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, SftpPartner};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_limits_of_a_server_and_the_hold_are_named_everywhere() -> anyhow::Result<()> {
+async fn server_limits_and_recovery_mode_are_shown_as_the_reason_for_a_wait_everywhere() -> anyhow::Result<()> {
     const RATE: &str = "1 jobs in 9000 seconds";
     let acme = SftpPartner::with_clock(&[KEEPS]).await?;
     acme.rule("acme", "endpoint_rate = { jobs = 1, seconds = 9000 }\nsessions = 1");

@@ -40,12 +40,12 @@ async fn cli_01_watch_follows_a_job_until_it_is_settled() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cli_01_an_interrupt_ends_the_watch_of_what_is_not_settled() -> anyhow::Result<()> {
+async fn cli_01_an_interrupt_ends_the_watch_of_an_unsettled_job() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let unknown = db.unknown(true).await?;
     let mut watching = db.start(&["watch", &unknown.job.to_string()])?;
     let mut lines = BufReader::new(watching.stdout.take().context("no output")?).lines();
-    // An outcome that is not known is not settled: it says so, and goes on.
+    // An unknown outcome does not count as settled, so the command reports it and keeps watching.
     while !lines.next().context("it ended")??.starts_with("Outcome unknown:") {}
     assert!(Command::new("kill").args(["-INT", &watching.id().to_string()]).status()?.success());
     assert_eq!(watching.wait()?.code(), Some(5));

@@ -24,7 +24,7 @@ fn gateway(request: &Request) -> Reply {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_login_has_further_fields_and_two_secret_headers_that_no_record_shows() -> anyhow::Result<()> {
+async fn a_login_can_have_extra_fields_and_two_secret_headers_that_never_appear_in_the_history() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[]).await?;
     let api = HttpServer::start(None, |request| std::future::ready(Some(gateway(&request)))).await?;
     let url = format!("http://127.0.0.1:{}", api.port());

@@ -1,4 +1,4 @@
-//! Uploads in chunks, by settings and by a plugin that misbehaves. The API's log is the judge.
+//! Uploads in chunks, configured by settings or made by a plugin that misbehaves. The tests check the API's log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

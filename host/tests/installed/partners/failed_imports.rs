@@ -1,4 +1,4 @@
-//! An API that says no in a reply with status 200. What the API has taken is the judge.
+//! An API that refuses an import in a reply with status 200. The tests check which rows the API has kept.
 
 use serde_json::json;
 use waybill_tests::SftpPartner;

@@ -1,5 +1,5 @@
-//! Partners with FTPS servers: their rows of `docs/reference/servers.md`, the terms that FTP cannot keep, and
-//! the way of a row from MariaDB to such a partner and its answer.
+//! Partners with FTPS servers: their rows of `docs/reference/servers.md`, the contract terms that FTP cannot keep, and a
+//! row's path from MariaDB to such a partner, with its answer.
 
 use waybill_tests::sftp_partner::ANSWERS;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
@@ -9,7 +9,7 @@ use super::server_table::{delivered_row, partner_name};
 
 #[tokio::test]
 #[ignore = "make test-all"]
-async fn ftps_servers_of_four_makers() -> anyhow::Result<()> {
+async fn files_are_delivered_to_ftps_servers_of_four_makers() -> anyhow::Result<()> {
     let servers = RealServers::start(&[]).await?;
     for (title, product, terms) in [
         ("vsftpd", "vsftpd", "--sole-writer mail"),
@@ -37,7 +37,8 @@ async fn ftps_servers_of_four_makers() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_person_confirms_the_certificate_and_a_confirmed_half_is_never_published() -> anyhow::Result<()> {
+async fn a_person_confirms_the_certificate_and_a_partial_upload_that_the_server_confirmed_is_never_published()
+-> anyhow::Result<()> {
     let (servers, storage) = (RealServers::start(&[]).await?, SftpServer::start(Behaviour::default()).await?);
     let server = FtpsServer::before(&storage).await?;
     let unconfirmed = servers.add("acme", &format!("{} --json", server.login())).says(4, &["CertificateNotConfirmed"]);

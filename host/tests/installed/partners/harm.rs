@@ -83,7 +83,8 @@ async fn del_13_a_file_that_vanishes_when_it_is_read_back_is_not_delivered_and_s
         acme.edit(&format!("partners/{partner}/partner.toml"), "\"{key}.csv", "\"inbox/{key}.csv");
     }
     let _host = acme.serve(&["keeps", "collects"]).await?;
-    // Nobody could tell our read from this partner's own download, so there is none.
+    // For a partner that collects files, nobody could tell whether our read or their download removed a file, so the host
+    // does not read it back.
     acme.becomes(&acme.create_at("collects", "c"), "Completed").await?;
     assert_eq!(acme.read("theirs/inbox/c.csv")?, CSV);
 
@@ -108,11 +109,11 @@ async fn del_13_a_file_that_vanishes_when_it_is_read_back_is_not_delivered_and_s
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn del_13_a_later_look_whose_read_takes_the_file_completes_nothing() -> anyhow::Result<()> {
+async fn del_13_a_later_check_whose_read_removes_the_file_completes_nothing() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_looks();
     let _host = acme.host().await?;
-    // The worker loses the answer to its link, and cannot open the file either.
+    // The worker loses the reply to its link request, and cannot open the file either.
     acme.server.once(When::After, Action::Link, Fault::Cut);
     acme.server.hook(|event| {
         ((event.when, event.action, event.path) == (When::Before, Action::Open, "/a.csv"))
@@ -160,7 +161,7 @@ async fn del_14_a_wrong_password_is_tried_once_for_all_jobs_hosts_and_destinatio
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn del_14_the_password_goes_by_one_method_which_can_be_chosen() -> anyhow::Result<()> {
+async fn del_14_the_password_is_sent_by_only_one_authentication_method_which_can_be_chosen() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[]).await?;
     let server = TouchyServer::start(&acme).await?;
     let add = |user: &str, password: &str, more: &str| {
@@ -231,7 +232,7 @@ fn in_seconds(acme: &SftpPartner, seconds: u32) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_file_that_appears_at_its_close_is_not_closed_after_not_after() -> anyhow::Result<()> {
+async fn a_file_that_is_published_by_its_close_is_not_closed_after_the_job_has_expired() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&["whole_at_close = 'their mail'"]).await?;
     acme.no_looks();
     let _host = acme.host().await?;
@@ -249,7 +250,7 @@ async fn a_file_that_appears_at_its_close_is_not_closed_after_not_after() -> any
     Ok(())
 }
 
-/// A line to the store on which the upload of `slow.csv` stands still until the gate opens. Answers with its address.
+/// A proxy to the store that stalls the upload of `slow.csv` until the gate opens. Returns the proxy's address.
 async fn slow_line(store: &ObjectStore, gate: Gate) -> anyhow::Result<String> {
     let (listener, store) = (TcpListener::bind("127.0.0.1:0").await?, store.url().replace("http://", ""));
     let address = format!("http://{}", listener.local_addr()?);
@@ -272,7 +273,7 @@ async fn slow_line(store: &ObjectStore, gate: Gate) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_upload_to_a_bucket_is_broken_off_at_not_after() -> anyhow::Result<()> {
+async fn an_upload_to_a_bucket_is_aborted_when_the_job_expires() -> anyhow::Result<()> {
     let (acme, store, line) = (SftpPartner::new(&[]).await?, ObjectStore::start().await?, Gate::default());
     let (address, keys) = (slow_line(&store, line.clone()).await?, store.key_files());
     let (access, secret) = (keys.access(), keys.secret());
@@ -293,7 +294,7 @@ async fn an_upload_to_a_bucket_is_broken_off_at_not_after() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_busy_session_is_replaced_at_its_greatest_age() -> anyhow::Result<()> {
+async fn a_busy_session_is_replaced_when_it_reaches_its_maximum_age() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("waybill.toml", "worker = {", "worker = { session_idle_seconds = 1,");
     let _host = acme.host().await?;

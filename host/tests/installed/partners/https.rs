@@ -1,4 +1,4 @@
-//! Partners with an API: their credentials, what each reply proves, and the two plugins. The API's log is the judge.
+//! Partners with an API: their credentials, what each reply proves, and the two plugins. The tests check the API's log.
 
 use sha2::Digest as _;
 use waybill_rules::job::facts::Sha256;
@@ -15,7 +15,7 @@ const STATUS_ROUTE: &str = "--status-route '/imports/{key}'";
 const IMPORT: (&str, &str) = ("POST", "/imports");
 
 #[tokio::test]
-async fn a_web_server_that_takes_a_put() -> anyhow::Result<()> {
+async fn a_file_is_delivered_to_a_web_server_that_takes_a_put() -> anyhow::Result<()> {
     const TITLE: &str = "rclone, WebDAV";
     let (mut servers, authority) = (RealServers::start(&[]).await?, Authority::new("a partner")?);
     let own = authority.signed(&["127.0.0.1"])?;
@@ -139,7 +139,7 @@ async fn the_commit_is_sent_once_and_only_agreed_statuses_prove_anything() -> an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_key_at_an_api_stands_for_one_tenant_and_one_content() -> anyhow::Result<()> {
+async fn an_idempotency_key_at_an_api_belongs_to_one_tenant_and_one_content() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[]).await?;
     let api = HttpsApi::start(&acme).await?;
     let to = format!("{} --token-file api.secret {STATUS_ROUTE}", api.address());
@@ -263,7 +263,8 @@ async fn a_server_that_asks_to_wait_costs_no_further_job_and_all_sessions_share_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_wait_ends_when_no_check_can_help_and_a_finished_request_needs_no_statement() -> anyhow::Result<()> {
+async fn waiting_ends_when_no_check_can_help_and_a_finished_request_needs_no_cannot_upload_statement()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[]).await?;
     let api = HttpsApi::start(&acme).await?;
     for name in ["file", "run"] {

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use serde_json::{Value, json};
 use waybill_simulated::http::{HttpServer, Reply, Request};
 
-/// What a request meets in place of its usual reply.
+/// What happens to a request instead of its usual reply.
 pub enum Mishap {
     Reply(Reply),
     /// It does not arrive.
@@ -62,7 +62,7 @@ impl ImportApi {
         self.state.lock().unwrap()
     }
 
-    /// For the next request whose method and target begin so.
+    /// Applies the mishap to the next request whose method and target begin with `request`.
     pub fn once(&self, request: &str, mishap: Mishap) {
         self.state().mishaps.push((request.to_owned(), mishap));
     }

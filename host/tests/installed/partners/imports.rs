@@ -1,4 +1,4 @@
-//! APIs that assign their own ids and give results, set up with the guide's own text. The API's log is the judge.
+//! APIs that assign their own ids and return results, set up with the guide's own text. The tests check the API's log.
 
 use std::sync::{Arc, Mutex};
 
@@ -38,7 +38,7 @@ fn send(acme: &SftpPartner, key: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_throttled_commit_and_a_lost_reply_need_nobody_and_three_refused_rows_do() -> anyhow::Result<()> {
+async fn a_throttled_commit_and_a_lost_reply_need_no_attention_but_three_refused_rows_do() -> anyhow::Result<()> {
     // This only skips the pauses after the two faults, which would take most of a minute.
     import_in_pieces(25, 10, "waybill partner resume crm").await
 }
@@ -268,7 +268,7 @@ async fn a_presigned_address_gets_no_credentials_and_the_commits_reply_is_an_ans
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn one_retry_sends_the_pieces_that_the_api_has_refused_and_needs_no_statement() -> anyhow::Result<()> {
+async fn one_retry_sends_the_pieces_that_the_api_refused_and_needs_no_cannot_upload_statement() -> anyhow::Result<()> {
     let (acme, api) = (SftpPartner::new(&[]).await?, ImportApi::start(1).await?);
     add_crm(&acme, &api.url(), &(guide("api.stage.create") + &guide("pieces =").replace("10000", "1")))?;
     acme.ok("psql $DB -c \"INSERT INTO source.contacts SELECT generate_series(1, 3), 'good'\"");

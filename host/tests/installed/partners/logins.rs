@@ -1,4 +1,4 @@
-//! Keys, logins and the way to a server: what works, and the cause and exit code of what does not.
+//! Keys, logins and the network path to a server: what works, and the cause and exit code of what does not.
 
 use waybill_tests::RealServers;
 use waybill_tests::partner_server::{PartnerServer, Product};
@@ -6,7 +6,7 @@ use waybill_tests::real_servers::at;
 use waybill_tests::services::free_port;
 
 #[tokio::test]
-async fn keys_with_passphrases_certificates_and_host_keys_as_people_have_them() -> anyhow::Result<()> {
+async fn keys_with_passphrases_certificates_and_common_forms_of_host_keys_work() -> anyhow::Result<()> {
     let mut servers = RealServers::start(&[]).await?;
     servers.ok("PATH=$PROGRAMS; ssh-keygen -q -t ed25519 -a 1 -N 'open sesame' -f locked; cat locked.pub >>authorized
             ssh-keygen -q -t rsa -b 2048 -N '' -f rsa; ssh-keygen -q -t dsa -N '' -f dsa; ssh-keygen -q -s key -I us -n $(id -un) rsa.pub
@@ -65,7 +65,7 @@ async fn a_login_that_fails_has_its_true_cause_and_class() -> anyhow::Result<()>
 }
 
 #[tokio::test]
-async fn a_key_and_a_password_together_in_either_order() -> anyhow::Result<()> {
+async fn a_server_can_require_a_key_and_a_password_in_either_order() -> anyhow::Result<()> {
     let (mut servers, model) = (RealServers::start(&[]).await?, PartnerServer::start(Product::ProFtpd).await?);
     let own = model.files().parent().unwrap().display();
     servers.ok(&format!(

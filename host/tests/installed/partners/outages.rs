@@ -1,4 +1,4 @@
-//! A fault that is not the job's own does not fail it, and the reconciler obeys the brakes.
+//! A fault that is not the job's own does not fail it, and the reconciler stops checking a destination that is halted.
 
 use rustix::process::Signal;
 use waybill_tests::sftp_partner::{ANSWERS, DECIDED, KEEPS};
@@ -43,7 +43,7 @@ async fn a_full_disk_fails_what_was_in_flight_and_pauses_the_rest() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_graceful_stop_and_a_missing_spool_spend_no_attempt() -> anyhow::Result<()> {
+async fn a_graceful_stop_and_a_missing_spool_use_up_no_attempt() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("waybill.toml", "worker = {", "worker = { max_attempts = 1,");
     acme.set_query("SELECT pg_sleep(600)::text");
@@ -65,7 +65,8 @@ async fn a_graceful_stop_and_a_missing_spool_spend_no_attempt() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_host_with_little_address_space_takes_turns_and_one_with_too_little_says_so() -> anyhow::Result<()> {
+async fn a_host_with_little_address_space_runs_one_plugin_call_at_a_time_and_one_with_too_little_says_so()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query("SELECT pg_sleep(0.2)::text");
     acme.host().await?.stop();
@@ -85,7 +86,7 @@ async fn a_host_with_little_address_space_takes_turns_and_one_with_too_little_sa
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_query_without_rights_fails_the_check_and_holds_the_destination() -> anyhow::Result<()> {
+async fn a_query_without_privileges_fails_the_check_and_stops_the_destination() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.ok("psql $DB -c 'CREATE MATERIALIZED VIEW orders AS SELECT 1 AS id WITH NO DATA'");
     acme.set_query("SELECT id FROM orders");
@@ -105,7 +106,7 @@ async fn a_query_without_rights_fails_the_check_and_holds_the_destination() -> a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_silent_source_is_tried_again() -> anyhow::Result<()> {
+async fn a_source_that_does_not_respond_is_tried_again() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.ok("psql $DB -c 'CREATE TABLE delay AS SELECT 600 AS seconds'");
     acme.set_query("SELECT pg_sleep(seconds)::text FROM delay");
@@ -120,7 +121,7 @@ async fn a_silent_source_is_tried_again() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn looks_stop_at_a_refused_login_and_at_a_disabled_destination() -> anyhow::Result<()> {
+async fn checks_stop_at_a_refused_login_and_at_a_disabled_destination() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     let other = SftpServer::start(Behaviour::default()).await?;
     // While a worker may have a session open, a refusal is taken for a limit of sessions.
@@ -147,7 +148,7 @@ async fn looks_stop_at_a_refused_login_and_at_a_disabled_destination() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn no_look_begins_after_a_stop() -> anyhow::Result<()> {
+async fn no_check_begins_after_the_host_is_told_to_stop() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     acme.no_looks();
     let host = acme.host().await?;
@@ -206,7 +207,7 @@ async fn a_frozen_worker_does_not_blame_the_partner_for_a_temporary_file_that_we
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_later_look_clears_what_a_worker_or_a_persons_decision_left() -> anyhow::Result<()> {
+async fn a_later_check_removes_temporary_files_left_by_a_worker_or_a_persons_decision() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let cleared = ".part was acknowledged";

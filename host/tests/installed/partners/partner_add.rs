@@ -51,7 +51,8 @@ fn typed(installation: &Installation, command: &str, lines: &[&str]) -> CommandO
 }
 
 #[tokio::test]
-async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promised() -> anyhow::Result<()> {
+async fn at_a_terminal_each_invalid_answer_is_asked_again_and_only_a_yes_becomes_a_contract_term() -> anyhow::Result<()>
+{
     let (database, server) = (Database::fresh().await?, Sshd::start().await?);
     let installation = Installation::on(&database)?;
     installation.ok("ssh-keygen -q -t ed25519 -N '' -f stranger");
@@ -235,7 +236,7 @@ async fn each_format_gets_a_golden_file_and_a_password_stays_in_a_private_file()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_partner_who_takes_scratch_files_needs_a_staging_folder_and_no_term() -> anyhow::Result<()> {
+async fn a_partner_who_takes_scratch_files_is_advised_a_staging_folder_and_not_a_contract_term() -> anyhow::Result<()> {
     let acme = waybill_tests::SftpPartner::new(&[]).await?;
     acme.collects(".part");
     let said = acme.run("waybill partner check acme").says(4, &["files vanish", "`temporary`"]).said;

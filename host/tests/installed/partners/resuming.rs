@@ -1,4 +1,4 @@
-//! One cause takes one decision, and resuming checks that the cause is gone.
+//! One cause needs only one decision, and resuming checks that the cause is gone.
 
 use waybill_tests::sftp_partner::{ANSWERS, KEEPS, login};
 use waybill_tests::{MysqlServer, Reach, SftpPartner};
@@ -21,7 +21,8 @@ async fn destinations_that_share_a_source_try_its_password_once_and_resume_toget
         acme.edit(&format!("partners/{name}/partner.toml"), "[options]", &format!("[options]\nquery = '{name}_rows'"));
     }
     let _host = acme.serve(&names).await?;
-    // The host's check of the queries logs in too. For three seconds after a good login, builds do not take turns.
+    // The host's check of the queries logs in too. For three seconds after a successful login, builds log in without waiting
+    // for each other.
     acme.until("psql $DB -Atc 'SELECT count(*) FROM query_checks WHERE fault IS NULL'", "5").await?;
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     let send = "for name in one two three; do waybill job create --destination $name; done";

@@ -1,4 +1,4 @@
-//! A retired partner leaves the daily pages, except with what is still owed.
+//! A retired partner is left out of the daily pages, except for what it is still owed.
 
 use serde_json::json;
 use waybill_tests::sftp_partner::KEEPS;
@@ -9,7 +9,7 @@ use crate::rows::{add, payments};
 use crate::schedules::periods::{BY_PERIOD, DESTINATIONS, OFTEN, assert_one_chain, more_files};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn what_a_retired_partner_is_owed_stays_in_sight_and_so_does_a_late_refusal() -> anyhow::Result<()> {
+async fn what_a_retired_partner_is_owed_stays_visible_and_so_does_a_late_refusal() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*.csv'", BY_FILE)?;
     let acme = ApiHost::of(acme, "").await?;

@@ -72,7 +72,7 @@ pub fn record_row(servers: &RealServers, server: &str, needs: &[&str]) -> anyhow
 }
 
 #[tokio::test]
-async fn openssh_as_partners_configure_it() -> anyhow::Result<()> {
+async fn files_are_delivered_to_openssh_as_partners_configure_it() -> anyhow::Result<()> {
     const KEY: &str = "--key-file key";
     let mut servers = RealServers::start(&[]).await?;
     let old = "-oKexAlgorithms=diffie-hellman-group14-sha1 -oCiphers=aes128-cbc -oMACs=hmac-sha1";
@@ -94,7 +94,7 @@ async fn openssh_as_partners_configure_it() -> anyhow::Result<()> {
 
 #[tokio::test]
 #[ignore = "make test-all"]
-async fn servers_of_other_makers() -> anyhow::Result<()> {
+async fn files_are_delivered_to_servers_of_other_makers() -> anyhow::Result<()> {
     let servers = RealServers::start(&[]).await?;
     for (name, product, terms) in [
         ("ProFTPD", Product::ProFtpd, ""),
@@ -120,7 +120,7 @@ async fn servers_of_other_makers() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn simulated_habits_of_other_servers() -> anyhow::Result<()> {
+async fn files_are_delivered_to_simulated_servers_with_the_quirks_of_other_products() -> anyhow::Result<()> {
     let mut servers = RealServers::start(&[]).await?;
     let port = servers.listen("exec PYTHON odd_partner.py PORT host").await?;
     for (name, user, terms) in [
@@ -162,7 +162,7 @@ async fn plg_06_each_opening_term_is_rehearsed_under_every_fault() -> anyhow::Re
 }
 
 #[tokio::test]
-async fn a_watcher_hears_of_the_file_and_the_final_folder_is_checked() -> anyhow::Result<()> {
+async fn a_file_watcher_is_notified_of_the_file_and_the_final_folder_is_checked() -> anyhow::Result<()> {
     let mut servers = RealServers::start(&[]).await?;
     let watcher = Installation::start(&servers, "exec /usr/bin/inotifywait -m -e moved_to files")?;
     watcher.logs("established").await?;

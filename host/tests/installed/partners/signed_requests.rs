@@ -24,7 +24,7 @@ fn hmac(key: &[u8], text: &str) -> [u8; 32] {
 
 #[derive(Default)]
 struct Api {
-    /// Those of the requests that it has verified. It takes none twice.
+    /// The stamps of the requests that it has verified. It accepts none twice.
     stamps: BTreeSet<String>,
     commits: Vec<String>,
     imports: Vec<String>,

@@ -63,10 +63,10 @@ async fn minio_gets_its_files() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn fen_09_parts_are_joined_once_and_no_doubtful_reply_counts_as_not_delivered() -> anyhow::Result<()> {
+async fn fen_09_parts_are_joined_once_and_no_ambiguous_reply_counts_as_not_delivered() -> anyhow::Result<()> {
     const FAILED: &[&str] = &["Failed/NotDelivered"];
     const OPEN: &[&str] = &["OutcomeUnknown"];
-    // A later look may already have found the object.
+    // A later check may already have found the object.
     const THERE: &[&str] = &["OutcomeUnknown", "Completed"];
     let (servers, store) = (RealServers::start(&[]).await?, ObjectStore::start().await?);
     enlarge_content(&servers);
@@ -109,7 +109,7 @@ async fn fen_09_parts_are_joined_once_and_no_doubtful_reply_counts_as_not_delive
         ]);
     }
 
-    // A wait holds for a whole store, so this is another one.
+    // A wait applies to a whole store, so this case uses another one.
     let busy = ObjectStore::start().await?;
     servers
         .deliver("busy", &format!("--to s3://deliveries/in --store {} {}", busy.url(), busy.key_files().options()))

@@ -1,5 +1,5 @@
-//! `waybill plugin new` and `build`: what an author begins with builds, passes and delivers as it stands, in each language, and
-//! what cannot be made leaves things as they were.
+//! `waybill plugin new` and `build`: in each language, a new bundle builds, passes its tests and delivers without any edit,
+//! and a command that fails changes nothing.
 
 use std::process::Output;
 
@@ -166,7 +166,7 @@ async fn plg_07_plg_01_a_new_bundle_in_python_builds_passes_and_delivers() -> an
 }
 
 #[test]
-fn nothing_is_made_over_what_is_there() -> anyhow::Result<()> {
+fn a_new_bundle_never_overwrites_existing_files() -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     std::fs::create_dir(bundle.path())?;
     bundle.write("mine.txt", "mine")?;
@@ -198,7 +198,7 @@ fn a_bundle_in_the_working_directory_has_its_name() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Creates a bundle whose only plugin of its own is this part, and requires that it builds and passes as it stands.
+/// Creates a bundle whose only plugin of its own is this part, and requires that it builds and passes without any edit.
 fn passes(language: &str, part: &str) -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     let made = bundle.author("new", &["--language", language, "--part", part, "--partner", "acme-2"])?;
@@ -233,7 +233,7 @@ fn plg_07_a_new_destination_plugin_passes_with_a_built_in_builder() -> anyhow::R
 
 #[test]
 #[ignore = "each takes a minute to build and compile; `make examples` runs it"]
-fn the_other_starts_pass() -> anyhow::Result<()> {
+fn new_destination_api_and_reader_plugins_pass_in_the_interpreted_languages() -> anyhow::Result<()> {
     for language in ["javascript", "typescript", "python"] {
         passes(language, "destination")?;
         passes(language, "api")?;
@@ -297,7 +297,7 @@ fn a_part_that_does_not_build_is_shown_and_leaves_the_old_components() -> anyhow
 
 #[test]
 #[ignore = "make test-all"]
-fn of_python_the_reason_is_shown_and_the_rest_on_request() -> anyhow::Result<()> {
+fn a_failed_python_build_shows_the_reason_and_the_full_output_on_request() -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     bundle.author("new", &["--language", "python", "--part", "builder"])?;
     bundle.write("builder/builder.py", "import json\nimport no_such_package\n")?;
@@ -313,15 +313,16 @@ fn of_python_the_reason_is_shown_and_the_rest_on_request() -> anyhow::Result<()>
     Ok(())
 }
 
-/// Beside sources a missing component is one to build, and one that is older than them is not what they say.
+/// If a bundle has sources, a missing component is reported as one to build, and a component that is older than the sources
+/// gets a warning.
 #[test]
-fn a_component_that_its_sources_would_not_make_is_warned_of() -> anyhow::Result<()> {
+fn a_component_that_is_older_than_its_sources_gets_a_warning() -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     bundle.author("new", &["--language", "python"])?;
     let missing = bundle.author("test", &[])?;
     let said = String::from_utf8_lossy(&missing.stdout).into_owned();
     assert!(missing.status.code() == Some(4) && said.contains("run `waybill plugin build DIR`"), "{said}");
-    // A component of the tests' set-up stands for the build.
+    // A prebuilt component from the tests' set-up takes the place of a build.
     bundle.component("builder", "csv-builder")?;
     let manifest = String::from_utf8(bundle.read("partner.toml")?)?.replace("sha256 =", "# sha256 =");
     bundle.write("partner.toml", &manifest.replace("sender = \"our-account\"", "query = 'contacts'"))?;
@@ -374,7 +375,7 @@ fn a_component_is_inspected_without_a_bundle() -> anyhow::Result<()> {
 }
 
 #[test]
-fn what_is_missing_is_told_with_what_to_install() -> anyhow::Result<()> {
+fn a_missing_tool_is_reported_with_what_to_install() -> anyhow::Result<()> {
     for (language, told) in [("javascript", "npm install --prefix ~/node node@22"), ("python", "python3-venv")] {
         let bundle = BundleDirectory::empty()?;
         bundle.author("new", &["--language", language])?;
@@ -393,10 +394,10 @@ fn what_is_missing_is_told_with_what_to_install() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Debian 12's Node.js and a Python of yesterday: the version that is there, the one that is needed and where to get it, in place
-/// of a stack trace of the compiler's.
+/// With Debian 12's Node.js or an old Python, the message gives the installed version, the required one and where to get it,
+/// instead of the compiler's stack trace.
 #[test]
-fn tools_that_are_too_old_are_told_before_anything_is_installed() -> anyhow::Result<()> {
+fn tools_that_are_too_old_are_reported_before_anything_is_installed() -> anyhow::Result<()> {
     let cases: [(&str, &[Tool], &[&str]); 4] = [
         (
             "javascript",

@@ -1,4 +1,5 @@
-//! What a builder does that only operation would show: batches that are short, attempts that differ, parameters that are missing.
+//! Mistakes in a builder that would otherwise show only in production: stopping at a short batch, output that differs between
+//! attempts, and missing parameters.
 
 use serde_json::Value;
 use waybill_tests::BundleDirectory;
@@ -8,7 +9,7 @@ const MANIFEST: &str = "[names]\nfinal = 'contacts-{key}.csv'\n";
 const CASE: &str =
     "key = 'K-1'\n[settings]\nname = 'contacts-{key}.csv'\nquery = 'two'\n[rows]\ntwo = 'rows/two.jsonl'\n";
 
-/// The misbehaving builder under settings; `more` stands on top of the case.
+/// A bundle with the misbehaving builder and these settings. `more` is put at the top of the test case.
 fn misbehaving(contract: &str, more: &str, settings: &str) -> anyhow::Result<BundleDirectory> {
     let case = CASE.replace("[settings]\n", &format!("[settings]\n{settings}\n"));
     let bundle = BundleDirectory::made(&format!("{MANIFEST}{contract}"), &format!("{more}{case}"), "sftp-destination")?;
@@ -31,7 +32,7 @@ fn plg_06_a_builder_that_takes_a_short_batch_for_the_end_is_found() -> anyhow::R
         assert_eq!(code, Some(4), "{hold}: {said}");
         assert!(said.contains("not all rows of two"), "{said}");
 
-        // Where it is meant the manifest says so, and the file is held against the golden one.
+        // If stopping early is intended, the manifest says so, and the file is still compared with the golden one.
         let meant = misbehaving("[builder]\nreads_all = false\n", "golden = 'golden/two.csv'\n", &settings)?;
         meant.write("tests/golden/two.csv", "Value::Integer(1)\nValue::Integer(2)\n")?;
         let (code, _, said) = plain(&meant, &[])?;
@@ -42,7 +43,7 @@ fn plg_06_a_builder_that_takes_a_short_batch_for_the_end_is_found() -> anyhow::R
     Ok(())
 }
 
-/// Of a query of one row nobody asks for the end, and nothing is lost by it.
+/// With a query of one row, the builder never asks for the end of the rows, but it has lost none.
 #[test]
 fn plg_06_a_builder_that_reads_the_only_row_of_a_query_passes() -> anyhow::Result<()> {
     let bundle = misbehaving("", "", "behaviour = 'stop-at-a-short-batch'")?;
@@ -59,16 +60,16 @@ fn plg_06_a_file_that_differs_between_attempts_is_found() -> anyhow::Result<()> 
     assert_eq!(code, Some(4), "{said}");
     assert!(said.contains("repeatable: ") && said.contains("at byte"), "{said}");
 
-    // Where it is meant, the golden file is that of the first attempt, whose id is always the same.
+    // If the difference is intended, the golden file is that of the first attempt, whose id is always the same.
     let meant = misbehaving("", "repeatable = false\ngolden = 'golden/two.csv'\n", settings)?;
     assert_eq!(plain(&meant, &["--bless"])?.2, "");
     assert_eq!(plain(&meant, &[])?.2, "");
     Ok(())
 }
 
-/// A partner answers the file that it has, which is not the one of the first build.
+/// A partner quotes the checksum of the file that it received, which here differs from the file of the first build.
 #[test]
-fn plg_06_a_partner_that_names_the_checksum_names_that_of_the_attempts_file() -> anyhow::Result<()> {
+fn plg_06_a_simulated_acknowledgment_quotes_the_checksum_of_the_attempts_own_file() -> anyhow::Result<()> {
     let contract = "[contract.acknowledgment]\nname = 'ack/{key}.txt'\naccept = 'accepted (?P<sha256>\\S+)'\nperiod_seconds = 60\n[limits]\nread_back_mib = 0\n";
     for (when, at_once) in [("published", "Completed(acknowledged_attempt)"), ("later", "Unknown(not_promised_whole)")]
     {
@@ -86,7 +87,7 @@ fn plg_06_a_partner_that_names_the_checksum_names_that_of_the_attempts_file() ->
     Ok(())
 }
 
-/// What the operator is told to write needs it, and the case's scope does not have it.
+/// The query in the example for operators needs a parameter that the case's scope does not have.
 #[test]
 fn plg_06_a_parameter_that_the_builder_does_not_give_is_found() -> anyhow::Result<()> {
     let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
@@ -124,7 +125,7 @@ fn plg_06_a_parameter_that_the_builder_does_not_give_is_found() -> anyhow::Resul
 
 /// The manifest's limits would let each of these run for a quarter of an hour or more.
 #[test]
-fn an_endless_loop_is_told_after_the_cases_time_and_only_once() -> anyhow::Result<()> {
+fn an_endless_loop_is_reported_after_the_cases_time_limit_and_only_once() -> anyhow::Result<()> {
     let builder = misbehaving("", "compute_seconds = 1\n", "behaviour = 'loop'")?;
     let case = format!("compute_seconds = 1\n{}", CASE.replace("[settings]\n", "[settings]\nbehaviour = 'loop'\n"));
     let destination = BundleDirectory::made(MANIFEST, &case, "misbehaving-destination")?;

@@ -1,5 +1,5 @@
-//! The shipped bundles that show one partner's convention each: they pass, and what that convention is about ends as its bundle
-//! says.
+//! The shipped bundles that each show one partner's convention. They pass their tests, and each convention leads to the
+//! outcome that its bundle describes.
 
 use serde_json::Value;
 use waybill_tests::BundleDirectory;
@@ -7,11 +7,11 @@ use waybill_tests::bundle_directory::{list, part, wrong};
 
 use super::matrix::{passes, under, whole};
 
-/// What was concluded at once and by a later look, by case and fault.
+/// What was concluded at once and by a later check, by case and fault.
 struct Rehearsed(Value);
 
 impl Rehearsed {
-    /// Each case under these faults.
+    /// Rehearses each case of the bundle under these faults, and requires that it passes.
     fn passing(name: &str, faults: &str) -> anyhow::Result<Self> {
         under(name, faults).map(Self)
     }
@@ -21,7 +21,7 @@ impl Rehearsed {
         list(case, "faults").iter().find(|one| part(one, "fault") == fault).unwrap_or(&Value::Null)
     }
 
-    /// Asserts what was concluded, and that the fault came to pass.
+    /// Asserts what was concluded, and that the fault occurred.
     fn concludes(&self, case: &str, fault: &str, at_once: &str, later: Option<&str>) {
         let delivery = self.delivery(case, fault);
         assert_eq!(
@@ -43,7 +43,7 @@ fn del_10_plg_06_lighthouse_wants_a_checksum_before_the_data_and_a_manifest_last
         "plain,auxiliary-taken,refused-put-create,cut-after-put-close,cut-after-link",
     )?;
     for (fault, at_once) in [
-        // The checksum is first of the two: without it nothing is published.
+        // The checksum is the first of the two auxiliary files, and without it nothing is published.
         ("auxiliary-taken", "NotDelivered(never_sent)"),
         ("refused-put-create", "NotDelivered(never_sent)"),
         ("cut-after-put-close", "NotDelivered(never_sent)"),
@@ -73,7 +73,7 @@ fn del_10_plg_06_kestrel_answers_accepted_refused_late_and_about_another_key() -
     Ok(())
 }
 
-/// The answer lies in the folder that our own files lie in, and one that says nothing yet counts for nothing.
+/// The acknowledgment is in the same folder as our own files, and one that is still empty is ignored.
 #[test]
 fn del_10_plg_06_ashdown_answers_beside_our_file_and_its_content_decides() -> anyhow::Result<()> {
     let rehearsed = Rehearsed::passing("ashdown", "plain,cut-after-link")?;
@@ -133,7 +133,7 @@ fn del_10_plg_06_letterbox_shows_nothing_and_only_its_answer_completes() -> anyh
     ] {
         rehearsed.concludes(case, "plain", at_once, Some(later));
     }
-    // Sent and not answered: the partner's answer settles that too, and without one a person asks.
+    // If the reply to the rename is lost, the partner's acknowledgment settles the outcome too. Without one, a person has to ask.
     rehearsed.concludes("late", "cut-after-rename", "Unknown(not_visible)", Some("Completed(acknowledged_attempt)"));
     rehearsed.concludes("silent", "cut-after-rename", "Unknown(not_visible)", Some("Unknown(not_visible)"));
     Ok(())

@@ -1,12 +1,11 @@
-//! The examples of `destinations.toml` that lie beside the shipped bundles: an operator copies one, and what it says is what a
-//! host reads.
+//! The examples of `destinations.toml` in the shipped bundles. An operator copies one, so a host must be able to read each.
 
 use waybill_bundle::{Limits, Manifest, Member};
 use waybill_plugin::examine_all;
 use waybill_tests::files::copy;
 use waybill_tests::{BundleDirectory, repository};
 
-/// The example with host keys in the place of what has to be asked for, as `ssh-keygen -lf -` prints them.
+/// The example with its host key placeholders filled in, in the form that `ssh-keygen -lf -` prints.
 fn filled_in(example: &str) -> String {
     let lines = example.lines().map(|line| match line.split_once("SHA256:replace this with") {
         Some((before, _)) => format!("{before}SHA256:{}\"]", "A".repeat(43)),
@@ -15,7 +14,7 @@ fn filled_in(example: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// All of them in one partners directory, as an operator who tries everything has them.
+/// All examples are put into one partners directory, as an operator who tries everything would have them.
 #[test]
 fn plg_01_every_shipped_example_is_read_with_its_bundle_and_beside_the_others() -> anyhow::Result<()> {
     let partners = tempfile::tempdir()?;
@@ -36,7 +35,7 @@ fn plg_01_every_shipped_example_is_read_with_its_bundle_and_beside_the_others() 
         assert!(!examined.destinations.is_empty(), "{}", examined.bundle);
         for destination in &examined.destinations {
             let of = format!("{}, {}", examined.bundle, destination.name);
-            // What the plugins ask for is there, and nothing is described that nobody asks for.
+            // The example defines exactly the queries that the plugins ask for.
             let members = examined.manifest.iter().flat_map(Manifest::members).filter_map(Member::data);
             let named = destination.settings.iter().filter(|(name, _)| name == "query").map(|(_, value)| value);
             let mut asked: Vec<&String> = named.chain(members.map(|member| &member.query)).collect();

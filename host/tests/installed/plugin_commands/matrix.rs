@@ -1,9 +1,10 @@
-//! The shipped bundles, as `waybill plugin test` rehearses them: they pass, and each fault came to pass and ended as
-//! `matrix/NAME.txt` has it. A fault that is no longer placed, or is placed elsewhere, changes a line there.
+//! The shipped bundles, as `waybill plugin test` rehearses them. They pass, and each fault occurs and ends as
+//! `matrix/NAME.txt` says. If a fault is no longer injected, or is injected elsewhere, a line of that file changes.
 //!
-//! Each form of publishing is taken through every fault by a bundle that uses it: a link by `northwind` and `meridian`, a rename by
-//! `ferry`, a name that is created in place by `granite`, an overwrite by `almanac`. The others deliver each case without a fault,
-//! and under those that their convention is about. All of them under all would cost four minutes.
+//! Each form of publishing is taken through every fault by a bundle that uses it: a link by `northwind` and `meridian`, a
+//! rename by `ferry`, a name that is created in place by `granite`, an overwrite by `almanac`. The others deliver each case
+//! without a fault, and under the faults that their convention is about. Running all bundles under all faults would take four
+//! minutes.
 
 use std::path::Path;
 
@@ -38,13 +39,13 @@ pub fn passes(name: &str, arguments: &[&str]) -> anyhow::Result<Value> {
     for one in faults.filter(|one| part(one, "excluded").is_null()) {
         assert_ne!(part(one, "judged"), "false", "{one}");
         assert!(part(one, "truth").as_str().is_some_and(|truth| !truth.is_empty()), "{one}");
-        // Nothing waits out its request's time on a line that was cut.
+        // No request may wait for its timeout on a connection that was cut.
         assert!(part(one, "milliseconds").as_u64().is_some_and(|took| took < 25_000), "{one}");
     }
     Ok(report)
 }
 
-/// What each fault came to, for each case; cases in which all ended alike stand together.
+/// The outcome of each fault for each case. Cases with the same outcomes are grouped.
 fn told(report: &Value) -> String {
     let mut alike: Vec<(String, Vec<&str>)> = Vec::new();
     for case in delivered_cases(report) {
@@ -103,7 +104,7 @@ fn plg_06_northwind_passes_and_an_unconfirmed_trigger_is_left_unknown() -> anyho
 }
 
 #[test]
-fn plg_06_meridian_passes_and_a_later_look_settles_what_landed_late() -> anyhow::Result<()> {
+fn plg_06_meridian_passes_and_a_later_check_settles_a_publish_that_took_effect_late() -> anyhow::Result<()> {
     let report = whole("meridian", "contacts")?;
     let cut = fault(&report, "cut-during-link");
     assert_eq!(
@@ -165,7 +166,7 @@ fn plg_06_larkspur_delivers_each_file_of_its_set() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A bundle of which nothing is recorded would be shipped untested.
+/// A bundle without a recorded matrix would be shipped untested.
 #[test]
 fn plg_06_every_shipped_bundle_is_rehearsed() -> anyhow::Result<()> {
     let names = |folder: &str| -> anyhow::Result<Vec<String>> {

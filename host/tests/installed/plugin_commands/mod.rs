@@ -1,5 +1,5 @@
-//! The commands of bundles' authors, by the program itself: no database, no configuration, no network but loopback. What
-//! they make is taken the operators' way, with all three, by `onboarded`.
+//! The commands for authors of bundles, run without a database, a configuration or any network but loopback. `onboarded` then
+//! takes what they produce and delivers with it as an operator would, with all three.
 
 mod authored;
 mod built;

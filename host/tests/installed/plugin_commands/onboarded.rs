@@ -1,8 +1,8 @@
-//! A new bundle on its way to a partner's server, as the guides tell it: its directory put before a host that runs,
-//! `waybill job create`, and the file is there.
+//! A new bundle is put into use as the guides describe: its directory is added to a running host, `waybill job create` is
+//! run, and the file arrives at the partner's server.
 //!
-//! Nothing is written for the test but what an operator fills in: the example of `destinations.toml` with a server, an
-//! account and a tenant. What builds and passes in `authored` goes this way.
+//! The test writes only what an operator fills in: a server, an account and a tenant in the example of `destinations.toml`.
+//! The bundles that `authored` builds and tests go through these steps.
 
 use std::path::Path;
 use std::process::Command;
@@ -17,7 +17,8 @@ use waybill_tests::in_process_host::compiled;
 use waybill_tests::{BundleDirectory, CommandOutput, Database, Process, Sshd, wait};
 
 const TENANT: Uuid = Uuid::from_u128(0x7e4a_0009);
-/// Where nobody compiled it before, a component of an interpreted language takes some seconds to two minutes, by the machine.
+/// If it is not cached yet, a component in an interpreted language takes from some seconds to two minutes to compile,
+/// depending on the machine.
 const TO_COMPILE: Duration = Duration::from_secs(240);
 
 /// The program with the settings of an operator's shell.
@@ -28,7 +29,7 @@ fn program(database: &Database, directory: &Path) -> Command {
     command
 }
 
-/// The example that lies in every new bundle, filled in as its comments ask.
+/// The example that every new bundle contains, filled in as its comments ask.
 fn filled_in(example: &str, server: &Sshd) -> anyhow::Result<String> {
     let places = [
         ("tenant = ", format!("'{TENANT}'")),
@@ -47,7 +48,7 @@ fn filled_in(example: &str, server: &Sshd) -> anyhow::Result<String> {
     Ok(lines.join("\n"))
 }
 
-/// The rows of the bundle's own case, as they stand in the tenant's database.
+/// Puts the rows of the bundle's own case into the tenant's database.
 async fn fill(database: &Database) -> anyhow::Result<()> {
     let admin = database.admin().await?;
     sqlx::query(
@@ -92,7 +93,7 @@ pub async fn delivers(bundle: &BundleDirectory) -> anyhow::Result<()> {
     let host = Process::start(program(&database, &directory).arg("serve"), directory.join("log"))?;
     let told = || host.log();
 
-    // Copied where no host looks, as by any tool that takes its time, and put there by its last step.
+    // Copying takes time, so the bundle is copied to a place that no host reads, and moved into place as the last step.
     let example = String::from_utf8(bundle.read("destinations.example.toml")?)?;
     bundle.write("destinations.toml", &filled_in(&example, &server)?)?;
     copy(&bundle.path(), &partners.join(".acme"))?;
@@ -122,7 +123,7 @@ pub async fn delivers(bundle: &BundleDirectory) -> anyhow::Result<()> {
     let stands: (String, Option<String>) = (row.try_get("status")?, row.try_get("failure_reason")?);
     assert_eq!(stands, ("Completed".to_owned(), None), "{}", told());
 
-    // The partner finds what the bundle's own case expects, and what its importer starts on.
+    // The partner has the file that the bundle's own case expects, and the trigger that starts its importer.
     let extension = if bundle.path().join("builder").exists() { "txt" } else { "csv" };
     let name = format!("contacts-{}-K-1001.{extension}", row.try_get::<String, _>("day")?);
     let mut there: Vec<(String, Vec<u8>)> = Vec::new();

@@ -39,7 +39,7 @@ row_key = ['id']
 send = 'all'
 ";
 
-/// Checks the exit code and the words of a command, whose lines may be broken anywhere.
+/// Checks the exit code and the output of a command, whose lines may be broken anywhere.
 #[track_caller]
 fn says(output: &Output, code: i32, words: &[&str]) {
     let said = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes)).join(" ");
@@ -58,7 +58,7 @@ fn with_a_built_in_reader() -> anyhow::Result<BundleDirectory> {
 async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     says(&bundle.author("new", &["--language", "rust", "--part", "answers"])?, 0, &["Created"]);
-    // These lines let one build stand for several readers, by the name of the sample.
+    // These lines let one build act as several readers, chosen by the name of the sample.
     let careless = r#"
         use waybill_guest::answers::Finding;
         if answer.name().starts_with("out/") {
@@ -130,7 +130,7 @@ async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Re
 }
 
 #[test]
-fn each_sample_goes_to_its_reader_and_a_fault_names_its_table() -> anyhow::Result<()> {
+fn each_sample_goes_to_its_reader_and_an_error_names_its_table() -> anyhow::Result<()> {
     let bundle = with_a_built_in_reader()?;
     let first = "[[answers]]\nbuiltin = 'pain002'\nname = 'out/*'\nperiod_seconds = 60\n";
     let manifest = MANIFEST.replace("[answers]", &format!("{first}[[answers]]\naccepted_with_notice = ['see']"));

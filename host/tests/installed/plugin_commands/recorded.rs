@@ -1,4 +1,4 @@
-//! `waybill plugin test --record`: a session with a real server, written down and held again without it.
+//! `waybill plugin test --record`: a session with a real server is recorded, and then replayed without the server.
 
 use serde_json::Value;
 use waybill_tests::bundle_directory::{list, wrong};
@@ -20,7 +20,7 @@ fn destinations(server: &Sshd) -> anyhow::Result<String> {
     ))
 }
 
-/// A bundle with a session that was recorded against OpenSSH, which is gone.
+/// A bundle with a session that was recorded against OpenSSH. The server has been stopped since.
 async fn recorded(settings: &str, destination: &str) -> anyhow::Result<BundleDirectory> {
     let case = CASE.replace("[settings]\n", &format!("[settings]\n{settings}\n"));
     let bundle = BundleDirectory::made(MANIFEST, &case, destination)?;
@@ -49,13 +49,13 @@ fn said(output: std::process::Output) -> anyhow::Result<(Option<i32>, String)> {
 }
 
 #[tokio::test]
-async fn plg_06_a_session_with_openssh_is_recorded_and_held_again_without_it() -> anyhow::Result<()> {
+async fn plg_06_a_session_with_openssh_is_recorded_and_replayed_without_it() -> anyhow::Result<()> {
     let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
     let server = Sshd::start().await?;
     bundle.write("theirs.toml", &destinations(&server)?)?;
     let record = [&RECORD[..], &["--destinations", "made/theirs.toml"]].concat();
 
-    // Unconfirmed, it says what would be written, and writes nothing.
+    // Without `--yes`, the command says what it would write, and writes nothing.
     let (code, text) =
         said(bundle.test(record.iter().filter(|word| **word != "--yes").copied().collect::<Vec<_>>().as_slice())?)?;
     assert_eq!(code, Some(4), "{text}");
@@ -73,7 +73,7 @@ async fn plg_06_a_session_with_openssh_is_recorded_and_held_again_without_it() -
     assert_eq!(server.fetch("contacts-K-1.csv").await?, b"n\r\n1\r\n2\r\n");
     assert_eq!(std::fs::read_dir(server.files())?.count(), 1, "scratch and temporary files are gone");
 
-    // The file can be shown to anybody.
+    // The recording contains no address, user, key or row, so it can be shared.
     let kept = String::from_utf8(bundle.read(FILE)?)?;
     let key = std::fs::read_to_string(server.client_key())?;
     let hidden = ["127.0.0.1", server.user(), "Acme", &server.port().to_string(), "1\\r\\n2"];
@@ -86,7 +86,7 @@ async fn plg_06_a_session_with_openssh_is_recorded_and_held_again_without_it() -
         assert!(kept.contains(told), "{told:?} is not in {kept}");
     }
 
-    // What is there is nobody's to replace.
+    // Recording again must not overwrite the file that is on the server.
     let (code, text) = said(bundle.test(&record)?)?;
     assert_eq!((code, text.contains("a file with that name")), (Some(4), true), "{text}");
     assert_eq!(server.times_created("contacts-K-1.csv")?, 1);
@@ -110,7 +110,7 @@ async fn plg_06_a_plugin_that_asks_for_something_else_fails_the_replay() -> anyh
     let bundle =
         recorded("behaviour = 'script'\nscript = 'send,publish,stat:{final}'", "misbehaving-destination").await?;
     let kept = String::from_utf8(bundle.read(FILE)?)?;
-    // The request after the publish and the look that confirms it.
+    // The number of the request after the publish and after the check that confirms it.
     let number =
         kept.lines().position(|line| line.contains("\"hardlink\":{\"from\":\".") && line.contains("contacts-K-1.csv"));
     let case = String::from_utf8(bundle.read("tests/one.toml")?)?;
@@ -128,12 +128,12 @@ async fn plg_06_a_plugin_that_asks_for_something_else_fails_the_replay() -> anyh
     let (_, wrong) = replayed(&bundle)?;
     assert!(number.is_some_and(|number| wrong.contains(&format!("request {number} differs"))), "{number:?}: {wrong}");
 
-    // Another content of the same file is no other session: golden files are for that.
+    // Different file content does not make a different session. Golden files test the content.
     bundle.write("tests/one.toml", &case)?;
     bundle.write("tests/rows/two.jsonl", "[{\"name\":\"n\",\"of\":\"integer\"}]\n[1]\n[2]\n[3]\n")?;
     assert_eq!(replayed(&bundle)?, (Some(0), String::new()));
 
-    // And what a shorter record no longer answers is one request more.
+    // If the recording is cut short, the remaining request is reported as an extra one.
     let shorter: Vec<&str> = kept.lines().collect();
     let shorter = shorter.split_last().map(|(_, before)| before.join("\n")).unwrap_or_default();
     bundle.write(FILE, &shorter)?;
@@ -146,7 +146,7 @@ async fn plg_06_a_plugin_that_asks_for_something_else_fails_the_replay() -> anyh
 }
 
 #[tokio::test]
-async fn plg_06_a_session_whose_outcome_was_another_or_that_is_broken_is_told() -> anyhow::Result<()> {
+async fn plg_06_a_recorded_session_with_a_different_outcome_or_a_broken_file_is_reported() -> anyhow::Result<()> {
     let bundle = recorded("", "sftp-destination").await?;
     let kept = String::from_utf8(bundle.read(FILE)?)?;
     bundle.write(FILE, &kept.replacen("Completed(checksum)", "Completed(listing)", 1))?;
@@ -190,7 +190,7 @@ async fn plg_06_what_cannot_be_recorded_says_why_and_keeps_nothing() -> anyhow::
         let (code, text) = said(bundle.test(&arguments)?)?;
         assert_eq!((code, text.contains(told)), (Some(1), true), "{text}");
     }
-    // A plugin that does not deliver leaves no record of it.
+    // No recording is kept if the plugin does not deliver.
     bundle.write("tests/one.toml", &CASE.replace("[settings]\n", "[settings]\ndone_file = '../x'\n"))?;
     let (code, report) = bundle.report(&RECORD)?;
     assert_eq!(code, Some(4), "{report}");

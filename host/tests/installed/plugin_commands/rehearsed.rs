@@ -1,4 +1,4 @@
-//! `waybill plugin test`: broken bundles are told what is wrong, and the report is read by people and by build servers.
+//! `waybill plugin test`: it says what is wrong with a broken bundle, in a report for people and for build servers.
 
 use serde_json::Value;
 use waybill::rehearsal::{Options, rehearse};
@@ -24,7 +24,7 @@ fn sentences(settings: &str) -> anyhow::Result<String> {
 
 /// Authors can also run a rehearsal from their own Rust tests.
 #[tokio::test]
-async fn plg_06_the_same_is_a_library() -> anyhow::Result<()> {
+async fn plg_06_a_rehearsal_can_be_run_as_a_library() -> anyhow::Result<()> {
     let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
     let options = Options { fault: Some("plain".to_owned()), ..Default::default() };
     let report = rehearse(bundle.path(), &options).await?;
@@ -39,7 +39,7 @@ async fn plg_06_the_same_is_a_library() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The partner's word, as the case has it, counts as it does in operation.
+/// An acknowledgment in the test case counts as it does in production.
 #[test]
 fn plg_06_an_acknowledgment_of_the_case_settles_an_outcome() -> anyhow::Result<()> {
     let contract =
@@ -76,7 +76,8 @@ fn plg_06_a_misbehaving_destination_fails_with_the_sentence_that_says_why() -> a
     Ok(())
 }
 
-/// The contract says that files stay, and the case's server takes them at once: what the host proves by it is not so.
+/// The contract says that files stay, but the case's server takes them at once. What the host concludes from the contract is
+/// therefore false.
 #[test]
 fn plg_06_a_contract_that_its_server_does_not_keep_fails_with_the_false_conclusions() -> anyhow::Result<()> {
     let manifest = format!("{MANIFEST}keeps_seconds = 604800\n");
@@ -111,7 +112,8 @@ fn with_a_done_file(settings: &str, more: &str) -> anyhow::Result<BundleDirector
     BundleDirectory::made(&manifest, &format!("{case}{more}"), "sftp-destination")
 }
 
-/// Without the trigger the outcome is unknown, which is never false: the bundle fails because nothing wrote the file.
+/// Without the trigger the outcome is unknown, which is never a false conclusion. The bundle fails because nothing wrote the
+/// declared file.
 #[test]
 fn plg_06_a_declared_file_that_is_never_written_fails_the_bundle_by_its_name() -> anyhow::Result<()> {
     let told = "auxiliary file contacts-K-1.csv.done";
@@ -119,7 +121,7 @@ fn plg_06_a_declared_file_that_is_never_written_fails_the_bundle_by_its_name() -
     assert_eq!((code, &fault(&report, "plain")["concluded"]), (Some(4), &"Unknown(trigger_not_confirmed)".into()));
     assert!(wrong(&report).join("\n").contains(told), "{report}");
 
-    // One that starts nothing is missed by no conclusion.
+    // A missing auxiliary file that is not a trigger changes no conclusion, but still fails the bundle.
     let manifest = format!("{MANIFEST}[[contract.auxiliary]]\nname = '{{final.stem}}.sha256'\n");
     let (code, report) = BundleDirectory::made(&manifest, CASE, "sftp-destination")?.report(&["--fault", "plain"])?;
     assert_eq!((code, &fault(&report, "plain")["concluded"]), (Some(4), &"Completed(checksum)".into()));
@@ -128,7 +130,7 @@ fn plg_06_a_declared_file_that_is_never_written_fails_the_bundle_by_its_name() -
 }
 
 #[test]
-fn plg_06_the_bytes_of_a_file_beside_are_compared_and_written_anew() -> anyhow::Result<()> {
+fn plg_06_an_auxiliary_file_is_compared_with_its_golden_file_and_can_be_blessed() -> anyhow::Result<()> {
     let beside = "[[beside]]\nname = '{final.name}.done'\ngolden = 'golden/two.done'\n";
     let bundle = with_a_done_file("done_file = '{final}.done'\ndone_content = 'sha256'", beside)?;
     let said = |arguments: &[&str]| -> anyhow::Result<(Option<i32>, String)> {
@@ -168,9 +170,9 @@ fn plg_06_a_final_name_that_differs_for_the_same_delivery_is_found() -> anyhow::
     Ok(())
 }
 
-/// A pass would say that it was tried.
+/// A pass would wrongly suggest that those faults were tested.
 #[test]
-fn plg_06_what_is_named_and_selects_nothing_is_no_pass() -> anyhow::Result<()> {
+fn plg_06_a_fault_filter_that_selects_nothing_does_not_pass() -> anyhow::Result<()> {
     let bundle = BundleDirectory::made(&format!("{MANIFEST}rename_one_step = true\n"), CASE, "sftp-destination")?;
     for (faults, told) in [
         ("sessions", "no session is recorded for one; record one with"),
@@ -189,7 +191,7 @@ fn plg_06_what_is_named_and_selects_nothing_is_no_pass() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A simulated server shows at once what it did.
+/// A simulated server shows the effect of a request at once.
 #[test]
 fn plg_06_the_contracts_settle_time_is_not_waited_for() -> anyhow::Result<()> {
     let manifest = format!("{MANIFEST}settle_seconds = 20\n");
@@ -202,7 +204,7 @@ fn plg_06_the_contracts_settle_time_is_not_waited_for() -> anyhow::Result<()> {
 }
 
 #[test]
-fn plg_06_a_call_without_an_end_is_ended_by_the_manifests_limit() -> anyhow::Result<()> {
+fn plg_06_an_endless_call_is_ended_by_the_manifests_limit() -> anyhow::Result<()> {
     let manifest = format!("{MANIFEST}[limits]\ncall_seconds = 1\n");
     let case = CASE.replace("[settings]\n", "[settings]\nbehaviour = 'loop'\nin = 'final-name'\n");
     let (code, report) = BundleDirectory::made(&manifest, &case, "misbehaving-destination")?.report(&[])?;
@@ -213,7 +215,7 @@ fn plg_06_a_call_without_an_end_is_ended_by_the_manifests_limit() -> anyhow::Res
 }
 
 #[test]
-fn plg_06_golden_files_are_compared_and_written_anew() -> anyhow::Result<()> {
+fn plg_06_golden_files_are_compared_and_can_be_blessed() -> anyhow::Result<()> {
     let case = format!("golden = 'golden/two.csv'\n{CASE}");
     let bundle = BundleDirectory::made(MANIFEST, &case, "sftp-destination")?;
     let (code, report) = bundle.report(&["--fault", "plain"])?;
@@ -322,7 +324,7 @@ fn plg_06_a_bundle_of_one_part_is_tested_as_far_as_it_goes() -> anyhow::Result<(
     destination.write("tests/one.toml", CASE)?;
     let said = String::from_utf8(destination.test(&[])?.stderr)?;
     assert!(said.contains("tests/one.toml: the bundle has only a destination"), "{said}");
-    // Without the word for it a missing component is a fault, not a bundle of one part.
+    // Without `part` in the manifest, a missing component is an error, and not a bundle of one part.
     builder.write("partner.toml", &format!("partner = 'made'\nrevision = 1\n{MANIFEST}"))?;
     let refused = builder.test(&[])?;
     assert_eq!(refused.status.code(), Some(4));

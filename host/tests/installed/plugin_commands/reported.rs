@@ -1,4 +1,4 @@
-//! `waybill plugin test`: what it tells, to whom and where: people, build servers, the guide, and the cache of the next time.
+//! The output of `waybill plugin test`: for people, for build servers, as the guide describes it, and the cache for the next run.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -7,7 +7,7 @@ use waybill_tests::{BundleDirectory, repository};
 const MANIFEST: &str = "[names]\nfinal = 'contacts-{key}.csv'\n[contract]\npublishes_whole = true\none_name_space = true\nmay_remove_temporaries = true\n";
 const CASE: &str = "key = 'K-1'\ngolden = 'golden/two.csv'\n[settings]\nname = 'contacts-{key}.csv'\nquery = 'two'\n[rows]\ntwo = 'rows/two.jsonl'\n";
 
-/// The exit code, what stands on standard output, and all that was said.
+/// The exit code, the standard output, and all output together.
 fn said(bundle: &BundleDirectory, arguments: &[&str]) -> anyhow::Result<(Option<i32>, String, String)> {
     let output = bundle.test(arguments)?;
     let answer = String::from_utf8(output.stdout)?;
@@ -15,7 +15,7 @@ fn said(bundle: &BundleDirectory, arguments: &[&str]) -> anyhow::Result<(Option<
     Ok((output.status.code(), answer, all))
 }
 
-/// A build server takes the file for the report of this run.
+/// A build server would otherwise take an old JUnit file for the report of this run.
 #[test]
 fn plg_06_what_cannot_be_tested_is_a_failed_test_for_build_servers() -> anyhow::Result<()> {
     let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
@@ -40,7 +40,8 @@ fn plg_06_what_cannot_be_tested_is_a_failed_test_for_build_servers() -> anyhow::
 }
 
 #[test]
-fn plg_06_a_file_for_build_servers_that_cannot_be_written_is_told_first_and_costs_no_report() -> anyhow::Result<()> {
+fn plg_06_an_unwritable_junit_file_is_reported_before_the_tests_and_a_failed_write_keeps_the_report()
+-> anyhow::Result<()> {
     let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
     let (code, answer, all) = said(&bundle, &["--bless", "--fault", "plain", "--junit", "none/junit.xml"])?;
     assert_eq!((code, answer.as_str()), (Some(1), ""), "{all}");
@@ -55,7 +56,7 @@ fn plg_06_a_file_for_build_servers_that_cannot_be_written_is_told_first_and_cost
 }
 
 #[test]
-fn plg_06_the_guide_has_the_words_of_the_report() -> anyhow::Result<()> {
+fn plg_06_the_guide_explains_the_terms_that_the_report_uses() -> anyhow::Result<()> {
     let guide = std::fs::read_to_string(repository().join("docs/reference/bundle-tests.md"))?;
     let bundle = BundleDirectory::made(
         &format!("{MANIFEST}keeps_seconds = 60\n"),
@@ -79,7 +80,7 @@ fn plg_06_the_guide_has_the_words_of_the_report() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// With nothing said and nothing set, as an author has it.
+/// No option and no variable names a cache, as on an author's machine.
 #[test]
 fn plg_06_compiled_components_are_kept_in_the_users_cache_directory() -> anyhow::Result<()> {
     let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
@@ -94,15 +95,15 @@ fn plg_06_compiled_components_are_kept_in_the_users_cache_directory() -> anyhow:
         assert_eq!(artefacts.count(), 2, "{arguments:?}");
         assert_eq!(std::fs::metadata(&kept)?.permissions().mode() & 0o777, 0o700, "{arguments:?}");
     }
-    // A user who cannot write there is served all the same.
+    // The command also works for a user who cannot write there.
     let without = bundle.bare().args(["inspect", "made"]).env("HOME", "/dev/null").output()?;
     assert_eq!(without.status.code(), Some(0), "{}", String::from_utf8_lossy(&without.stderr));
     Ok(())
 }
 
-/// A build server's log shows no bar.
+/// A build server's log cannot show a progress bar.
 #[test]
-fn plg_06_where_nothing_moves_a_line_says_what_takes_its_time() -> anyhow::Result<()> {
+fn plg_06_without_a_terminal_a_line_says_which_step_is_running() -> anyhow::Result<()> {
     let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
     for (arguments, told) in [(&["--fault", "plain"][..], true), (&["--fault", "plain", "--json"], false)] {
         let said = String::from_utf8(bundle.test(arguments)?.stderr)?;
@@ -112,7 +113,7 @@ fn plg_06_where_nothing_moves_a_line_says_what_takes_its_time() -> anyhow::Resul
     Ok(())
 }
 
-/// What a new author sees first: one screen, which says what passed, what stays open and how that would be settled.
+/// A new author first sees one screen, which says what passed, which outcomes stay unknown, and what would settle them.
 #[test]
 fn plg_06_the_report_of_a_bundle_that_passes_fits_on_one_screen() -> anyhow::Result<()> {
     let bundle = BundleDirectory::made(MANIFEST, &CASE.replace("golden = 'golden/two.csv'\n", ""), "sftp-destination")?;
@@ -128,7 +129,7 @@ fn plg_06_the_report_of_a_bundle_that_passes_fits_on_one_screen() -> anyhow::Res
 }
 
 #[test]
-fn plg_06_one_wrong_setting_is_told_once() -> anyhow::Result<()> {
+fn plg_06_one_wrong_setting_is_reported_once() -> anyhow::Result<()> {
     let case =
         CASE.replace("golden = 'golden/two.csv'\n", "").replace("[settings]\n", "[settings]\ndone_file = '{finall}'\n");
     let manifest = format!("{MANIFEST}[[contract.auxiliary]]\nname = '{{final}}.done'\n");

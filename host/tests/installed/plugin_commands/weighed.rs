@@ -1,4 +1,4 @@
-//! `waybill plugin test`: what a rehearsal holds against a bundle beside the faults, and the report of one that fails.
+//! `waybill plugin test`: what a rehearsal checks besides the faults, and the report of a bundle that fails.
 
 use quick_junit::{Report, TestCaseStatus, XmlString};
 use waybill_tests::BundleDirectory;
@@ -7,7 +7,7 @@ use waybill_tests::bundle_directory::{list, part, wrong};
 const MANIFEST: &str = "[names]\nfinal = 'contacts-{key}.csv'\n[contract]\npublishes_whole = true\none_name_space = true\nmay_remove_temporaries = true\n";
 const CASE: &str = "key = 'K-1'\nfinal_name = 'contacts-K-1.csv'\n[settings]\nname = 'contacts-{key}.csv'\nquery = 'two'\n[rows]\ntwo = 'rows/two.jsonl'\n";
 
-/// A file of the bundle with these words in the place of others.
+/// Replaces a text in a file of the bundle.
 fn edit(bundle: &BundleDirectory, file: &str, from: &str, to: &str) -> anyhow::Result<()> {
     let text = String::from_utf8(bundle.read(file)?)?;
     anyhow::ensure!(text.contains(from), "{from:?} is not in {text}");
@@ -18,7 +18,7 @@ fn text(text: Option<&XmlString>) -> String {
     text.map(|text| text.as_str().to_owned()).unwrap_or_default()
 }
 
-/// A file that names its attempt is another one with every build, which its case says; without that word it is a fault.
+/// A file that contains its attempt's id differs with every build. That is an error unless the case says `repeatable = false`.
 #[test]
 fn plg_06_a_builder_whose_second_file_differs_fails_unless_the_case_says_so() -> anyhow::Result<()> {
     let case =
@@ -73,7 +73,7 @@ fn plg_06_a_case_that_expects_another_later_conclusion_fails_with_the_reason() -
     Ok(())
 }
 
-/// What is expected later, of a delivery that nobody has to look at again.
+/// The case expects a later conclusion, but the delivery completes at once and gets no later check.
 #[test]
 fn plg_06_a_later_conclusion_that_is_expected_and_never_drawn_fails_the_case() -> anyhow::Result<()> {
     let case = format!("{CASE}[expects]\nat_once = 'Completed(checksum)'\nlater = 'Completed(acknowledged_key)'\n");
@@ -84,7 +84,7 @@ fn plg_06_a_later_conclusion_that_is_expected_and_never_drawn_fails_the_case() -
     Ok(())
 }
 
-/// Everything that XML has a meaning for, or no place for, in the words of a plugin that fails.
+/// The plugin's error message has every kind of character that is special or forbidden in XML.
 #[test]
 fn plg_06_the_report_of_a_bundle_that_fails_is_read_by_build_servers_too() -> anyhow::Result<()> {
     let words = "<b>&amp; ]]> \\\"quoted\\\" 'so' \\u0007 \\u001B[31m ü";
@@ -92,7 +92,7 @@ fn plg_06_the_report_of_a_bundle_that_fails_is_read_by_build_servers_too() -> an
     let case = CASE.replace("[settings]\n", &settings);
     let bundle = BundleDirectory::made(MANIFEST, &case, "sftp-destination")?;
     bundle.component("builder", "misbehaving-builder")?;
-    // A second case, whose builder is well, and of which two things are wrong.
+    // A second case, whose builder works, but which has two errors.
     let wrongly = CASE.replace("contacts-K-1.csv'\n", "contacts-K-2.csv'\ngolden = 'golden/none.csv'\n");
     bundle.write("tests/two.toml", &wrongly)?;
 
@@ -121,7 +121,7 @@ fn plg_06_the_report_of_a_bundle_that_fails_is_read_by_build_servers_too() -> an
     assert_eq!(names, ["golden file", "final name"]);
     assert!(failed(two)[1].1.contains("named the file \"contacts-K-1.csv\""), "{xml}");
 
-    // What a build server shows first are the numbers, and they are those of the program's own report.
+    // A build server shows the counts first, so they must equal those of the program's own report.
     let (_, report) = bundle.report(&["--fault", faults])?;
     assert_eq!((read.failures, read.errors, wrong(&report).len()), (3, 0, 3), "{xml}");
     for (suite, failures) in [(one, 1), (two, 2)] {
@@ -131,9 +131,9 @@ fn plg_06_the_report_of_a_bundle_that_fails_is_read_by_build_servers_too() -> an
     Ok(())
 }
 
-/// A fault that comes out wrong is a test that failed, by its name and with the sentence that says why.
+/// A fault with a wrong conclusion becomes a failed test, which has the fault's name and the sentence that says why.
 #[test]
-fn plg_06_a_delivery_that_comes_out_wrong_is_a_failed_test_with_its_sentence() -> anyhow::Result<()> {
+fn plg_06_a_delivery_with_a_wrong_conclusion_is_a_failed_test_with_its_reason() -> anyhow::Result<()> {
     let manifest = format!("{MANIFEST}keeps_seconds = 604800\n");
     let bundle = BundleDirectory::made(&manifest, &format!("{CASE}[server]\ncollects = true\n"), "sftp-destination")?;
     let faults = "refuses-what-it-did,cut-after-link,stop-requested";

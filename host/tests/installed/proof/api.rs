@@ -1,4 +1,4 @@
-//! A client that expects hosts to be away.
+//! An API client that expects hosts to be down at times.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub struct Api {
 pub enum Answer {
     Done(Value),
     Refused(Value),
-    /// It may have taken effect.
+    /// No response came, so the request may have taken effect.
     Lost(String),
 }
 

@@ -19,7 +19,7 @@ pub enum Promise {
     TimesAreKeptOrReported,
 }
 
-/// Words by which `explain` says that the partner does not have the file. The last are said of a purged delivery.
+/// Phrases by which `explain` says that the partner does not have the file. The last is used for a purged delivery.
 const DENIALS: [&str; 5] = [
     "was not delivered",
     "was not sent",
@@ -71,7 +71,7 @@ fn arrived_all_the_same(History { partner, notes, jobs, .. }: &History) -> Vec<S
             (Some(job), _) => {
                 notes.canceled.contains(&job.id) || !(admits(&job.state) || notes.decided.contains(&job.id))
             }
-            // A restore forgot the attempt. Some job of its key must still allow for the file.
+            // The attempt was lost in a restore. Some job with its key must still allow for the file having arrived.
             (None, key) => {
                 !notes.misjudged.contains(key)
                     && !jobs.iter().any(|job| {
@@ -86,7 +86,7 @@ fn lost_or_stuck(History { notes, jobs, .. }: &History) -> Vec<String> {
     let known: BTreeSet<_> = jobs.iter().map(|job| &job.id).collect();
     let stuck = jobs.iter().filter(|job| match job.state.as_str() {
         "Running" | "Delivering" => true,
-        // Hosts were free.
+        // A job is stuck if it waits for no reason, or for a free host, because hosts were free.
         "Queued" => job.stands.is_empty() || job.stands.starts_with("It is waiting for a free host"),
         "OutcomeUnknown" => job.next_steps == 0,
         _ => false,
@@ -111,7 +111,7 @@ fn untruths(History { notes, .. }: &History) -> Vec<String> {
         } else if says(&DENIALS) {
             told.had_it_before
         } else {
-            // Words that the checker does not know are not taken on trust.
+            // A phrase that the checker does not know counts as a violation.
             !says(&["may have reached you", "cannot say yet"])
         }
     }))

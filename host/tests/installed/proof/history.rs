@@ -63,7 +63,7 @@ pub struct Notes {
     /// Serial numbers that a person declared used.
     pub spent: BTreeSet<u64>,
     pub told: Vec<Told>,
-    /// Keys that a person asked to cancel, or of which Waybill said that no delivery is planned, with the time of that answer.
+    /// Keys that a person asked to cancel, or of which Waybill said that no delivery is planned, with the time of that response.
     pub called_off: Vec<(String, OffsetDateTime)>,
     /// The time during which a schedule was meant to run.
     pub scheduled: Period,
@@ -96,7 +96,7 @@ pub struct History {
     pub announced_late: BTreeSet<String>,
     /// Jobs that were cleared to publish after their `not_after`, although no person had created them as replacements.
     pub cleared_too_late: Vec<String>,
-    /// Key and time of creation of each replacement that a standing order made.
+    /// Key and time of creation of each automatic retry.
     pub ordered: Vec<(String, OffsetDateTime)>,
 }
 
@@ -187,7 +187,7 @@ impl PartnerLog {
 }
 
 impl History {
-    /// Once nothing moves any more.
+    /// Collects the history. Call it once no job changes any more.
     pub async fn gather(
         installation: &Installation,
         api: &Api,

@@ -1,5 +1,5 @@
 //! An installation in which one delivery at a time meets a fault at an exact point. One host serves the API and does the
-//! upkeep; the worker is a process of its own, whose lines to database and server pass through the test.
+//! upkeep. The worker is a process of its own, whose connections to the database and the server pass through the test.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -57,7 +57,7 @@ pub struct Point {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Blow {
     Kill,
-    /// The request or answer is held up just as long, so it arrives after the takeover.
+    /// The worker is suspended. Its request or reply is delayed just as long, so it arrives after the takeover.
     Freeze,
     Cut,
 }
@@ -69,7 +69,7 @@ pub enum Outcome {
     Unknown(Doubt),
 }
 
-/// What an unknown outcome leaves at the partner. In each, the final name is free and no answer to the publish is on record.
+/// What an unknown outcome leaves at the partner. In each case, the final name is free and no reply to the publish is recorded.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Doubt {
     TemporaryThere,
@@ -168,7 +168,7 @@ impl Lane {
         self.https.iter().for_each(HttpsApi::clear_hooks);
         let mut calls = calls.lock().unwrap().clone();
         let statements = self.proxy.executed().into_iter().enumerate().skip_while(|(_, name)| name != "claim");
-        // Those in capitals, and the witness, open a connection.
+        // Statements in capitals, and the check of the host's witness, belong to opening a connection.
         let own = statements.filter(|(_, name)| {
             !ROUTINE.contains(&name.as_str()) && name.starts_with(char::is_lowercase) && name != "check_witnessed_fence"
         });
@@ -190,7 +190,7 @@ impl Lane {
         Ok(key)
     }
 
-    /// Creates a job, and returns once the blow has met it. The gate holds what a frozen worker has under way.
+    /// Creates a job, and returns once the fault has hit it. The gate blocks the request that a frozen worker has under way.
     pub async fn strike(&mut self, point: &Point, blow: Blow) -> anyhow::Result<(String, Gate)> {
         let (gate, pid) = (Gate::default(), self.worker.pid());
         let signal = move || match blow {
@@ -281,7 +281,7 @@ impl Lane {
         Ok(self.api.jobs(&format!("delivery_key={key}")).await?.remove(0))
     }
 
-    /// Waits until the hosts can do no more about a key. An outcome stays unknown if four looks do not settle it.
+    /// Waits until the hosts can do no more about a key. An outcome stays unknown if four checks do not settle it.
     pub async fn rest(&self, key: &str) -> anyhow::Result<Outcome> {
         let (mut story, mut first_look) = (Value::Null, None);
         let rested = wait::until_within(2 * wait::BOUND, key, async || {
@@ -302,7 +302,7 @@ impl Lane {
         rested.await.with_context(|| story.to_string())
     }
 
-    /// It fails where the record or the partner's folder would have told the outcome.
+    /// Classifies an unknown outcome. Fails if the recorded evidence or the partner's folder would have shown the outcome.
     fn doubt(&self, job: &Value) -> anyhow::Result<Doubt> {
         let (names, id) = (self.acme.server.names_in("/"), text(&job["job"]));
         let answered = format!(
@@ -333,7 +333,7 @@ impl Lane {
         }
         assert_eq!((self.rest(key).await?, self.arrivals(key)), (Outcome::Delivered, 1));
         self.api.resume("acme").await;
-        // The look that clears up comes a minute after a person's decision.
+        // The check that cleans up comes a minute after a person's decision.
         wait::until_within(2 * wait::BOUND, "the last look", async || {
             tokio::time::sleep(Duration::from_millis(200)).await;
             Ok((self.acme.count("looks WHERE ended_at IS NULL") == 0).then_some(()))

@@ -1,4 +1,4 @@
-//! The crash matrix: every point of a delivery, with every blow, for each kind of partner.
+//! The crash matrix: every point of a delivery, with every kind of fault, for each kind of partner.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -77,14 +77,14 @@ fn del_11_the_cells_around_the_commit_to_an_api() -> anyhow::Result<()> {
 }
 
 #[test]
-fn del_11_a_collected_file_counts_once_the_answer_to_its_rename_is_on_record() -> anyhow::Result<()> {
+fn del_11_a_collected_file_counts_once_the_reply_to_its_rename_is_recorded() -> anyhow::Result<()> {
     let answer = |after| (Point { call: Call::Database("append_evidence".to_owned()), nth: 2, after }, Blow::Kill);
     let outcomes = run(COLLECTS, &[answer(false), answer(true)], 1)?;
     assert_eq!(outcomes, [Outcome::Unknown(Doubt::TemporaryGone), Outcome::Delivered]);
     Ok(())
 }
 
-/// Tries every point with every blow, and compares the outcomes with this partner's section of the page.
+/// Tries every point with every kind of fault, and compares the outcomes with this partner's section of the page.
 fn every_cell(partner: &str, contract: &str) -> anyhow::Result<()> {
     let points = block_on(async { Lane::start(contract, None).await?.points().await })?;
     let cells: Vec<_> = points.iter().flat_map(|point| BLOWS.map(|blow| (point.clone(), blow))).collect();

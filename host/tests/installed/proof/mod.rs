@@ -1,4 +1,4 @@
-//! Proof under fault: real hosts are driven over the API, and one checker holds what they said against the partner's log.
+//! Tests under faults: real hosts are driven over the API, and one checker compares what they said with the partner's log.
 
 mod api;
 mod chaos;

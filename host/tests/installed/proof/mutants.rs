@@ -1,4 +1,4 @@
-//! The checker can fail. Each scene is clean as it is, and breaks a promise once a guard is taken out of the SQL.
+//! Shows that the checker can fail. Each scenario passes as it is, and breaks a promise once a guard is removed from the SQL.
 
 use std::sync::Arc;
 
@@ -58,7 +58,7 @@ async fn without_the_lease_condition_an_expired_attempt_uploads() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn without_the_hold_a_restored_job_is_delivered_again() -> anyhow::Result<()> {
+async fn without_recovery_mode_a_restored_job_is_delivered_again() -> anyhow::Result<()> {
     const NO_HOLD: &str = "CREATE OR REPLACE FUNCTION history_is_known(job uuid, known_system bigint, known_timeline bigint, \
         as_proof boolean) RETURNS boolean RETURN true";
     breaks(Promise::NoSecondPublishWithoutADecision, async |mutated| {

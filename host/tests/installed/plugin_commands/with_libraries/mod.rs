@@ -1,5 +1,5 @@
 //! The bundles in `plugins/examples`, whose plugins use real libraries. They take minutes to build, so only `make examples`
-//! runs these tests. An outside tool judges each.
+//! runs these tests. A third-party tool checks each.
 
 mod parquet;
 mod signed;

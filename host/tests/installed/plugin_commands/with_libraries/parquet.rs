@@ -1,4 +1,4 @@
-//! The builder that writes Parquet with a Rust crate, judged by pyarrow.
+//! The builder that writes Parquet with a Rust crate, checked with pyarrow.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! The examples that sign their requests. moto judges one, and `http-message-signatures` and `PyJWT` judge the other.
+//! The examples that sign their requests. moto verifies one, and `http-message-signatures` and `PyJWT` verify the other.
 
 use waybill_tests::bundle_directory::wrong;
 use waybill_tests::files::copy;

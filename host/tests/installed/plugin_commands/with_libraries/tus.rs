@@ -1,4 +1,4 @@
-//! The destination that uploads in chunks, judged by npm's `@tus/server`.
+//! The destination that uploads in chunks, tested against npm's `@tus/server`.
 
 use waybill_tests::bundle_directory::wrong;
 use waybill_tests::files::copy;

@@ -1,4 +1,4 @@
-//! The builder that writes a formatted workbook with a Python package, judged by openpyxl.
+//! The builder that writes a formatted workbook with a Python package, checked with openpyxl.
 
 use std::process::Command;
 

@@ -1,5 +1,5 @@
 //! A partner who gets each row of the table once, and answers each file: late or in pieces, sometimes twice, and with a
-//! refusal of some rows. A person releases the refused rows, also when that has been done before.
+//! refusal of some rows. A person has the refused rows sent again, even if that has been done before.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ period_seconds = 3600
 every_seconds = 2
 options = { row_columns = 'row', result_column = 'result' }
 ";
-/// A round that was cut short would hold the folder for half a minute. This also lets two rounds overlap.
+/// A round of fetching that was cut short would keep its lease on the folder for half a minute. This also lets two rounds overlap.
 const SHORTEN_LEASES: &str =
     "UPDATE answer_folders SET expires_at = now() WHERE expires_at > now() AND tried_at < now() - interval '3 s'";
 
@@ -42,13 +42,13 @@ struct Notes {
     /// The answers that are still to be written: when, under which name, and what.
     unwritten: Vec<(Instant, String, String)>,
     written: BTreeSet<String>,
-    /// The keys for which a release was asked for.
+    /// The keys of the deliveries whose refused rows a person asked to send again.
     released: BTreeSet<String>,
-    /// The rows that were released by their keys.
+    /// The rows that a person asked to send again by their row keys.
     released_rows: BTreeSet<i32>,
     /// How many verdicts there were at the last loss of commits.
     verdicts_before_loss: usize,
-    /// The keys whose delivery a loss of commits has erased from the record.
+    /// The keys of the deliveries that were lost with the database's commits.
     forgotten: BTreeSet<String>,
 }
 
@@ -60,7 +60,7 @@ struct Verdict {
 
 impl Answers {
     pub fn add_partner(acme: &SftpPartner, login: &str) -> anyhow::Result<Self> {
-        // A released row leaves only if the query still returns it.
+        // A row that is marked to be sent again is sent only if the query still returns it.
         Rows::add_partner(acme, login, ANSWERED, "SELECT id, version FROM payments", "once");
         let manifest = format!("partners/{ANSWERED}/partner.toml");
         std::fs::write(acme.path(&manifest), acme.read(&manifest)? + READER)?;
@@ -145,8 +145,8 @@ impl Answers {
         }
     }
 
-    /// Waybill does not release the refused rows of a job from before a loss of commits, because they may have left since.
-    /// So a person asks the partner which are still missing, and names those. No file may be under way meanwhile.
+    /// Waybill does not retry the refused rows of a job from before a loss of commits, because they may have been sent again
+    /// since. So a person asks the partner which are still missing, and names those. No file may be under way meanwhile.
     fn release_by_keys(&self, world: &World) -> anyhow::Result<()> {
         let mut notes = self.0.borrow_mut();
         let accepted: BTreeSet<_> = notes.verdicts.iter().flat_map(|verdict| &verdict.accepted).collect();
@@ -155,7 +155,8 @@ impl Answers {
         if !missing.is_empty() {
             let keys: Vec<_> = missing.iter().map(i32::to_string).collect();
             std::fs::write(world.acme.path("missing.txt"), keys.join("\n"))?;
-            // It is refused if none of them is withheld. The check finds any that stay so.
+            // The command is refused if none of these rows counts as already sent. The final check finds any row that is
+            // never sent again.
             let ran = world.acme.run(&format!("waybill row resend {ANSWERED} --keys missing.txt --reason asked"));
             println!("{}", ran.said.trim());
         }
@@ -177,7 +178,7 @@ impl Answers {
         rows::skip_and_confirm(world, ANSWERED, verdicts.iter().flat_map(|verdict| &verdict.accepted))
     }
 
-    /// Has all refused rows released, sends the rows that are due, and waits until the last answer is read.
+    /// Has all refused rows sent again, sends the rows that are due, and waits until the last answer is read.
     pub async fn settle(&self, world: &World, dice: &mut StdRng) -> anyhow::Result<()> {
         self.catch_up(world, dice).await?;
         self.release_by_keys(world)?;
@@ -206,7 +207,7 @@ impl Answers {
         caught_up.await.with_context(|| world.acme.run("waybill doctor").said)
     }
 
-    /// Holds the answers, the standings and the files against what the partner has written.
+    /// Compares the answers, the jobs' results and the files with what the partner has written.
     pub async fn check(&self, world: &World) -> anyhow::Result<()> {
         let (answers, jobs, due) = (fetched(world).await?, jobs(world).await?, world.rows.due().await?);
         let notes = self.0.borrow();

@@ -50,7 +50,7 @@ async fn act(world: &World, host: usize, job: &Value, action: u8) -> anyhow::Res
         // Whoever edits or misjudges a scheduled job changes which periods are owed.
         7..11 if !key.starts_with(schedule::DESTINATION) => {
             let Some(job) = read(world, host, &format!("jobs/{id}")).await else { return Ok(()) };
-            // A false correction would put the order itself in the wrong.
+            // A false correction would itself break the delivery order, so ordered deliveries get none.
             if action == 7 && !key.starts_with("ordered") {
                 world.decide(host, &job, job["status"] != "Completed", job["etag"].as_str()).await?;
             } else {

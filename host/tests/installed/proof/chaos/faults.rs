@@ -220,7 +220,7 @@ async fn host(acme: &SftpPartner, number: usize) -> anyhow::Result<Process> {
     Ok(host)
 }
 
-/// A delivery takes some milliseconds, so a fault at any old time would seldom meet one.
+/// A delivery takes only some milliseconds, so a fault at a random time would seldom hit one.
 async fn amid_deliveries(world: &World, dice: &mut StdRng) -> anyhow::Result<()> {
     world.burst(16).await?;
     sleep(Duration::from_millis(dice.random_range(0..60))).await;

@@ -14,7 +14,7 @@ use crate::proof::api::{Answer, text};
 
 const OPEN: &str = "status=Queued&status=Running&status=Delivering";
 
-/// Ends pauses, settles what so many looks have not, and replaces what holds up the order.
+/// Ends pauses, settles the outcomes that `looks` checks have not settled, and retries the jobs that block the order.
 pub async fn attend(world: &World, looks: u64) -> anyhow::Result<()> {
     for destination in world.api.get("destinations").await?.as_array().unwrap() {
         if destination["stands"] != "ready" {
@@ -24,7 +24,7 @@ pub async fn attend(world: &World, looks: u64) -> anyhow::Result<()> {
     for job in world.api.jobs("status=OutcomeUnknown").await? {
         if world.api.explain(&job).await?["looks"]["so_far"].as_u64().is_some_and(|so_far| so_far >= looks) {
             let has_it = world.partner.has(text(&job["delivery_key"]))?;
-            // Another job of its key may have brought the file.
+            // Another job with the same key may have delivered the file.
             if let Answer::Refused(_) = world.decide(0, &job, has_it, None).await? {
                 world.decide(0, &job, false, None).await?;
             }
@@ -44,7 +44,7 @@ pub async fn settle(world: &World) -> anyhow::Result<()> {
         attend(world, 3).await?;
         tokio::time::sleep(Duration::from_secs(1)).await;
         open = world.api.jobs(&format!("{OPEN}&status=OutcomeUnknown")).await?;
-        // A standing order may still add one.
+        // An automatic retry may still add a job.
         quiet = if open.is_empty() { quiet + 1 } else { 0 };
         Ok((quiet == 3).then_some(()))
     });
@@ -66,12 +66,13 @@ pub async fn recover(world: &World, dice: &mut StdRng, has_lost_a_journal: bool)
     });
     let applied = applied.await?;
     println!("       {}", text(&applied["sentence"]));
-    // During the hold, a client may replace a job whose forgotten replacement then cannot return.
+    // In recovery mode, a client may retry a job whose earlier replacement was lost in the restore. That replacement then
+    // cannot be restored.
     let is_in_the_way = |one: &Value| text(&one["obstacle"]).contains("other jobs of its delivery");
     let mut refused = applied["deliveries"].as_array().unwrap().iter().filter(|one| one["obstacle"].is_string());
     let must_ask = has_lost_a_journal || refused.any(is_in_the_way);
     anyhow::ensure!(applied["ends_hold"] == !must_ask, "{applied:#}");
-    // This person no longer wants the cancellations and edits of the lost time.
+    // This person no longer wants the cancellations and edits that were lost in the restore.
     for name in applied["disabled"].as_array().unwrap() {
         let ran = world.acme.run(&format!("waybill partner resume {} --reason recovered --anyway --json", text(name)));
         // The exit code is 4 if the destination still waits for something else.
@@ -114,7 +115,7 @@ async fn accept_loss(world: &World, dice: &mut StdRng) -> anyhow::Result<()> {
     world.give_standing_orders().await?;
     let counter = world.api.get(&format!("destinations/{}/serial", DESTINATIONS[2])).await?;
     let ours = counter["last"].as_u64();
-    // What the partner has under its own key is closed by now, so a file with an open job's number is another's.
+    // Every job whose file the partner has is settled by now, so a file with an open job's number belongs to another job.
     let theirs: BTreeSet<_> = world.partner.numbered()?.into_iter().map(|(_, serial)| serial).collect();
     let decide = |open: &Value| {
         let is_taken = open["serial"].as_u64().is_some_and(|serial| theirs.contains(&serial));

@@ -1,4 +1,4 @@
-//! What the host that was never ended holds while it has no work.
+//! The resources that the host which was never ended uses while it has no work.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub struct Resources {
 }
 
 impl Resources {
-    /// With an earlier measure, it waits for the host to return to that.
+    /// Measures the idle host. Given an earlier measurement, it waits until the host is back at that level.
     pub async fn at_rest(world: &World, machines: &Machines, earlier: Option<&Self>) -> anyhow::Result<Self> {
         let mut last = String::new();
         let rested = wait::until("the resources to return", async || {

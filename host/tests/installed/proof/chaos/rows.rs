@@ -154,7 +154,7 @@ impl Rows {
         Ok(sqlx::query_as("SELECT id, version FROM payments").fetch_all(&self.source).await?)
     }
 
-    /// Holds the files at the partner, in the order of their arrival, against the table.
+    /// Compares the files at the partner, in the order of their arrival, with the table.
     pub async fn check(&self, world: &World) -> anyhow::Result<()> {
         let due = self.due().await?;
         let (files, notes) = (arrived_after(world, 0)?, self.notes.borrow());
@@ -211,7 +211,7 @@ fn has(world: &World, job: &Value) -> bool {
     world.acme.path(&format!("inbox/{}.rows", text(&job["delivery_key"]))).is_file()
 }
 
-/// Settles what three looks have not, by asking the partner. Returns the jobs that are open.
+/// Settles the outcomes that three checks have not settled, by asking the partner. Returns the jobs that are open.
 pub async fn attend(world: &World, destination: &str) -> anyhow::Result<Vec<Value>> {
     let filter =
         format!("destination={destination}&status=Queued&status=Running&status=Delivering&status=OutcomeUnknown");

@@ -134,7 +134,7 @@ impl Sets {
                     )
                     .await;
                 }
-                // After a loss of commits, a file may have met itself.
+                // After a loss of commits, a job may have found its own file in the way.
                 "replace" if action["file_removed"] == true => {
                     drop(post(&world.api, job, "cancellations", json!({})).await);
                 }
@@ -170,7 +170,7 @@ impl Sets {
             .with_context(|| open.last().map(|job| world.acme.explain(text(&job["job"])).said).unwrap_or_default())
     }
 
-    /// Holds what Waybill says against the partner's folder and the order in which files arrived there.
+    /// Compares what Waybill says with the partner's folder and the order in which files arrived there.
     pub async fn check(&self, world: &World) -> anyhow::Result<()> {
         let jobs = world.api.all_jobs(&format!("destination={SETS}")).await?;
         let (notes, log) = (self.notes.borrow(), world.acme.read("arrived-sets.log")?);

@@ -32,7 +32,7 @@ pub struct World {
     pub keys: RefCell<Vec<String>>,
     /// The keys of all cancellations that were asked for.
     pub cancellations: RefCell<Vec<String>>,
-    /// Temporary files of attempts that a restore may have forgotten.
+    /// Temporary files of attempts that may have been lost in a restore.
     pub orphans: RefCell<BTreeSet<String>>,
     /// Clients read it while they act; the operator writes it to stop them.
     pub clients: RwLock<()>,
@@ -102,8 +102,8 @@ impl World {
         Ok(())
     }
 
-    /// Creates jobs one at a time, so that keys sort in the order of their creation. Some send a finished file, some have
-    /// a deadline, and some must not leave after it.
+    /// Creates jobs one at a time, so that keys sort in the order of their creation. Some send a finished file, some have a
+    /// deadline, and some must not be sent after it.
     pub async fn burst(&self, jobs: usize) -> anyhow::Result<()> {
         let _turn = self.creating.lock().await;
         for _ in 0..jobs {
@@ -132,12 +132,12 @@ impl World {
         answer
     }
 
-    /// Notes that from now on no standing order may send this key.
+    /// Notes that from now on this key must not be retried automatically.
     pub fn called_off(&self, key: &str) {
         self.notes.borrow_mut().called_off.push((key.to_owned(), history::exactly_now()));
     }
 
-    /// A correction if there is a tag, and otherwise a reconciliation.
+    /// Corrects the job's outcome if `etag` is given, and otherwise settles it.
     pub async fn decide(
         &self,
         host: usize,
