@@ -1,5 +1,6 @@
-//! Our own parsers, on input that is put together at random from the pieces that mean something to them. Each is held
-//! against an independent judge, and a failure is shrunk. `make fuzz` runs the same for longer, with a new seed.
+//! Fuzz tests of our own parsers, on input that is assembled at random from tokens that mean something to them. Each result
+//! is compared with an independent oracle, and a failure is shrunk. `make fuzz` runs the same tests for longer, with a new
+//! seed.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -21,7 +22,7 @@ fn string(bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn del_12_what_the_normaliser_mends_the_library_reads() -> anyhow::Result<()> {
+fn del_12_the_sftp_library_can_parse_every_packet_that_the_normaliser_repairs() -> anyhow::Result<()> {
     let field = prop_oneof![
         4 => select(vec![0_u32, 0, 1, 2, 4, 9, 15, 0x8000_0000, 0x8000_0004, u32::MAX]).prop_map(|number| number.to_be_bytes().to_vec()),
         2 => vec(any::<u8>(), 0..6).prop_map(|bytes| string(&bytes)),
@@ -64,7 +65,7 @@ fn a_name_pattern_matches_what_its_regular_expression_does() -> anyhow::Result<(
     )
 }
 
-/// PostgreSQL is the judge: a query that it runs with a literal must give the same with a parameter in that place.
+/// PostgreSQL is the oracle: a query that it runs with a literal must give the same result with a parameter in that place.
 #[test]
 fn a_query_has_parameters_where_postgresql_sees_no_string_name_or_comment() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
@@ -116,7 +117,7 @@ fn a_query_has_parameters_where_postgresql_sees_no_string_name_or_comment() -> a
 }
 
 #[test]
-fn an_answer_says_what_its_lines_say_in_any_encoding() -> anyhow::Result<()> {
+fn an_acknowledgment_is_read_the_same_in_every_encoding() -> anyhow::Result<()> {
     let contract: Contract = toml::from_str(
         r"acknowledgment = { name = '{key}.ack', accept = '(?m)^OK (?P<key>[^ \r\n]+)', refuse = '(?m)^NO (?P<key>[^ \r\n]+)(?P<reason>.*)', period_seconds = 1 }",
     )?;
@@ -154,7 +155,7 @@ fn an_answer_says_what_its_lines_say_in_any_encoding() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_search_is_refused_or_can_be_asked_and_quotes_keep_text_as_it_is() -> anyhow::Result<()> {
+fn a_search_is_either_refused_or_valid_and_quotes_keep_text_as_it_is() -> anyhow::Result<()> {
     let zone = "Pacific/Kiritimati".to_owned().try_into().map_err(anyhow::Error::msg)?;
     let parse = |text: &str| search::parse(text, &[], &zone, time::macros::datetime!(2026-03-29 01:30 UTC));
     let qualifier = select(vec!["", "", "since:", "before:", "state:", "key:", "BY:", "partner:"]);

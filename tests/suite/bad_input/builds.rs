@@ -1,4 +1,4 @@
-//! Data and settings that do not fit: the build fails with the reason, and the partner never hears of it.
+//! Data and settings that do not fit: the build fails with the reason, and nothing is sent to the partner.
 
 use sqlx::{AssertSqlSafe, Executor as _};
 use waybill_rules::job::status::{FailureReason, Status};
@@ -63,7 +63,7 @@ async fn bad_input_an_error_of_the_query_itself_is_named() -> anyhow::Result<()>
 }
 
 #[tokio::test]
-async fn bad_input_a_build_that_fails_late_gives_back_what_had_reached_the_disk() -> anyhow::Result<()> {
+async fn bad_input_a_build_that_fails_late_frees_its_disk_space() -> anyhow::Result<()> {
     let (server, tenants) = (Sshd::start().await?, Database::fresh().await?);
     let mut gate = tenants.admin().await?.acquire().await?;
     gate.execute("SELECT pg_advisory_lock(1)").await?;

@@ -1,4 +1,4 @@
-//! The tenant's data that cannot be had: no failure of the job. It is handed back, and delivered once the data is there again.
+//! If the tenant's data is unavailable, the job does not fail. It is requeued, and delivered once the data is available again.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ async fn people() -> anyhow::Result<(Database, sqlx::PgPool)> {
 }
 
 fn plan(url: String, sql: &'static str) -> Plan {
-    // What is handed back is not tried again while the test looks at it.
+    // The backoff is long enough that a requeued job is not tried again while the test inspects it.
     Plan { query: Some(PlannedQuery { url, sql }), first_backoff: Duration::from_secs(2), ..Plan::default() }
 }
 
@@ -36,9 +36,9 @@ fn delivered(server: &Sshd, job: uuid::Uuid) -> anyhow::Result<String> {
 const WHOLE: &str = "id,name\r\n1,person 1\r\n2,person 2\r\n3,person 3\r\n";
 
 #[tokio::test]
-async fn lse_08_a_tenants_database_that_is_away_costs_no_job_and_pauses_the_destination() -> anyhow::Result<()> {
+async fn lse_08_a_tenants_database_that_is_down_fails_no_job_and_pauses_the_destination() -> anyhow::Result<()> {
     let (server, (tenants, _)) = (Sshd::start().await?, people().await?);
-    // A way there that is laid later.
+    // The socket directory does not exist yet. The test links it to the real one later.
     let directory = tempfile::Builder::new().prefix("waybill-crm-").tempdir()?;
     let there = tenants.address();
     let crm = Address { socket_directory: directory.path().join("crm"), port: there.port };
@@ -65,7 +65,8 @@ async fn lse_08_a_tenants_database_that_is_away_costs_no_job_and_pauses_the_dest
 }
 
 #[tokio::test]
-async fn lse_08_a_query_that_is_broken_off_is_run_again_and_no_guest_makes_a_short_file_of_it() -> anyhow::Result<()> {
+async fn lse_08_an_interrupted_query_is_run_again_and_no_plugin_can_make_a_truncated_file_of_it() -> anyhow::Result<()>
+{
     let (server, (tenants, admin)) = (Sshd::start().await?, people().await?);
     for statement in [
         "CREATE TABLE conflict (code text)",
@@ -98,7 +99,7 @@ async fn lse_08_a_query_that_is_broken_off_is_run_again_and_no_guest_makes_a_sho
 }
 
 #[tokio::test]
-async fn lse_08_a_login_that_the_database_refuses_waits_for_a_person_and_nothing_is_claimed_in_vain()
+async fn lse_08_a_login_that_the_database_refuses_waits_for_a_person_and_no_other_job_is_claimed_meanwhile()
 -> anyhow::Result<()> {
     let (server, (tenants, admin)) = (Sshd::start().await?, people().await?);
     let role = format!("crm_{}", tenants.name());
@@ -139,7 +140,7 @@ async fn lse_08_a_login_that_the_database_refuses_waits_for_a_person_and_nothing
 }
 
 #[tokio::test]
-async fn lse_08_data_that_stays_away_ends_a_job_at_the_cap_of_attempts() -> anyhow::Result<()> {
+async fn lse_08_data_that_stays_unavailable_ends_a_job_at_the_attempt_limit() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     // A port that was just free.
     let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();

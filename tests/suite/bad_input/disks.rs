@@ -43,7 +43,7 @@ async fn bad_input_a_full_spool_is_named_and_keeps_nothing() -> anyhow::Result<(
 }
 
 #[tokio::test]
-async fn bad_input_a_partners_full_disk_is_no_delivery_and_keeps_nothing() -> anyhow::Result<()> {
+async fn bad_input_a_partners_full_disk_is_not_a_delivery_and_leaves_no_file() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let disk = SmallDisk::mount(&server.files().join("incoming"), 1024)?;
     let reach = Reach { directory: "incoming".to_owned(), ..Reach::openssh(&server)? };
@@ -56,7 +56,7 @@ async fn bad_input_a_partners_full_disk_is_no_delivery_and_keeps_nothing() -> an
     assert!(job.expected.is_some_and(|expected| expected.bytes > 2 << 20));
     assert_eq!(server.times_created(&format!("incoming/{}", InProcessHost::final_name(id)))?, 0);
 
-    // The temporary file is removed once the end is on record.
+    // The temporary file is removed after the attempt's end is recorded.
     let (events, evidence) = wait::until("the removal's answer", async || {
         let events = host.events(id).await?;
         let evidence = events.iter().filter(|event| event.kind == EventKind::DeliveryEvidence);

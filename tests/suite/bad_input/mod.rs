@@ -1,6 +1,7 @@
-//! Bad input: whatever is wrong, people get one sentence that says what, where and what to do; nothing half-written stays.
+//! Bad input: whatever is wrong, people get one sentence that says what, where and what to do, and nothing half-written remains.
 //!
-//! Manifests are in `plugin`, partners that cannot be reached or refuse us in `delivery::reached` and `sftp_sessions::connect`.
+//! Manifests are tested in `plugin`. Partners that cannot be reached or that refuse us are tested in `delivery::reached` and
+//! `sftp_sessions::connect`.
 
 mod builds;
 mod data;
@@ -19,7 +20,7 @@ async fn cause(host: &InProcessHost, job: uuid::Uuid) -> anyhow::Result<String> 
     cause.ok_or_else(|| anyhow::anyhow!("the event tells no cause: {detail}"))
 }
 
-/// One sentence on one line that names all of these.
+/// Asserts that the message is one sentence on one line, and contains all of `names`.
 fn assert_sentence(sentence: &str, names: &[&str]) {
     for name in names {
         assert!(sentence.contains(name), "{name:?} is not in: {sentence}");

@@ -26,7 +26,7 @@ async fn refusal(config: &Config) -> anyhow::Result<String> {
 }
 
 #[tokio::test]
-async fn bad_input_a_partners_directory_without_a_bundle_is_told_with_what_belongs_there() -> anyhow::Result<()> {
+async fn bad_input_a_partners_directory_without_a_bundle_is_reported_with_what_belongs_there() -> anyhow::Result<()> {
     let (database, directory) = (Database::fresh().await?, tempfile::tempdir()?);
     let config = config(database.url(), directory.path());
     let partners = config.directories.partners.display().to_string();
@@ -48,7 +48,7 @@ async fn bad_input_a_partners_directory_without_a_bundle_is_told_with_what_belon
 }
 
 #[tokio::test]
-async fn bad_input_a_database_that_was_not_migrated_or_does_not_answer_is_told() -> anyhow::Result<()> {
+async fn bad_input_a_database_that_was_not_migrated_or_does_not_answer_is_reported() -> anyhow::Result<()> {
     let (database, directory) = (Database::sql_ascii().await?, tempfile::tempdir()?);
     std::fs::create_dir(directory.path().join("partners"))?;
     let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
@@ -78,14 +78,14 @@ async fn bad_input_a_port_in_use_is_named_with_what_to_do() -> anyhow::Result<()
         Err(error) => error.to_string(),
     };
     assert_sentence(&sentence, &[&format!("port {port}"), "used by another process", "choose another port"]);
-    // Nothing of that try is in the way of the next one.
+    // The failed start has left nothing that would block the next one.
     drop(taken);
     assert_eq!(OpenSsh::start(&settings).await?.port(), port);
     Ok(())
 }
 
 #[tokio::test]
-async fn bad_input_missing_postgresql_programs_are_told_with_what_to_install() -> anyhow::Result<()> {
+async fn bad_input_missing_postgresql_programs_are_reported_with_what_to_install() -> anyhow::Result<()> {
     let (directory, programs) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let settings = postgres::Settings {
         programs: Some(programs.path().to_owned()),

@@ -61,7 +61,7 @@ impl Broker {
 }
 
 #[tokio::test]
-async fn brk_01_what_a_dead_consumer_held_comes_again_and_what_was_settled_does_not() -> anyhow::Result<()> {
+async fn brk_01_a_wakeup_that_a_dead_consumer_held_is_redelivered_and_a_settled_one_is_not() -> anyhow::Result<()> {
     for broker in Broker::both().await? {
         broker.publish().await?;
         assert!(broker.receiver(SHORT).settle(&broker.next(SHORT).await?).await?);

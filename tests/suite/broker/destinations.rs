@@ -31,7 +31,7 @@ fn joined(tenant: Uuid, revision: i32) -> JoinedDestination {
     }
 }
 
-/// Joins one destination alone.
+/// Registers ("joins") a single destination.
 async fn join(db: &SeededDatabase, one: &JoinedDestination) -> anyhow::Result<JoinOutcome> {
     let mut answers = store::upsert_destinations(&db.worker, std::slice::from_ref(one), &BTreeMap::new()).await?.0;
     let (id, joining) = answers.pop().context("no answer")?;
@@ -44,7 +44,8 @@ async fn facts(db: &SeededDatabase, job: Uuid, period: Option<Duration>) -> anyh
 }
 
 #[tokio::test]
-async fn plg_01_the_newest_manifest_stands_and_the_operators_switch_is_kept() -> anyhow::Result<()> {
+async fn plg_01_the_newest_manifest_stays_active_and_registering_does_not_enable_a_disabled_destination()
+-> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let first = joined(db.tenant, 2);
     assert_eq!(join(&db, &first).await?, JoinOutcome::Joined);
@@ -56,7 +57,7 @@ async fn plg_01_the_newest_manifest_stands_and_the_operators_switch_is_kept() ->
     assert_eq!(join(&db, &first).await?, JoinOutcome::Older { in_force: 3 });
     let edited = JoinedDestination { name: "west".to_owned(), ..newer.clone() };
     assert_eq!(join(&db, &edited).await?, JoinOutcome::Joined, "the same revision replaces");
-    // The operator's part is free under a revision; the partner's is not.
+    // The operator's settings may change under the same revision. The plugins and the manifest may not.
     let digests = |builder: &str, settings: &str| json!({ "builder": builder, "manifest": "m", "settings": settings });
     let (fourth, other) = (JoinedDestination { revision: 4, digests: digests("b", "s"), ..edited.clone() }, "c");
     assert_eq!(join(&db, &fourth).await?, JoinOutcome::Joined);
@@ -77,9 +78,9 @@ async fn plg_01_the_newest_manifest_stands_and_the_operators_switch_is_kept() ->
 }
 
 #[tokio::test]
-async fn plg_01_hosts_that_join_a_new_destination_at_the_same_instant_all_serve_it() -> anyhow::Result<()> {
+async fn plg_01_hosts_that_register_a_new_destination_concurrently_all_serve_it() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
-    // The instant is short, so it is tried often.
+    // The window for the race is short, so the test tries many times.
     for round in 0..500 {
         let new = JoinedDestination { name: format!("new {round}"), ..joined(db.tenant, 1) };
         let answers = futures::future::try_join_all([(); 4].map(|()| join(&db, &new))).await?;
@@ -89,7 +90,7 @@ async fn plg_01_hosts_that_join_a_new_destination_at_the_same_instant_all_serve_
 }
 
 #[tokio::test]
-async fn plg_01_of_destinations_that_take_one_name_at_the_same_instant_one_gets_it() -> anyhow::Result<()> {
+async fn plg_01_only_one_of_several_destinations_that_take_the_same_name_concurrently_gets_it() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     for round in 0..100 {
         let rivals = [(); 4].map(|()| JoinedDestination { name: format!("new {round}"), ..joined(db.tenant, 1) });
@@ -111,10 +112,10 @@ async fn row(db: &SeededDatabase, id: Uuid) -> anyhow::Result<serde_json::Map<St
     row.as_object().cloned().context("a row is an object")
 }
 
-/// A contract that stays in its row would be held against deliveries of another one; a rule or an address likewise.
+/// A stale contract in the destination's row would be applied to deliveries made under another one. The same goes for rules
+/// and addresses.
 #[tokio::test]
-async fn plg_01_all_that_a_bundle_says_of_a_destination_is_taken_over_and_nothing_else_is_touched() -> anyhow::Result<()>
-{
+async fn plg_01_registering_updates_every_column_that_comes_from_the_bundle_and_no_other() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let digests = |manifest: &str, settings: &str| json!({ "builder": "b", "destination": "d", "manifest": manifest, "settings": settings, "contract": settings });
     let first = JoinedDestination { digests: digests("first", "first"), ..joined(db.tenant, 1) };
@@ -163,7 +164,8 @@ async fn plg_01_all_that_a_bundle_says_of_a_destination_is_taken_over_and_nothin
 }
 
 #[tokio::test]
-async fn plg_01_a_destination_never_changes_hands_and_names_are_unique_in_a_tenant() -> anyhow::Result<()> {
+async fn plg_01_a_destination_never_changes_its_tenant_or_partner_and_names_are_unique_in_a_tenant()
+-> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let ours = joined(db.tenant, 1);
     assert_eq!(join(&db, &ours).await?, JoinOutcome::Joined);
@@ -181,7 +183,7 @@ async fn plg_01_a_destination_never_changes_hands_and_names_are_unique_in_a_tena
 }
 
 #[tokio::test]
-async fn plg_01_destinations_are_joined_together_or_not_at_all() -> anyhow::Result<()> {
+async fn plg_01_destinations_are_registered_together_or_not_at_all() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let named = |id: u128, name: &str, revision: i32| JoinedDestination {
         id: Uuid::from_u128(id),
@@ -210,7 +212,7 @@ async fn plg_01_destinations_are_joined_together_or_not_at_all() -> anyhow::Resu
 }
 
 #[tokio::test]
-async fn plg_01_two_destinations_change_names_and_one_name_is_never_two_destinations() -> anyhow::Result<()> {
+async fn plg_01_two_destinations_can_swap_names_but_never_share_one() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let named = |id: u128, name: &str| JoinedDestination {
         id: Uuid::from_u128(id),
@@ -230,7 +232,7 @@ async fn plg_01_two_destinations_change_names_and_one_name_is_never_two_destinat
 }
 
 #[tokio::test]
-async fn clm_06_a_pause_grows_as_policy_reckons_and_one_job_at_a_time_probes() -> anyhow::Result<()> {
+async fn clm_06_a_pause_grows_as_policy_computes_it_and_only_one_job_at_a_time_probes() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let (probing, waiting) = (db.queued().await?, db.queued().await?);
     let destination = db.destination;
@@ -261,7 +263,7 @@ async fn clm_06_a_pause_grows_as_policy_reckons_and_one_job_at_a_time_probes() -
 }
 
 #[tokio::test]
-async fn clm_06_a_probe_keeps_its_place_while_its_attempt_lives_and_no_longer() -> anyhow::Result<()> {
+async fn clm_06_a_job_remains_the_probe_exactly_as_long_as_its_attempt_lives() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let (first, second) = (db.queued().await?, db.queued().await?);
     let _ = store::pause_destination(&db.worker, db.destination, first).await?;
@@ -320,7 +322,7 @@ async fn clm_06_attention_stays_until_someone_clears_it() -> anyhow::Result<()> 
 }
 
 #[tokio::test]
-async fn clm_06_policy_reads_terms_clock_and_starts_in_one_look() -> anyhow::Result<()> {
+async fn clm_06_policy_reads_the_terms_the_clock_and_the_recent_starts_in_one_statement() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let in_2100 = time::OffsetDateTime::from_unix_timestamp(4_102_444_800)?;
     let scheduled = db.create(&NewJob { not_before: Some(in_2100), ..db.new_job() }).await?;
@@ -348,7 +350,7 @@ async fn clm_06_policy_reads_terms_clock_and_starts_in_one_look() -> anyhow::Res
 }
 
 #[tokio::test]
-async fn del_05_a_proof_holds_for_the_server_that_gave_it() -> anyhow::Result<()> {
+async fn del_05_a_server_check_applies_only_to_the_server_that_was_checked() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let find = async |fingerprint: &str| {
         let found = store::find_check(&db.worker, db.destination, CHECKED, fingerprint).await?;
@@ -389,7 +391,7 @@ async fn del_05_a_proof_holds_for_the_server_that_gave_it() -> anyhow::Result<()
 }
 
 #[tokio::test]
-async fn plg_01_enabling_asks_again_for_what_it_was_decided_by() -> anyhow::Result<()> {
+async fn plg_01_enabling_verifies_that_its_check_and_contract_are_still_current() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let (destination, contract) = (joined(db.tenant, 1), json!({ "publishes_whole": true }));
     let digests = json!({ "checked": CHECKED });
@@ -412,7 +414,7 @@ async fn plg_01_enabling_asks_again_for_what_it_was_decided_by() -> anyhow::Resu
     };
     assert_eq!(enable(&switch, &contract, first).await?, SwitchOutcome::Changed, "a later check was not asked for");
     assert_eq!(enable(&switch, &json!({}), second).await?, SwitchOutcome::Changed, "another contract is in force");
-    // Its host is another one since; then it is the old one again, and a check of the other in between counts for nothing.
+    // The destination moves to another server, and then back. A check of the other server in between does not count.
     let moved = JoinedDestination { digests: json!({ "checked": "moved" }), ..destination.clone() };
     assert_eq!(join(&db, &moved).await?, JoinOutcome::Joined, "the operator's part is free");
     assert_eq!(enable(&switch, &contract, second).await?, SwitchOutcome::Changed, "the check was another server's");

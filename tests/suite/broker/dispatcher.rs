@@ -80,7 +80,7 @@ async fn out_06_a_broker_that_fails_loses_nothing_and_is_tried_again_after_a_bac
     let db = SeededDatabase::with_clock().await?;
     db.queued().await?;
     let pool = db.pool(Role::Dispatcher).await?;
-    // The worker's login may not publish, so this broker refuses everything.
+    // The worker's database role may not publish, so this broker refuses everything.
     let failing = Dispatcher::new(
         pool.clone(),
         Publisher::new(db.worker.clone()),
@@ -103,7 +103,8 @@ async fn out_06_a_broker_that_fails_loses_nothing_and_is_tried_again_after_a_bac
 }
 
 #[tokio::test]
-async fn out_05_what_is_let_go_of_untouched_is_ready_at_once_and_not_counted() -> anyhow::Result<()> {
+async fn out_05_an_entry_that_is_released_without_an_attempt_is_ready_at_once_and_the_claim_is_not_counted()
+-> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     for _ in 0..3 {
         db.queued().await?;
@@ -141,7 +142,7 @@ async fn out_03_a_lease_that_does_not_outlast_a_page_is_refused() -> anyhow::Res
 }
 
 #[tokio::test]
-async fn out_03_told_to_stop_a_dispatcher_claims_nothing() -> anyhow::Result<()> {
+async fn out_03_a_dispatcher_that_is_told_to_stop_claims_nothing() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     db.queued().await?;
     let (pool, stop) = (db.pool(Role::Dispatcher).await?, CancellationToken::new());

@@ -21,7 +21,7 @@ struct Outbox {
     db: SeededDatabase,
 }
 
-/// Answers the same every time, once as many drains as it waits for are in it.
+/// An emitter that always returns the same result, once the expected number of drains have called it.
 struct Scripted(Emission, Barrier, Mutex<Vec<Uuid>>);
 
 #[async_trait::async_trait]
@@ -103,7 +103,7 @@ async fn out_05_after_five_lost_claims_an_entry_is_not_emitted_again() -> anyhow
 }
 
 #[tokio::test]
-async fn out_10_five_failures_make_a_dead_letter_and_deferrals_count_for_nothing() -> anyhow::Result<()> {
+async fn out_10_five_failures_make_a_dead_letter_and_deferrals_do_not_count() -> anyhow::Result<()> {
     let unbounded = DrainPolicy { max_failures: None, ..DrainPolicy::default() };
     for (policy, emitted, dead) in [(DrainPolicy::default(), 5, "max_failures_exceeded"), (unbounded, 9, "")] {
         let outbox = Outbox::with_entries(1).await?;

@@ -43,13 +43,13 @@ async fn claimed(db: &SeededDatabase, job: Uuid) -> anyhow::Result<Attempt> {
 }
 
 #[tokio::test]
-async fn vrd_03_an_attempt_alone_has_no_others_and_counts_its_own_fence() -> anyhow::Result<()> {
+async fn vrd_03_the_history_of_a_single_attempt_has_no_other_attempts_and_counts_its_own_fence() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.delivering().await?;
     assert_eq!(history(&db, of).await?, KeyHistory::default());
     db.intend(of).await?.written();
     assert_eq!(history(&db, of).await?, KeyHistory { past_fence: 1, ..KeyHistory::default() });
-    // Of any other attempt of the job, the one that was authorized is another.
+    // Seen from any other attempt of the job, the authorized attempt counts as one of the others.
     let others = history(&db, Attempt { attempt: Uuid::new_v4(), ..of }).await?.others;
     assert_eq!(others, [Some(SeededDatabase::delivery(of).expected)]);
     Ok(())
@@ -121,7 +121,7 @@ async fn rpl_07_under_a_reused_name_the_other_keys_count_and_the_last_delivery_i
 }
 
 #[tokio::test]
-async fn ops_04_what_a_database_may_have_lost_counts_as_unknown() -> anyhow::Result<()> {
+async fn ops_04_an_attempt_that_the_database_may_have_lost_counts_as_unknown_in_the_history() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let original = db.running().await?;
     store::finish_failed(&db.worker, original.job, original.attempt, FailureReason::BuildFailed, "no rows")

@@ -1,5 +1,5 @@
-//! Wake-ups from the outbox to a worker, and what a worker reads before and beside an attempt, against a real PostgreSQL
-//! under the roles that do it. Times pass by moving the rows' own times, not by sleeping.
+//! Wake-ups on their way from the outbox to a worker, and what a worker reads before and during an attempt. The tests use a
+//! real PostgreSQL and the real database roles. They let time pass by changing the rows' timestamps, not by sleeping.
 
 mod both;
 mod destinations;

@@ -48,7 +48,7 @@ async fn brk_03_a_wakeup_is_received_only_where_its_destination_is_served() -> a
 }
 
 #[tokio::test]
-async fn brk_01_a_wakeup_whose_consumer_died_comes_again_when_its_hold_ends() -> anyhow::Result<()> {
+async fn brk_01_a_wakeup_whose_consumer_died_is_redelivered_when_its_lease_ends() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     publish(&publisher(&db).await?, db.queued().await?).await?;
     let (dead, living) = (receiver(&db, "worker-1"), receiver(&db, "worker-2"));
@@ -68,7 +68,7 @@ async fn brk_01_a_wakeup_whose_consumer_died_comes_again_when_its_hold_ends() ->
 }
 
 #[tokio::test]
-async fn cre_04_priority_orders_wakeups_across_destinations_and_of_each_the_time_they_wait() -> anyhow::Result<()> {
+async fn cre_04_wakeups_are_ordered_by_priority_across_destinations_and_then_by_waiting_time() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let other = db.destination(db.tenant, json!({})).await?;
     let publisher = publisher(&db).await?;
@@ -134,7 +134,8 @@ async fn a_worker_that_hands_a_wakeup_back_does_not_poll_in_a_fixed_rhythm() -> 
 }
 
 #[tokio::test]
-async fn brk_03_a_job_that_is_woken_again_and_again_has_one_wakeup_beside_those_that_are_held() -> anyhow::Result<()> {
+async fn brk_03_a_job_that_is_woken_repeatedly_has_only_one_wakeup_besides_those_that_workers_hold()
+-> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let (publisher, receiver) = (publisher(&db).await?, receiver(&db, "worker-1"));
     let (job, beside) = (db.queued().await?, db.queued().await?);
@@ -163,7 +164,7 @@ async fn out_07_a_message_that_is_published_twice_is_one_wakeup() -> anyhow::Res
     assert_eq!(publisher.publish(message, job).await?, Published::Accepted);
     assert_eq!(publisher.publish(message, job).await?, Published::Duplicate);
     assert_eq!(one(&db, "worker-1").await?.message, message);
-    // While it is held, too.
+    // It is also a duplicate while a worker holds it.
     assert_eq!(publisher.publish(message, job).await?, Published::Duplicate);
     assert_eq!(receiver(&db, "worker-2").receive(&[db.destination], 10).await?, []);
     Ok(())
@@ -205,7 +206,7 @@ async fn brk_01_two_workers_at_once_never_hold_the_same_wakeup_and_leave_none() 
 }
 
 #[tokio::test]
-async fn brk_01_a_wakeup_that_another_statement_locks_holds_nobody_up() -> anyhow::Result<()> {
+async fn brk_01_a_wakeup_that_another_statement_has_locked_blocks_no_worker() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let publisher = publisher(&db).await?;
     let (first, second) = (db.queued().await?, db.queued().await?);

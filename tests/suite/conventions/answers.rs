@@ -23,7 +23,8 @@ fn put(server: &SftpServer, name: &str, text: &str) {
 }
 
 #[tokio::test]
-async fn del_10_an_answer_at_once_counts_by_what_it_says_and_names() -> anyhow::Result<()> {
+async fn del_10_an_immediate_acknowledgment_counts_according_to_its_result_and_the_delivery_that_it_names()
+-> anyhow::Result<()> {
     let partner = Partner::agreed(answering("answers/{key}.txt"), &["answers"]).await?;
     let foreign = "ab".repeat(32);
     for (key, text, outcome) in [
@@ -49,9 +50,10 @@ async fn del_10_an_answer_at_once_counts_by_what_it_says_and_names() -> anyhow::
     Ok(())
 }
 
-/// They say it by a name: of an empty file, of one full of words, or of our own file, which they rename.
+/// The partner answers by a file name alone. The file may be empty, full of text, or our own file, which they rename.
 #[tokio::test]
-async fn del_10_a_name_is_an_answer_whatever_is_in_the_file_and_whoever_may_read_it() -> anyhow::Result<()> {
+async fn del_10_an_acknowledgment_by_name_counts_whatever_the_file_contains_and_even_if_it_is_unreadable()
+-> anyhow::Result<()> {
     let plan = agreed(
         "one_name_space = true\n[contract.acknowledgment]\naccept_name = '{final.stem}.ok'\n\
          refuse_name = 'refused/{final.name}.err'\nperiod_seconds = 3600",
@@ -91,12 +93,12 @@ async fn del_10_a_name_is_an_answer_whatever_is_in_the_file_and_whoever_may_read
 }
 
 #[tokio::test]
-async fn del_10_a_late_answer_settles_what_is_unknown_and_an_answer_about_another_delivery_does_not()
+async fn del_10_a_late_acknowledgment_settles_an_unknown_outcome_and_one_about_another_delivery_does_not()
 -> anyhow::Result<()> {
     let partner = Partner::agreed(answering("answers/{key}.txt"), &["answers"]).await?;
     let (one, other) = (partner.deliver("one").await?, partner.deliver("other").await?);
     let digest = one.expected.as_ref().map(|file| file.sha256.to_string()).unwrap_or_default();
-    // The other's answer, in its own file and in this one's.
+    // The other delivery's acknowledgment appears in its own file and in this delivery's file.
     for name in ["answers/other.txt", "answers/one.txt"] {
         put(&partner.server, name, "ok other\n");
     }
@@ -106,7 +108,7 @@ async fn del_10_a_late_answer_settles_what_is_unknown_and_an_answer_about_anothe
     put(&partner.server, "answers/one.txt", &format!("ok one {digest}\n"));
     assert_eq!(partner.looked(&one).await?, [LookResult::Reconciled(Status::Completed)]);
     assert_eq!(partner.outcome(&one).await?, completed("acknowledged_attempt"));
-    // Said twice, in another word: what is recorded stays, and the contradiction is named.
+    // The partner then reports a duplicate. The recorded outcome stays, and the contradiction is reported.
     put(&partner.server, "answers/one.txt", "again one\n");
     assert_eq!(partner.looked(&one).await?, [LookResult::Contradicted]);
     assert_eq!(partner.outcome(&one).await?, completed("acknowledged_attempt"));
@@ -115,7 +117,7 @@ async fn del_10_a_late_answer_settles_what_is_unknown_and_an_answer_about_anothe
 }
 
 #[tokio::test]
-async fn rec_02_a_bundle_that_goes_away_while_looks_are_due_ends_none_of_them() -> anyhow::Result<()> {
+async fn rec_02_a_bundle_that_is_removed_while_checks_are_due_ends_none_of_them() -> anyhow::Result<()> {
     let partner = Partner::agreed(answering("answers/{key}.txt"), &["answers"]).await?;
     let mut jobs = Vec::new();
     for key in ["a", "b", "c", "d", "e", "f"] {
@@ -124,7 +126,7 @@ async fn rec_02_a_bundle_that_goes_away_while_looks_are_due_ends_none_of_them() 
     for job in &jobs {
         partner.host.look_is_due(job.id).await?;
     }
-    // As where an operator takes the directory away to put a newer one there.
+    // This is like an operator removing the directory to put a newer one in its place.
     let served = partner.host.registry.bundles();
     let registry = partner.host.registry.clone();
     partner.server.hook(move |event| {
@@ -148,7 +150,7 @@ async fn rec_02_a_bundle_that_goes_away_while_looks_are_due_ends_none_of_them() 
 }
 
 #[tokio::test]
-async fn del_10_past_the_agreed_period_nobody_looks_for_an_answer() -> anyhow::Result<()> {
+async fn del_10_after_the_agreed_period_there_are_no_more_checks_for_an_acknowledgment() -> anyhow::Result<()> {
     let partner = Partner::agreed(answering("answers/{key}.txt"), &["answers"]).await?;
     partner.when_published(|server, key| put(server, &format!("answers/{key}.txt"), &format!("ok {key}\n")));
     let job = partner.deliver("spring").await?;
@@ -170,7 +172,7 @@ async fn del_10_past_the_agreed_period_nobody_looks_for_an_answer() -> anyhow::R
 }
 
 #[tokio::test]
-async fn del_10_an_answer_that_was_there_before_says_nothing_then_or_later() -> anyhow::Result<()> {
+async fn del_10_an_acknowledgment_that_existed_before_the_delivery_never_counts() -> anyhow::Result<()> {
     let partner = Partner::agreed(answering("answers/{key}.txt"), &["answers"]).await?;
     partner.before_the_first_look(|server, key| put(server, &format!("answers/{key}.txt"), &format!("ok {key}\n")));
     let job = partner.deliver("spring").await?;
@@ -179,7 +181,7 @@ async fn del_10_an_answer_that_was_there_before_says_nothing_then_or_later() -> 
         panic!("no baseline comes first")
     };
     assert_eq!(there, &["answers/spring.txt"]);
-    // Written again under the same name, it cannot be told from the one of before.
+    // If it is rewritten under the same name, it cannot be distinguished from the earlier one.
     put(&partner.server, "answers/spring.txt", "ok spring\n");
     assert_eq!(partner.looked(&job).await?, [LookResult::Open]);
     assert_eq!(partner.outcome(&job).await?, unknown("not_promised_whole"));
@@ -197,7 +199,7 @@ async fn del_10_among_many_new_answers_ours_counts_and_neither_a_folder_nor_one_
         }
         put(server, "answers/tail.txt", &format!("ok {key}\n"));
     });
-    // Taken between the listing and the reading.
+    // One file is removed between the listing and the read.
     partner.server.hook(|event| {
         let taken = event.action == Action::Open && event.path.ends_with("/150.txt");
         taken.then(|| Fault::refuse(2, "No such file"))
@@ -223,7 +225,7 @@ async fn del_10_in_a_folder_of_many_answers_an_old_one_never_becomes_new() -> an
     assert_eq!(partner.looked(&job).await?, [LookResult::Open], "the old answer was taken for a new one");
     put(&partner.server, "answers/today.txt", "ok summer\nok spring\n");
     assert_eq!(partner.looked(&job).await?, [LookResult::Reconciled(Status::Completed)]);
-    // Where there are too many to know what is new, none counts.
+    // If the folder had too many files to tell which are new, none counts.
     partner.before_the_first_look(|server, _| {
         for number in 1000..2001 {
             put(server, &format!("answers/{number}.txt"), "ok somebody\n");
@@ -258,7 +260,7 @@ async fn del_10_an_answer_beside_the_file_is_found_in_its_folder_and_may_be_the_
     partner.when_published(move |server, key| rename(server, key, "ok"));
     let taken = partner.deliver("taken").await?;
     assert_eq!(partner.outcome(&taken).await?, completed("acknowledged_key"));
-    // A name that the contract has no word for: the file is gone, and that is all that is known.
+    // The contract gives this name no meaning, so the host knows only that the file is gone.
     partner.when_published(move |server, key| rename(server, key, "err"));
     let refused = partner.deliver("refused").await?;
     assert_eq!(partner.outcome(&refused).await?, unknown("acknowledged_but_absent"));

@@ -1,4 +1,5 @@
-//! Done-files, sidecars and manifests: where, when and as what they are written, and what follows if they are not.
+//! Auxiliary files (done-files, checksums and manifests): where, when and with what content they are written, and what
+//! happens if they are not.
 
 use waybill_rules::job::evidence::Answer;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
@@ -30,7 +31,7 @@ fn listed() -> Plan {
 }
 
 #[tokio::test]
-async fn del_10_files_beside_the_data_come_at_their_place_in_the_agreed_order() -> anyhow::Result<()> {
+async fn del_10_auxiliary_files_are_written_in_the_agreed_order() -> anyhow::Result<()> {
     let partner = Partner::agreed(listed(), &["in", "sums"]).await?;
     partner.server.forget();
     let job = partner.deliver("spring").await?;
@@ -65,7 +66,7 @@ async fn del_10_files_beside_the_data_come_at_their_place_in_the_agreed_order() 
 }
 
 #[tokio::test]
-async fn del_10_without_the_file_that_comes_first_nothing_is_published_and_a_replacement_finds_what_is_left_of_it()
+async fn del_10_nothing_is_published_without_the_preceding_auxiliary_file_and_a_replacement_reuses_an_existing_one()
 -> anyhow::Result<()> {
     let partner = Partner::agreed(listed(), &["in", "sums"]).await?;
     partner.server.hook(|event| {
@@ -75,7 +76,8 @@ async fn del_10_without_the_file_that_comes_first_nothing_is_published_and_a_rep
     let job = partner.deliver("spring").await?;
     assert_eq!(partner.outcome(&job).await?, not_delivered("never_sent"));
     assert_eq!(partner.server.times_created("in/contacts-spring.csv"), 0);
-    // The checksum is there, and the publish was refused: the replacement's is the very same, and the delivery goes on.
+    // The checksum file is written, and then the publish is refused. The replacement's checksum file is identical, so its
+    // delivery proceeds.
     partner.server.clear_hooks();
     let mut refused = false;
     partner.server.hook(move |event| {
@@ -93,7 +95,7 @@ async fn del_10_without_the_file_that_comes_first_nothing_is_published_and_a_rep
 }
 
 #[tokio::test]
-async fn del_10_an_old_file_where_ours_would_follow_the_data_holds_the_delivery_back() -> anyhow::Result<()> {
+async fn del_10_an_old_file_under_the_name_of_our_trigger_prevents_the_delivery() -> anyhow::Result<()> {
     let partner = Partner::agreed(listed(), &["in", "sums"]).await?;
     partner.server.put("in/contacts-spring.json", "of another delivery")?;
     let job = partner.deliver("spring").await?;
@@ -108,7 +110,7 @@ async fn del_10_an_old_file_where_ours_would_follow_the_data_holds_the_delivery_
 }
 
 #[tokio::test]
-async fn del_10_a_file_beside_the_data_that_could_pass_for_an_answer_is_refused_by_name() -> anyhow::Result<()> {
+async fn del_10_an_auxiliary_file_whose_name_could_be_taken_for_an_acknowledgment_is_refused() -> anyhow::Result<()> {
     let contract = format!(
         "{ONE_STEP}\n[[contract.auxiliary]]\nname = 'out/{{key}}.txt'\n\
          [contract.acknowledgment]\nname = 'out/*.txt'\naccept = '^ok (?P<key>\\S+)'\nperiod_seconds = 3600"
@@ -118,7 +120,8 @@ async fn del_10_a_file_beside_the_data_that_could_pass_for_an_answer_is_refused_
     let said = fault.map_or_else(|fault| fault.to_string(), |_| String::new());
     assert!(said.contains("out/{key}.txt matches the acknowledgment's name (out/*.txt)"), "{said}");
 
-    // Patterns that no manifest can tell apart, because a key may be anything: the attempt's names are refused.
+    // The manifest check cannot see that these patterns overlap, because a key may be anything. The attempt refuses the
+    // actual names instead.
     let contract = contract.replace("out/{key}.txt", "out/{final.stem}").replace("out/*.txt", "out/contacts-today");
     let partner = Partner::agreed(agreed(&contract), &["out"]).await?;
     let job = partner.deliver("today").await?;

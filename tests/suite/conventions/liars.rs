@@ -1,4 +1,4 @@
-//! PLG-05: plugins that say what is not so, in real deliveries. What the host saw decides, and the difference is on record.
+//! PLG-05: plugins that report falsehoods in real deliveries. What the host saw decides, and the difference is recorded.
 
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::status::{FailureReason, Status};
@@ -23,14 +23,15 @@ async fn lying(contract: &str, read_back_mib: u32) -> anyhow::Result<Partner> {
     Partner::agreed(plan, &["answers"]).await
 }
 
-/// The key of a job says what its plugin does.
+/// Delivers a job whose plugin has this behaviour. Returns the outcome, and how the plugin's report differed from what the
+/// host saw.
 async fn told(partner: &Partner, behaviour: &str) -> anyhow::Result<(Outcome, Vec<String>)> {
     let job = partner.deliver_with(behaviour, serde_json::json!({ "behaviour": behaviour })).await?;
     Ok((partner.outcome(&job).await?, partner.seen(&job).await?.differences))
 }
 
 #[tokio::test]
-async fn plg_05_what_a_plugin_claims_changes_no_outcome_and_the_difference_is_on_record() -> anyhow::Result<()> {
+async fn plg_05_what_a_plugin_claims_changes_no_outcome_and_the_difference_is_recorded() -> anyhow::Result<()> {
     let partner = lying(&format!("{ONE_STEP}\n[[contract.auxiliary]]\nname = '{{final}}.done'"), 1).await?;
     for (behaviour, outcome, difference) in [
         ("well", completed("checksum"), ""),
@@ -43,8 +44,8 @@ async fn plg_05_what_a_plugin_claims_changes_no_outcome_and_the_difference_is_on
         ("lie-acknowledgment", completed("checksum"), "reported an acknowledgment, but the host found none"),
         ("fail-after-publish", unknown("interrupted"), ""),
     ] {
-        let (stands, differences) = told(&partner, behaviour).await?;
-        assert_eq!(stands, outcome, "{behaviour}");
+        let (actual, differences) = told(&partner, behaviour).await?;
+        assert_eq!(actual, outcome, "{behaviour}");
         match differences.as_slice() {
             [] => assert_eq!(difference, "", "{behaviour}"),
             [one] => assert!(!difference.is_empty() && one.contains(difference), "{behaviour}: {one}"),
@@ -58,14 +59,14 @@ async fn plg_05_what_a_plugin_claims_changes_no_outcome_and_the_difference_is_on
 }
 
 #[tokio::test]
-async fn plg_05_where_nothing_else_is_promised_a_claimed_answer_or_checksum_is_no_proof() -> anyhow::Result<()> {
+async fn plg_05_an_acknowledgment_or_checksum_that_only_the_plugin_claims_is_no_proof() -> anyhow::Result<()> {
     let partner = lying("one_name_space = true", 0).await?;
     for behaviour in ["lie-acknowledgment", "lie-own-acknowledgment", "lie-digest"] {
-        let (stands, differences) = told(&partner, behaviour).await?;
-        assert_eq!(stands, unknown("not_promised_whole"), "{behaviour}: {differences:?}");
+        let (actual, differences) = told(&partner, behaviour).await?;
+        assert_eq!(actual, unknown("not_promised_whole"), "{behaviour}: {differences:?}");
         assert_eq!(differences.len(), usize::from(behaviour != "lie-digest"), "{behaviour}: {differences:?}");
     }
-    // Its own key, said by the partner: that counts, and the other job's claim still does not.
+    // The partner's own acknowledgment of this key counts. One for another key does not.
     let job = partner.deliver_with("honest", serde_json::json!({ "behaviour": "lie-acknowledgment" })).await?;
     partner.server.put("answers/another-key.txt", "ok another-key\n")?;
     assert_eq!(partner.looked(&job).await?, [LookResult::Open]);
@@ -75,7 +76,7 @@ async fn plg_05_where_nothing_else_is_promised_a_claimed_answer_or_checksum_is_n
 }
 
 #[tokio::test]
-async fn plg_05_the_expected_checksum_in_a_listing_hides_no_other_content() -> anyhow::Result<()> {
+async fn plg_05_a_plugin_that_reports_the_expected_checksum_cannot_hide_different_content() -> anyhow::Result<()> {
     let partner = lying(ONE_STEP, 1).await?;
     partner.when_published(|server, key| {
         let name = format!("contacts-{key}.csv");
@@ -83,14 +84,14 @@ async fn plg_05_the_expected_checksum_in_a_listing_hides_no_other_content() -> a
         other[0] ^= 1;
         server.put(&name, other).unwrap();
     });
-    let (stands, differences) = told(&partner, "lie-digest").await?;
-    assert_eq!(stands, unknown("checksum_differs"));
+    let (actual, differences) = told(&partner, "lie-digest").await?;
+    assert_eq!(actual, unknown("checksum_differs"));
     assert!(matches!(differences.as_slice(), [one] if one.contains("the host read the checksum")), "{differences:?}");
     Ok(())
 }
 
 #[tokio::test]
-async fn plg_05_an_absent_baseline_over_a_present_file_replaces_nothing() -> anyhow::Result<()> {
+async fn plg_05_a_plugin_that_reports_an_existing_file_as_absent_cannot_get_it_overwritten() -> anyhow::Result<()> {
     let partner = lying(ONE_STEP, 1).await?;
     // Before cutoff 2: nothing is sent.
     partner.server.put("contacts-early.csv", "somebody else's")?;
@@ -100,7 +101,7 @@ async fn plg_05_an_absent_baseline_over_a_present_file_replaces_nothing() -> any
     // After it: the recorded baseline is the host's, with the plugin's beside it.
     let looks = std::sync::atomic::AtomicU32::new(0);
     partner.when(When::Before, Action::Stat, move |server, key| {
-        // The first look comes before cutoff 2, and the next one is the baseline.
+        // The first check comes before cutoff 2, and the next one is the baseline.
         if looks.fetch_add(1, std::sync::atomic::Ordering::Relaxed) == 1 {
             server.put(&format!("contacts-{key}.csv"), "somebody else's").unwrap();
         }
@@ -122,14 +123,14 @@ async fn plg_05_an_absent_baseline_over_a_present_file_replaces_nothing() -> any
 async fn plg_05_a_trigger_that_was_only_claimed_is_not_confirmed() -> anyhow::Result<()> {
     let contract = format!("{ONE_STEP}\n[[contract.auxiliary]]\nname = '{{final}}.done'\ntrigger = true");
     let partner = lying(&contract, 1).await?;
-    let (stands, differences) = told(&partner, "lie-auxiliary").await?;
-    assert_eq!(stands, unknown("trigger_not_confirmed"));
+    let (actual, differences) = told(&partner, "lie-auxiliary").await?;
+    assert_eq!(actual, unknown("trigger_not_confirmed"));
     assert_eq!(differences.len(), 1, "{differences:?}");
     Ok(())
 }
 
 #[tokio::test]
-async fn plg_05_what_a_plugin_says_at_a_later_look_settles_nothing() -> anyhow::Result<()> {
+async fn plg_05_what_a_plugin_reports_at_a_later_check_settles_nothing() -> anyhow::Result<()> {
     let partner = lying("publishes_whole = true", 1).await?;
     partner.server.hook(|event| {
         let publish = event.when == When::Before && event.action == Action::Rename;
@@ -164,7 +165,8 @@ async fn plg_05_our_own_file_never_passes_for_the_partners_answer() -> anyhow::R
 }
 
 #[tokio::test]
-async fn plg_05_a_baseline_without_end_or_of_another_name_ends_the_job_before_anything_is_sent() -> anyhow::Result<()> {
+async fn plg_05_a_baseline_report_that_is_endless_or_about_another_name_ends_the_job_before_anything_is_sent()
+-> anyhow::Result<()> {
     let partner = lying(ONE_STEP, 1).await?;
     for behaviour in ["flood-report", "lie-baseline-name"] {
         let job = partner.deliver_with(behaviour, serde_json::json!({ "behaviour": behaviour })).await?;
@@ -178,7 +180,7 @@ async fn plg_05_a_baseline_without_end_or_of_another_name_ends_the_job_before_an
 }
 
 #[tokio::test]
-async fn plg_05_rpl_08_a_replacement_that_is_named_otherwise_is_not_sent() -> anyhow::Result<()> {
+async fn plg_05_rpl_08_a_replacement_with_a_different_final_name_is_not_sent() -> anyhow::Result<()> {
     let plan = agreed(ONE_STEP);
     let plan = Plan {
         manifest: plan.manifest.replace("contacts-{key}.csv", "contacts-{key}*.csv"),

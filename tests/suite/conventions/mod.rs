@@ -1,8 +1,9 @@
-//! What partners agree on beside the data file, and who is believed about it: through worker and reconciler, before a server
-//! in the process that answers as the partner would.
+//! What partners agree on besides the data file, and whose report is believed. The worker and the reconciler run against an
+//! in-process server that answers as the partner would.
 //!
-//! `beside` delivers done-files, sidecars and manifests, `answers` weighs acknowledgments, `liars` lets plugins claim what is
-//! not so. The same conventions as bundles are in `plugins/bundles`, rehearsed by `host/tests/installed/plugin_commands`.
+//! `beside` tests done-files, checksums and manifests, `answers` tests acknowledgments, and `liars` tests plugins that report
+//! falsehoods. The same conventions exist as bundles in `plugins/bundles`, which `host/tests/installed/plugin_commands`
+//! rehearses.
 
 mod answers;
 mod beside;
@@ -20,7 +21,7 @@ use waybill_tests::sftp_server::{Action, Behaviour, HardLink, When};
 use waybill_tests::{InProcessHost, Plan, SftpServer};
 use waybill_upkeep::LookResult;
 
-/// A partner and those who deliver to it.
+/// A partner's server, and a running host that delivers to it.
 struct Partner {
     server: Arc<SftpServer>,
     host: InProcessHost,
@@ -31,8 +32,8 @@ struct Partner {
 type Outcome = (Status, Option<FailureReason>, String);
 
 impl Partner {
-    /// A partner without hard links, with these folders, and with one delivery behind it: how the server publishes is known,
-    /// so that every request is the next job's own.
+    /// A partner without hard links and with these folders. A first delivery has already run the server check, so every
+    /// further request is the next job's own.
     async fn agreed(plan: Plan, folders: &[&str]) -> anyhow::Result<Self> {
         let behaviour = Behaviour { hard_link: HardLink::NotOffered, ..Behaviour::default() };
         let server = Arc::new(SftpServer::start(behaviour).await?);
@@ -46,7 +47,7 @@ impl Partner {
         Ok(partner)
     }
 
-    /// A job with this key, at its end.
+    /// Creates a job with this key, and returns it once it has ended.
     async fn deliver(&self, key: &str) -> anyhow::Result<Job> {
         self.deliver_with(key, serde_json::json!({})).await
     }
@@ -56,7 +57,7 @@ impl Partner {
         self.host.until_ended(self.host.create_job(job).await?).await
     }
 
-    /// The replacement of a job whose person says that nothing can come of it any more, at its end.
+    /// Creates a replacement, with a person's statement that the original cannot upload any more. Returns it once it has ended.
     async fn replace(&self, original: Uuid) -> anyhow::Result<Job> {
         let id = Uuid::now_v7();
         let new = NewReplacement {
@@ -72,7 +73,7 @@ impl Partner {
         self.host.until_ended(id).await
     }
 
-    /// From now on the partner does this with each name of these that appears under a final name: it gets the name's key.
+    /// From now on, calls `act` with the delivery key whenever a file gets its final name.
     fn when_published(&self, act: impl Fn(&SftpServer, &str) + Send + 'static) {
         self.when(When::After, Action::Rename, act);
     }
@@ -101,13 +102,13 @@ impl Partner {
         });
     }
 
-    /// The job's next look comes due and is done.
+    /// Makes the job's next check due, and runs the reconciler once.
     async fn looked(&self, job: &Job) -> anyhow::Result<Vec<LookResult>> {
         self.host.look_is_due(job.id).await?;
         Ok(self.host.reconciler().await?.run_once().await?)
     }
 
-    /// How a job stands, and the code of the conclusion that brought it there.
+    /// The job's status, and the code of the conclusion that led to it.
     async fn outcome(&self, job: &Job) -> anyhow::Result<Outcome> {
         let job = self.host.job(job.id).await?;
         let events = self.host.events(job.id).await?;
@@ -124,7 +125,7 @@ impl Partner {
         evidence.map(|event| Ok(serde_json::from_value(event.detail.unwrap_or_default())?)).collect()
     }
 
-    /// The newest look that is on record, by the attempt or after it.
+    /// The latest recorded observation of the server, by the attempt or by a later check.
     async fn seen(&self, job: &Job) -> anyhow::Result<Receipt> {
         let evidence = self.evidence(job).await?;
         let newest = evidence.iter().rev().find_map(Evidence::look).cloned();
@@ -132,7 +133,7 @@ impl Partner {
     }
 }
 
-/// Completed, by this.
+/// Completed, on this evidence.
 fn completed(code: &str) -> Outcome {
     (Status::Completed, None, code.to_owned())
 }

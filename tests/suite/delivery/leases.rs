@@ -12,7 +12,7 @@ use waybill_tests::{InProcessHost, Operation, Plan, SftpServer, Sshd, wait};
 
 use super::{HeldBuilds, LONG, kinds};
 
-/// A lease that runs out while a test looks, and renewals that keep it.
+/// A lease that is short enough to expire during a test, and renewals that are frequent enough to keep it.
 fn short() -> Plan {
     Plan { lease: Duration::from_millis(600), renew_every: Duration::from_millis(100), ..Plan::default() }
 }
@@ -81,7 +81,7 @@ async fn aut_02_an_expired_lease_is_refused_and_one_renewal_lets_the_retry_throu
     let plan = Plan { renew_every: LONG, ..Plan::default() };
     let host = InProcessHost::openssh(&server, plan).await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
-    // The server is known from the first job on: a check would begin with a renewal of its own.
+    // The first job runs the server check. Otherwise that check would renew the second job's lease.
     host.until(host.create().await?, Status::Completed).await?;
     let held = HeldBuilds::hold(&host).await?;
     let id = host.create().await?;

@@ -1,5 +1,5 @@
-//! Whole attempts: worker, plugins, outbox and broker, before a real server. OpenSSH's where its own log is the judge,
-//! the in-process one where a moment must be met exactly.
+//! Whole attempts, with worker, plugins, outbox and broker, against a real server. Tests use OpenSSH if they check the
+//! server's own log, and the in-process server if they must hit an exact moment.
 
 mod leases;
 mod occupied;
@@ -33,7 +33,7 @@ pub fn evidence(events: &[AttemptEvent]) -> anyhow::Result<Vec<Evidence>> {
         .collect()
 }
 
-/// Holds every build: the tenant's table is locked until this is let go.
+/// Blocks every build, by locking the tenant's table until `let_go` is called.
 pub struct HeldBuilds {
     connection: PgConnection,
     watching: PgPool,

@@ -16,7 +16,7 @@ async fn del_02_an_occupied_final_name_ends_the_original_and_nothing_is_uploaded
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let job = host.until_ended(id).await?;
     assert_eq!((job.status, job.failure_reason), (Status::Failed, Some(FailureReason::FinalNameOccupied)));
-    // It ended while a stop request could still have won.
+    // The job ended before cutoff 2.
     assert_eq!(kinds(&host.events(id).await?), [EventKind::Claimed, EventKind::Failed]);
     assert_eq!(server.fetch(&name).await?, b"somebody else's");
     let created: Vec<_> = server.operations()?.into_iter().filter(|done| done.operation.creates().is_some()).collect();
@@ -31,7 +31,7 @@ async fn del_02_a_name_that_is_taken_after_cutoff_two_is_found_by_the_recorded_b
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let id = host.create().await?;
     let name = InProcessHost::final_name(id);
-    // The first look at the final name finds nothing; the file is there from the second on.
+    // The first check of the final name finds nothing. The file is there from the second check on.
     let looked = name.clone();
     let gate = waybill_tests::sftp_server::Gate::default();
     let (held, mut looks) = (gate.clone(), 0);

@@ -55,7 +55,7 @@ async fn no_refusal_is_hidden_by_the_replies_behind_it() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_link_that_was_only_confirmed_and_a_file_that_our_read_removed_are_not_delivered_in_silence()
+async fn a_link_that_was_confirmed_but_not_made_and_a_file_that_our_read_removed_both_end_as_unknown()
 -> anyhow::Result<()> {
     let server = Arc::new(SftpServer::start(like_openssh()).await?);
     let host = InProcessHost::simulated(&server, Plan::default()).await?;

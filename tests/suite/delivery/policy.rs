@@ -34,7 +34,7 @@ async fn clm_05_a_key_that_the_partner_does_not_accept_is_rejected_and_a_replace
     let server = Sshd::start().await?;
     let manifest = Plan::default().manifest.replace("[contract]", "key = '[0-9]{6}'\n[contract]");
     let host = InProcessHost::openssh(&server, Plan { manifest, ..Plan::default() }).await?;
-    // It failed when the partner had no such pattern yet.
+    // The original job fails before the partner has this key pattern.
     let (original, attempt, pool) = (host.create().await?, Uuid::new_v4(), host.database.store(Role::Worker).await?);
     let claim = Claim {
         job: original,

@@ -1,4 +1,4 @@
-//! A server is checked once, and again when it is another server; what contradicts the contract holds the destination.
+//! A server is checked once, and again when it has changed. A result that contradicts the contract stops the destination.
 
 use waybill_rules::job::evidence::{Evidence, PublishForm};
 use waybill_rules::job::status::{EventKind, Status};
@@ -10,7 +10,7 @@ use waybill_tests::{InProcessHost, Plan, Reach, SftpServer, wait};
 use super::reached::waits_for_a_person;
 use super::{evidence, kinds};
 
-/// Delivers one job by a worker that has no session yet; the form of its publish, and how many scratch files it made.
+/// Delivers one job with a worker that has no session yet. Returns the form of its publish, and how many scratch files it made.
 async fn delivered(host: &InProcessHost, server: &SftpServer) -> anyhow::Result<(PublishForm, usize)> {
     let before = server.log().len();
     let worker = host.worker().await?;
@@ -29,7 +29,7 @@ async fn delivered(host: &InProcessHost, server: &SftpServer) -> anyhow::Result<
 }
 
 #[tokio::test]
-async fn del_05_a_server_that_changed_is_tried_again_before_it_is_delivered_to() -> anyhow::Result<()> {
+async fn del_05_a_server_that_changed_is_checked_again_before_it_is_delivered_to() -> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
     let host = InProcessHost::simulated(&server, Plan::default()).await?;
     let _dispatcher = host.dispatcher().await?;
@@ -68,7 +68,7 @@ async fn overwriting(server: &SftpServer, directory: &std::path::Path) -> anyhow
     InProcessHost::before(&Reach::in_process(server, directory)?, plan).await
 }
 
-/// A person says that it is mended.
+/// Resumes the destination, as a person does after a fix.
 async fn resume(host: &InProcessHost) -> anyhow::Result<()> {
     let resumed = store::resume_destination(&host.api, TENANT, DESTINATION, "ada").await?;
     anyhow::ensure!(resumed.is_some_and(|found| found.attention_why.is_some()), "nothing had needed attention");
@@ -81,7 +81,7 @@ fn created(server: &SftpServer) -> usize {
 }
 
 #[tokio::test]
-async fn del_05_a_server_that_changed_against_the_contract_is_sent_nothing_until_it_is_mended() -> anyhow::Result<()> {
+async fn del_05_a_server_that_no_longer_fits_the_contract_is_sent_nothing_until_it_is_fixed() -> anyhow::Result<()> {
     let (server, directory) = (SftpServer::start(Behaviour::default()).await?, tempfile::tempdir()?);
     let host = overwriting(&server, directory.path()).await?;
     let _dispatcher = host.dispatcher().await?;
@@ -103,7 +103,7 @@ async fn del_05_a_server_that_changed_against_the_contract_is_sent_nothing_until
     assert_eq!(kinds(&host.events(id).await?), [EventKind::Claimed, EventKind::ReleasedByWorker]);
     assert_eq!(server.names_in("/"), [InProcessHost::final_name(first)], "something was sent");
 
-    // Nothing was mended: what is on record of this very server holds it again, and nothing is tried twice.
+    // Nothing was fixed, so the stored check of this same server stops the destination again, without a new check.
     let tried = created(&server);
     resume(&host).await?;
     assert_eq!(waits_for_a_person(&host, id, 2).await?, why);
@@ -121,7 +121,8 @@ async fn del_05_a_server_that_changed_against_the_contract_is_sent_nothing_until
 }
 
 #[tokio::test]
-async fn del_05_plg_01_a_destination_that_nobody_checked_is_checked_whole_by_its_first_attempt() -> anyhow::Result<()> {
+async fn del_05_plg_01_a_destination_that_is_unchecked_gets_a_full_check_from_its_first_attempt() -> anyhow::Result<()>
+{
     let (server, directory) = (SftpServer::start(without_posix_rename("old@example.com")).await?, tempfile::tempdir()?);
     let host = overwriting(&server, directory.path()).await?;
     let (_worker, _dispatcher) = (host.worker_named("the-worker").await?, host.dispatcher().await?);
@@ -144,8 +145,9 @@ async fn del_05_plg_01_a_destination_that_nobody_checked_is_checked_whole_by_its
 }
 
 #[tokio::test]
-async fn del_05_a_server_that_takes_no_scratch_file_is_told_by_what_may_mend_it() -> anyhow::Result<()> {
-    // Without the right to write a person has to ask for it; a disk that is full may be emptied.
+async fn del_05_a_server_that_refuses_scratch_files_needs_attention_or_pauses_depending_on_the_cause()
+-> anyhow::Result<()> {
+    // Missing write permission needs a person. A full disk may clear by itself.
     for (code, text, needs_a_person) in [(3, "no right to write", true), (4, "the disk is full", false)] {
         let server = SftpServer::start(Behaviour::default()).await?;
         server.always(When::Before, Action::Open, Fault::refuse(code, text));
@@ -175,7 +177,7 @@ async fn del_05_jobs_that_meet_a_new_server_at_once_check_it_once() -> anyhow::R
     let gate = server.hold(When::Before, Action::Write);
     let jobs = [host.create().await?, host.create().await?, host.create().await?];
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
-    // The first is held in its check until every one of them runs.
+    // The first job is blocked in its server check until all the jobs are running.
     gate.reached().await?;
     for job in jobs {
         host.until(job, Status::Running).await?;

@@ -26,7 +26,7 @@ async fn del_08_an_unknown_host_key_needs_attention_and_spends_one_attempt() -> 
 }
 
 #[tokio::test]
-async fn del_08_a_wrong_password_needs_attention_and_no_secret_is_told() -> anyhow::Result<()> {
+async fn del_08_a_wrong_password_needs_attention_and_no_secret_is_revealed() -> anyhow::Result<()> {
     use std::os::unix::fs::PermissionsExt;
     let server = waybill_tests::SftpServer::start(waybill_tests::sftp_server::Behaviour::default()).await?;
     let directory = tempfile::tempdir()?;
@@ -44,7 +44,7 @@ async fn del_08_a_wrong_password_needs_attention_and_no_secret_is_told() -> anyh
 }
 
 #[tokio::test]
-async fn del_08_a_mended_destination_is_resumed_by_a_named_person_and_its_job_is_delivered() -> anyhow::Result<()> {
+async fn del_08_a_fixed_destination_is_resumed_by_a_named_person_and_its_job_is_delivered() -> anyhow::Result<()> {
     let server = waybill_tests::SftpServer::start(waybill_tests::sftp_server::Behaviour::default()).await?;
     let directory = tempfile::tempdir()?;
     let reach = Reach::in_process(&server, directory.path())?;
@@ -78,7 +78,8 @@ async fn assert_one_attempt_then_deferred(host: &InProcessHost, id: uuid::Uuid) 
     waits_for_a_person(host, id, 1).await.map(drop)
 }
 
-/// The destination waits for a person: policy defers, and no further attempt is spent. What has to be mended.
+/// Asserts that the destination waits for a person: policy defers the job, and no further attempt is used. Returns what has
+/// to be fixed.
 pub(super) async fn waits_for_a_person(host: &InProcessHost, id: uuid::Uuid, attempts: i32) -> anyhow::Result<String> {
     wait::until("the attempt", async || Ok((host.job(id).await?.attempt_count == attempts).then_some(()))).await?;
     host.until(id, Status::Queued).await?;
@@ -125,7 +126,7 @@ async fn del_08_an_unreachable_partner_pauses_and_the_job_is_delivered_when_it_i
     Ok(())
 }
 
-/// The host answers a plugin's first look at a free name itself, so only the second reaches the server.
+/// The host itself answers a plugin's first check of a free name, so only the second reaches the server.
 fn plugin_that_looks_twice() -> Plan {
     let destination =
         "settings = { name = 'contacts-{key}.csv', query = 'rows', behaviour = 'look-twice' }\n".to_owned();
@@ -133,8 +134,8 @@ fn plugin_that_looks_twice() -> Plan {
 }
 
 #[tokio::test]
-async fn lse_08_a_line_cut_under_any_look_before_cutoff_two_costs_the_job_nothing() -> anyhow::Result<()> {
-    // The first look at the final name is the host's, the second the plugin's.
+async fn lse_08_a_connection_cut_during_any_check_before_cutoff_two_requeues_the_job() -> anyhow::Result<()> {
+    // The first check of the final name is the host's, and the second is the plugin's.
     for nth in [1, 2] {
         let server = SftpServer::start(Behaviour::default()).await?;
         let host = InProcessHost::simulated(&server, plugin_that_looks_twice()).await?;
@@ -155,7 +156,8 @@ async fn lse_08_a_line_cut_under_any_look_before_cutoff_two_costs_the_job_nothin
 
 /// The plugin passes on what it was told, or does not return in its time.
 #[tokio::test]
-async fn lse_08_a_partner_that_lets_the_plugin_down_before_cutoff_two_costs_the_job_nothing() -> anyhow::Result<()> {
+async fn lse_08_a_server_that_fails_the_plugins_request_before_cutoff_two_does_not_fail_the_job() -> anyhow::Result<()>
+{
     for (fault, delivered) in [(Fault::refuse(4, "busy"), true), (Fault::Hang, false)] {
         let server = SftpServer::start(Behaviour::default()).await?;
         let mut plan = plugin_that_looks_twice();
@@ -183,7 +185,7 @@ async fn lse_08_a_partner_that_lets_the_plugin_down_before_cutoff_two_costs_the_
 }
 
 #[tokio::test]
-async fn lse_08_at_the_cap_a_release_ends_the_job() -> anyhow::Result<()> {
+async fn lse_08_releasing_a_job_at_the_attempt_limit_ends_it() -> anyhow::Result<()> {
     let mut server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan { max_attempts: 1, ..Plan::default() }).await?;
     server.stop().await?;

@@ -39,7 +39,7 @@ async fn aut_01_can_06_without_the_watcher_cutoff_two_refuses_and_nothing_is_sen
     let plan = Plan { watch_stop_every: LONG, ..Plan::default() };
     let host = InProcessHost::openssh(&server, plan).await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
-    // The server is known after this one: no check of it writes scratch files.
+    // This first job runs the server check, so that the next one writes no scratch files.
     host.until(host.create().await?, Status::Completed).await?;
     let created = || -> anyhow::Result<usize> {
         Ok(server.operations()?.into_iter().filter(|done| done.operation.creates().is_some()).count())
@@ -94,7 +94,7 @@ async fn can_07_a_stopped_builds_partial_output_is_gone() -> anyhow::Result<()> 
 }
 
 #[tokio::test]
-async fn can_07_a_stopped_build_gives_back_what_had_reached_the_disk() -> anyhow::Result<()> {
+async fn can_07_a_stopped_build_frees_its_disk_space() -> anyhow::Result<()> {
     let (server, tenants) = (Sshd::start().await?, Database::fresh().await?);
     let sql = "select id, repeat(chr(120), 4000) as name from generate_series(1, 500) as id where :tenant::uuid is not null \
                union all select 0, pg_sleep(60)::text";

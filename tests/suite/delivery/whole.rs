@@ -63,7 +63,7 @@ async fn del_01_the_baseline_is_recorded_before_any_byte_is_sent() -> anyhow::Re
 }
 
 #[tokio::test]
-async fn fen_10_the_temporary_name_is_minted_and_committed_before_it_is_created() -> anyhow::Result<()> {
+async fn fen_10_the_temporary_name_is_chosen_and_committed_before_the_file_is_created() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
@@ -82,7 +82,7 @@ async fn fen_10_the_temporary_name_is_minted_and_committed_before_it_is_created(
         names.push(name);
     }
     assert_ne!(names.first(), names.last());
-    // Every file that was created is a recorded temporary, a scratch file of the proof, or a final name.
+    // Every file that was created is a recorded temporary file, a scratch file of the server check, or a final name.
     for name in &names {
         assert_eq!(server.times_created(name)?, 1);
     }

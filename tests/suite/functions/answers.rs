@@ -1,4 +1,4 @@
-//! Which job an answer counts for, and what several answers add up to.
+//! Matching an answer to its job, and combining several answers about one job.
 
 use anyhow::Result;
 use serde_json::json;
@@ -10,7 +10,7 @@ use super::fixture::KeyedDestination;
 type Says = &'static [(u32, &'static str)];
 
 #[tokio::test]
-async fn ans_01_answers_add_up_to_one_result_with_its_accepted_and_refused_rows() -> Result<()> {
+async fn ans_01_several_answers_combine_into_one_result_with_counts_of_accepted_and_refused_rows() -> Result<()> {
     let acme = KeyedDestination::new("all").await?;
     let cases: [(&[Says], &str); 11] = [
         (&[&[(0, "received")]], "received 0 0"),
@@ -78,7 +78,7 @@ async fn ans_02_an_answer_that_may_be_about_another_job_needs_a_person() -> Resu
 }
 
 #[tokio::test]
-async fn a_round_that_outlasts_a_restore_leaves_its_answers_unread() -> Result<()> {
+async fn an_answer_whose_reading_finishes_in_recovery_mode_stays_unread() -> Result<()> {
     let acme = KeyedDestination::new("once").await?;
     waybill_store::declare_restore(&acme.pool(Role::Corrector).await?, "backup", "rosa").await?;
     let answer = acme.answer(Some(Uuid::new_v4()), &[(1, "refused")]).await?;

@@ -21,13 +21,14 @@ async fn approve(
 }
 
 #[tokio::test]
-async fn apr_01_only_a_proven_second_person_lets_exactly_these_bytes_leave_once() -> Result<()> {
+async fn apr_01_only_an_authenticated_second_person_can_approve_and_only_for_one_send_of_exactly_these_bytes()
+-> Result<()> {
     let acme = KeyedDestination::new("once").await?;
     acme.register(json!({ "keeping": { "approval": true } })).await?;
     let urgent = acme.create(&NewJob { priority: 9, ..acme.new_job() }).await?;
     acme.create(&NewJob { created_by: "vera".to_owned(), ..acme.new_job() }).await?;
     let (file, other) = (acme.build_for(acme.attempt(urgent).await?, &[1]).await?, acme.build(&[2]).await?);
-    assert!(!acme.may_leave(&file).await, "it is not even kept");
+    assert!(!acme.may_be_sent(&file).await, "it is not even kept");
     acme.keep(&file, 7).await?;
     acme.keep(&other, 8).await?;
     for (person, is_identified, checksum, outcome) in [
@@ -37,12 +38,12 @@ async fn apr_01_only_a_proven_second_person_lets_exactly_these_bytes_leave_once(
         ("vera", true, "'08'", "OtherChecksum"),
         ("vera", true, "'07'", "Approved"),
     ] {
-        assert!(!acme.may_leave(&file).await);
+        assert!(!acme.may_be_sent(&file).await);
         assert_eq!(approve(&acme, urgent, person, is_identified, checksum).await?, outcome);
     }
     assert_eq!(approve(&acme, urgent, "vera", true, "'07'").await?, "NotWaiting");
     assert_eq!(approve(&acme, other.of.job, "vera", true, "'08'").await?, "Approved");
-    assert!(!acme.may_leave(&other).await, "it offers other bytes than were approved");
+    assert!(!acme.may_be_sent(&other).await, "it offers other bytes than were approved");
 
     // The file has passed the publish fence, so its replacement needs an approval of its own.
     acme.publish(file, FAILED).await?;
@@ -56,7 +57,8 @@ async fn apr_01_only_a_proven_second_person_lets_exactly_these_bytes_leave_once(
 }
 
 #[tokio::test]
-async fn the_rule_of_a_files_own_destination_asks_for_an_approval_also_after_the_file_was_built() -> Result<()> {
+async fn an_approval_rule_applies_only_to_its_own_destination_and_also_to_files_built_before_it_was_set() -> Result<()>
+{
     let acme = KeyedDestination::new("once").await?;
     let (other, rule) = (acme.destination(acme.tenant, json!({})).await?, json!({ "keeping": { "approval": true } }));
     acme.run(
@@ -68,8 +70,8 @@ async fn the_rule_of_a_files_own_destination_asks_for_an_approval_also_after_the
     let [plain, kept, later] = [acme.build(&[1]).await?, acme.build(&[2]).await?, acme.build(&[3]).await?];
     acme.keep(&kept, 7).await?;
     let needs = "needs_second_person(kept) FROM kept_files AS kept";
-    assert!(acme.may_leave(&plain).await && acme.ask(needs).await? == false);
+    assert!(acme.may_be_sent(&plain).await && acme.ask(needs).await? == false);
     acme.register(rule).await?;
-    assert!(!acme.may_leave(&later).await && !acme.may_leave(&kept).await && acme.ask(needs).await? == true);
+    assert!(!acme.may_be_sent(&later).await && !acme.may_be_sent(&kept).await && acme.ask(needs).await? == true);
     Ok(())
 }

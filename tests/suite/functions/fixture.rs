@@ -1,4 +1,4 @@
-//! A destination with a record of rows, whose builds, deliveries and answers a test takes step by step.
+//! A destination with a ledger. A test performs its builds, deliveries and answers step by step.
 
 use std::ops::Deref;
 
@@ -18,7 +18,7 @@ pub struct KeyedDestination {
     queries: Value,
 }
 
-/// A running job that has taken these rows.
+/// A running job, and the rows that the ledger has let it take for its file.
 pub struct Build {
     pub of: Attempt,
     pub taken: Vec<u32>,
@@ -31,7 +31,7 @@ impl Deref for KeyedDestination {
     }
 }
 
-/// The digest of a row's key. The row 203 is version 2 of the row 3.
+/// The digest of a row's key. The hundreds are the row's version, so 203 is version 2 of row 3.
 pub fn key(row: u32) -> Uuid {
     Uuid::from_u128((row % 100).into())
 }
@@ -50,7 +50,7 @@ impl KeyedDestination {
         self.run(Role::Worker, &format!("UPDATE destinations SET rules = rules || '{rules}'")).await.map(drop)
     }
 
-    pub async fn put_in_force(&self, digest: &str, receiver: &str) -> Result<()> {
+    pub async fn activate_version(&self, digest: &str, receiver: &str) -> Result<()> {
         let version = json!({
             "destination_id": self.destination, "digest": digest, "revision": 1, "receiver": receiver, "query_digest": digest,
             "parameters": [], "typed_parameters": [], "description": {}, "schedules": [],
@@ -97,7 +97,7 @@ impl KeyedDestination {
         Ok((0..).zip(rows).filter(|(position, _)| positions.contains(position)).map(|(_, row)| *row).collect())
     }
 
-    pub async fn may_leave(&self, build: &Build) -> bool {
+    pub async fn may_be_sent(&self, build: &Build) -> bool {
         // A replacement has the name of its original.
         let original =
             store::find_job(&self.worker, build.of.job).await.unwrap().unwrap().replaces.unwrap_or(build.of.job);
@@ -110,7 +110,7 @@ impl KeyedDestination {
     }
 
     pub async fn publish(&self, build: Build, outcome: DeliveryOutcome) -> Result<Build> {
-        anyhow::ensure!(self.may_leave(&build).await, "cutoff 2 was refused");
+        anyhow::ensure!(self.may_be_sent(&build).await, "cutoff 2 was refused");
         self.intend(build.of).await?.written().context("the fence")?;
         self.finish(build.of, outcome).await?.written().context("the outcome")?;
         Ok(build)
@@ -158,7 +158,8 @@ impl KeyedDestination {
         self.ask(&format!("keep_files('{job}', '{attempt}', '{files}', '30 days', false, NULL)")).await.map(drop)
     }
 
-    /// Reads an answer that quotes this job's key, or no delivery. The row 0 stands for the whole file. Equal answers have equal bytes.
+    /// Records and applies an answer that quotes this job's key, or no delivery at all. `says` pairs rows with results, and
+    /// row 0 means the whole file. Answers with equal content get equal checksums.
     pub async fn answer(&self, job: Option<Uuid>, says: &[(u32, &str)]) -> Result<Uuid> {
         self.answer_by(key, job, says).await
     }

@@ -1,4 +1,4 @@
-//! The functions of `sql/`, called as a host calls them, without a host. `make mutants-sql` asks these first.
+//! Tests that call the functions of `sql/` as a host would, but without running a host. `make mutants-sql` runs these first.
 
 mod answers;
 mod files;

@@ -1,4 +1,4 @@
-//! Which rows a build takes, and what gives them back.
+//! Which rows the ledger lets a build take, and what makes them owed again.
 
 use anyhow::Result;
 use serde_json::json;
@@ -31,7 +31,7 @@ async fn row_01_only_the_rows_of_a_file_that_never_arrived_are_taken_again() -> 
 }
 
 #[tokio::test]
-async fn row_02_a_version_waits_for_the_one_before_it_and_a_failure_brings_that_one_back() -> Result<()> {
+async fn row_02_a_new_row_version_waits_for_the_previous_one_and_a_failed_one_does_not_count_as_sent() -> Result<()> {
     let acme = KeyedDestination::new("changes").await?;
     acme.deliver(&[1, 2]).await?;
     let open = acme.build(&[101, 2]).await?;
@@ -43,7 +43,7 @@ async fn row_02_a_version_waits_for_the_one_before_it_and_a_failure_brings_that_
 }
 
 #[tokio::test]
-async fn a_skip_a_release_or_a_correction_stops_a_built_file_only_if_it_has_that_row() -> Result<()> {
+async fn skipping_resending_or_correcting_a_row_blocks_a_built_file_only_if_it_contains_that_row() -> Result<()> {
     let acme = KeyedDestination::new("once").await?;
     let failed = acme.send(&[3], FAILED).await?.of.job;
     let files = [acme.build(&[1]).await?, acme.build(&[2]).await?, acme.build(&[3]).await?, acme.build(&[4]).await?];
@@ -52,14 +52,14 @@ async fn a_skip_a_release_or_a_correction_stops_a_built_file_only_if_it_has_that
     acme.decide("settle", failed, "--anyway --outcome delivered --evidence ticket")?.says(0, &[]);
     for (file, obstacle) in files.iter().zip([Some("decided"), Some("decided"), Some("arrived"), None]) {
         assert_eq!(acme.about(file.of.job, "obstacle_of_rows_in(job)").await?, json!(obstacle));
-        assert_eq!(acme.may_leave(file).await, obstacle.is_none());
+        assert_eq!(acme.may_be_sent(file).await, obstacle.is_none());
     }
     assert_eq!(acme.deliver(&[1, 2, 3, 4, 5]).await?.taken, [2]);
     Ok(())
 }
 
 #[tokio::test]
-async fn a_refused_row_leaves_again_after_its_release_unless_it_was_accepted_meanwhile() -> Result<()> {
+async fn a_retried_refused_row_is_sent_again_unless_it_was_accepted_meanwhile() -> Result<()> {
     let acme = KeyedDestination::new("once").await?;
     let job = acme.deliver(&[1, 2, 3, 4]).await?.of.job;
     assert_eq!(acme.release_refused(job).await?, "NothingToRelease");
@@ -116,7 +116,7 @@ async fn a_purge_stops_at_the_first_file_that_is_young_unsettled_or_kept() -> Re
 async fn a_new_receiver_withdraws_approvals() -> Result<()> {
     let acme = KeyedDestination::new("once").await?;
     acme.register(json!({ "keeping": { "approval": true } })).await?;
-    acme.put_in_force("first", "/test").await?;
+    acme.activate_version("first", "/test").await?;
     let file = acme.build(&[1]).await?;
     acme.keep(&file, 7).await?;
     assert_eq!(
@@ -124,7 +124,7 @@ async fn a_new_receiver_withdraws_approvals() -> Result<()> {
         "Approved"
     );
     for (digest, receiver, has_moved) in [("new password", "/test", false), ("live", "/live", true)] {
-        acme.put_in_force(digest, receiver).await?;
+        acme.activate_version(digest, receiver).await?;
         assert_eq!(acme.ask("awaits_approval(kept) FROM kept_files AS kept").await?, has_moved);
     }
     assert_eq!(waybill_store::job_conditions(&acme.worker, file.of.job).await?.keyed.misdirected_versions.len(), 2);
@@ -146,9 +146,10 @@ async fn sums_are_exact_and_follow_the_answers() -> Result<()> {
     Ok(())
 }
 
-/// Comparing every key with every entry would run into the worker's timeout for statements.
+/// The planner's statistics were gathered when no row was owed again. A plan that compares every key with every ledger entry
+/// would exceed the worker's statement timeout.
 #[tokio::test]
-async fn many_rows_of_a_failed_file_are_taken_back_after_the_planner_has_seen_none_returned() -> Result<()> {
+async fn many_rows_of_a_failed_file_are_taken_again_quickly_despite_stale_planner_statistics() -> Result<()> {
     use waybill_store::rows::{self, AskedQuery, Beginning, NewBatches, Taker};
     let acme = KeyedDestination::new("once").await?;
     let (keys, digests): (Vec<_>, Vec<_>) = (0..33_000).map(|_| (uuid::Uuid::new_v4(), 1)).unzip();

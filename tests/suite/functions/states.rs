@@ -70,7 +70,7 @@ async fn rust_and_sql_derive_the_same_state_from_all_facts() -> Result<()> {
 }
 
 #[test]
-fn a_delivery_is_green_only_if_it_has_arrived_and_nothing_is_owed_or_objected_to() {
+fn a_delivery_has_the_state_delivered_only_if_it_has_arrived_and_nothing_is_owed_or_disputed() {
     for facts in all_facts().iter().filter(|facts| facts.state() == FileState::Delivered) {
         assert!(matches!(facts.progress, Progress::Delivered) && facts.objection.is_none(), "{facts:?}");
         assert!(!matches!(facts.rows, RowFacts::Owed | RowFacts::NeedPerson), "{facts:?}");

@@ -60,7 +60,7 @@ async fn kit_postgres_left_behind_is_replaced() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn kit_postgres_tells_of_its_death_with_the_end_of_its_log() -> anyhow::Result<()> {
+async fn kit_postgres_reports_its_death_with_the_end_of_its_log() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let mut server = Postgres::start(&settings(&directory)).await?;
     let pid = fs::read_to_string(directory.path().join("data/postmaster.pid"))?;

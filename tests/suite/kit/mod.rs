@@ -1,4 +1,4 @@
-//! The fixtures prove themselves here, so that a test that fails elsewhere speaks about the host.
+//! Tests of the fixtures themselves, so that a failure in any other test points to the host.
 
 mod client;
 mod database;

@@ -7,9 +7,9 @@ use waybill_tests::sftp_server::{Behaviour, SftpServer, Wire};
 
 use super::client::Client;
 
-/// The client library as it is ends the session on such a code; that it does is why the host needs a normaliser.
+/// The unmodified client library ends the session on such a code, which is why the host needs a normaliser.
 #[tokio::test]
-async fn kit_wire_tells_a_refusal_by_a_code_above_8() -> anyhow::Result<()> {
+async fn kit_wire_sends_a_refusal_with_a_code_above_8() -> anyhow::Result<()> {
     let wire = Wire { refusal_codes: BTreeMap::from([(request::RENAME, 11)]), ..Wire::default() };
     let server = SftpServer::start_with(Behaviour::default(), wire).await?;
     server.put("a", "x")?;

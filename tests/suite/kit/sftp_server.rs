@@ -27,7 +27,7 @@ async fn kit_server_renames_as_it_is_told() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn kit_server_links_honestly_lies_or_does_not_offer() -> anyhow::Result<()> {
+async fn kit_server_can_make_links_pretend_to_or_not_offer_them() -> anyhow::Result<()> {
     for (how, answered, made) in
         [(HardLink::Honest, true, true), (HardLink::Lies, true, false), (HardLink::NotOffered, false, false)]
     {
@@ -99,7 +99,7 @@ async fn kit_server_renames_in_two_steps_and_undoes_the_first() -> anyhow::Resul
 }
 
 #[tokio::test]
-async fn kit_server_hides_fills_collects_and_lies_about_size() -> anyhow::Result<()> {
+async fn kit_server_can_hide_files_run_full_collect_files_and_misreport_sizes() -> anyhow::Result<()> {
     let (_server, client) = with_file(Behaviour { listing: Listing::Forbidden, ..Behaviour::default() }).await?;
     assert!(client.sftp.stat("a").await.is_err() && client.sftp.opendir("/").await.is_err());
 

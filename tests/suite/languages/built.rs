@@ -37,7 +37,7 @@ async fn bundles(partners: &Partners) -> anyhow::Result<Vec<(&'static str, Arc<B
         .collect()
 }
 
-/// What a build brought: the file's bytes and its rows, or how it failed.
+/// The result of a build: the file's bytes and its row count, or how it failed.
 async fn build(
     partners: &Partners,
     bundle: &Bundle,
@@ -93,7 +93,7 @@ async fn plg_07_rarer_and_wrong_settings_mean_the_same_in_three_languages() -> a
                     );
                     assert_eq!((*rows, *count), (6, 6), "{language}");
                 }
-                // The same words: an operator reads them whatever the plugin was written in.
+                // The messages must be identical, because an operator reads them whatever language the plugin was written in.
                 (theirs, ours) => assert_eq!(theirs, ours, "{language}, {settings:?}"),
             }
         }

@@ -123,7 +123,7 @@ async fn plg_07_three_languages_deliver_the_same_rows_as_the_same_bytes_under_th
             assert_eq!(*bytes, first[name], "{}, {name}", language.name);
         }
     }
-    // The first language is held to the truth, so that three equal mistakes are one.
+    // The first language's file is also compared with known values, so that the same mistake in all three is found too.
     let awkward = String::from_utf8(first.unwrap_or_default().remove("awkward.csv").unwrap_or_default())?;
     for part in [
         "\"Müller, \"\"Ute\"\"; \\tab\",-1,0.1,-0.001,false,00abff,",

@@ -1,4 +1,4 @@
-//! What the host answers a runtime that imports WASI, seen from a Python plugin that reaches for what it does not have.
+//! How the host answers a runtime that imports WASI, tested with a Python plugin that tries to use what it does not have.
 
 use waybill_plugin::CallError;
 
@@ -15,7 +15,7 @@ async fn build(partners: &Partners, how: &str) -> anyhow::Result<Result<String, 
 }
 
 #[tokio::test]
-async fn plg_07_an_empty_wasi_answers_a_runtime_and_hands_a_plugin_nothing() -> anyhow::Result<()> {
+async fn plg_07_the_wasi_stubs_let_a_runtime_start_and_give_a_plugin_no_access() -> anyhow::Result<()> {
     let partners = Partners::sharing_the_cache()?;
     for (how, told) in [
         ("raise", "KeyError: 'missing'"),
@@ -28,7 +28,7 @@ async fn plg_07_an_empty_wasi_answers_a_runtime_and_hands_a_plugin_nothing() -> 
         assert!(message.contains(told), "{how}: {message}");
     }
     assert_eq!(build(&partners, "print").await?, Ok(String::new()), "what is printed goes to the log");
-    // When the job was created, 2026-03-02T08:15:00Z, however often it is asked.
+    // The clock always returns the job's creation time, 2026-03-02T08:15:00Z.
     assert_eq!(build(&partners, "clock").await?, Ok("1772439300.0".to_owned()));
     assert_eq!(build(&partners, "environment").await?, Ok("{}".to_owned()));
     let (first, second) = (build(&partners, "random").await?, build(&partners, "random").await?);

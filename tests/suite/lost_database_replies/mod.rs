@@ -1,5 +1,5 @@
-//! Lost answers: the line between a worker and the database is cut at a chosen statement, before its commit or after it,
-//! while the worker delivers to a real SFTP server.
+//! Lost database replies: the connection between a worker and the database is cut at a chosen statement, before or after its
+//! commit, while the worker delivers to a real SFTP server.
 
 mod repeated;
 mod reread;
@@ -19,8 +19,8 @@ use waybill_tests::{InProcessHost, Operation, Plan, Proxy, SftpServer, wait};
 
 use crate::delivery::{LONG, kinds};
 
-/// A host that delivers to the in-process server, with a worker on the line. Renewals come far apart, so that nothing but the test
-/// moves a lease.
+/// A host that delivers to the in-process server. Its worker reaches the database through the proxy `line`. Renewals are far
+/// apart, so that only the test changes a lease.
 struct OnTheLine {
     server: SftpServer,
     host: InProcessHost,
@@ -38,7 +38,7 @@ impl OnTheLine {
         Self::with(Plan::default(), Duration::from_secs(30)).await
     }
 
-    /// The database gives a statement of its worker so long.
+    /// Like `new`, with this plan and this timeout for the worker's statements.
     async fn with(plan: Plan, statement_timeout: Duration) -> anyhow::Result<Self> {
         let server = SftpServer::start(Behaviour::default()).await?;
         let plan = Plan { renew_every: LONG, watch_stop_every: LONG, ..plan };
@@ -49,7 +49,7 @@ impl OnTheLine {
         Ok(Self { server, host, line, worker, _dispatcher: dispatcher })
     }
 
-    /// Delivers one job, so that how the server publishes is known to the jobs that follow.
+    /// Delivers one job, so that later jobs need no server check.
     async fn proven(self) -> anyhow::Result<Self> {
         self.host.until(self.host.create().await?, Status::Completed).await?;
         Ok(self)
@@ -64,7 +64,7 @@ impl OnTheLine {
         Ok(())
     }
 
-    /// What is held or handed back comes again now, as it would in time. Only where no worker is at it.
+    /// Makes the job's wake-ups ready now, even those that are leased or deferred. Use it only while no worker is handling them.
     async fn redeliver(&self, job: Uuid) -> anyhow::Result<()> {
         sqlx::query(
             "UPDATE wakeups SET ready_at = clock_timestamp(), taken_by = NULL, taken_token = NULL, taken_until = NULL

@@ -1,5 +1,5 @@
-//! Whatever statement of a delivery is lost, on either side of its commit: nothing that changes anything at the partner is
-//! asked a second time. The server's own log is the judge.
+//! Whichever statement of a delivery is cut, before or after its commit, no request that changes anything at the partner is
+//! sent twice. The tests check the server's own log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,17 +10,17 @@ use waybill_tests::{InProcessHost, wait};
 
 use super::OnTheLine;
 
-/// Statements that run beside an attempt, as often as time allows; a lost one is tried again by its nature.
+/// Statements that run periodically during an attempt. A lost one is simply repeated in the next period.
 const BESIDE: [&str; 3] = ["receive_wakeups", "renew", "watch_stop"];
 
-/// Every statement that a delivery executes, with which execution of it: read from a delivery that nothing disturbed.
+/// Every statement that an undisturbed delivery executes, each with its ordinal among the executions of that statement.
 async fn path(on: &OnTheLine) -> anyhow::Result<Vec<(String, usize)>> {
     let before = on.line.executed().len();
     on.host.until(on.host.create().await?, Status::Completed).await?;
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     let mut path = Vec::new();
     for statement in on.line.executed().split_off(before) {
-        // The store's own; beside them the line carries what sqlx asks about types.
+        // Only the store's own statements count. The connection also carries sqlx's queries about types.
         if statement.chars().next().is_some_and(char::is_uppercase) || BESIDE.contains(&statement.as_str()) {
             continue;
         }
@@ -34,7 +34,7 @@ async fn path(on: &OnTheLine) -> anyhow::Result<Vec<(String, usize)>> {
     Ok(path)
 }
 
-/// Delivers one job, of which this execution is cut, and lets whatever is left be taken up again.
+/// Delivers one job, cuts the connection at this execution of a statement, and lets the remaining work be picked up again.
 async fn deliver(on: OnTheLine, cut: &(String, usize), moment: Moment) -> anyhow::Result<(OnTheLine, Uuid)> {
     let (statement, nth) = cut;
     let struck = on.line.at_nth(statement, *nth, Fault::cut(moment));
@@ -57,13 +57,14 @@ async fn deliver(on: OnTheLine, cut: &(String, usize), moment: Moment) -> anyhow
         _ => {}
     }
     on.host.until_ended(job).await?;
-    // What is left of its messages finds the job over.
+    // Any remaining wake-up finds that the job has ended.
     on.redeliver(job).await?;
     on.until_settled(job).await?;
     Ok((on, job))
 }
 
-/// A reading that the attempt cannot do without, before anything was sent: it ends unwritten, and recovery requeues it.
+/// True for a read that the attempt needs before it sends anything. If that read is lost, the attempt ends without a write,
+/// and recovery requeues it.
 fn gives_up((statement, nth): &(String, usize)) -> bool {
     matches!((statement.as_str(), *nth), ("find_check", 1))
 }
@@ -90,6 +91,6 @@ async fn lst_05_no_external_call_is_repeated_after_a_request_that_never_arrived(
 }
 
 #[tokio::test]
-async fn lst_05_no_external_call_is_repeated_after_a_lost_answer() -> anyhow::Result<()> {
+async fn lst_05_no_external_call_is_repeated_after_a_lost_reply() -> anyhow::Result<()> {
     no_call_is_repeated(Moment::After).await
 }

@@ -1,4 +1,4 @@
-//! The answer was lost and the row could be read: an attempt that finds itself goes on.
+//! The database's reply is lost, but the job's row can be read. An attempt that finds its own write there continues.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ async fn lst_01_a_worker_finds_its_terminal_write() -> anyhow::Result<()> {
     cut_after("finish_delivery").await
 }
 
-/// The database's machine lost its power: its line stays open, and no answer ever comes.
+/// This simulates a power loss at the database's machine: the connection stays open, and no reply ever comes.
 #[tokio::test]
 async fn lst_01_a_terminal_write_that_is_never_answered_is_found_in_the_row() -> anyhow::Result<()> {
     let on = OnTheLine::with(Plan::default(), Duration::from_secs(1)).await?;
@@ -52,9 +52,9 @@ async fn lst_01_a_terminal_write_that_is_never_answered_is_found_in_the_row() ->
     Ok(())
 }
 
-/// Every boundary of one and the same delivery, before OpenSSH, whose own log is the judge.
+/// The reply is lost at every transition of a single delivery. The server is OpenSSH, and the test checks its own log.
 #[tokio::test]
-async fn lst_01_every_answer_of_one_delivery_is_lost() -> anyhow::Result<()> {
+async fn lst_01_a_job_is_delivered_once_although_the_reply_to_every_transition_is_lost() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let line = Proxy::before(&host.database)?;
@@ -71,7 +71,8 @@ async fn lst_01_every_answer_of_one_delivery_is_lost() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Kept from the server, cutoff 2 has not happened: the row shows the attempt still Running, and it asks again.
+/// The statement never reaches the database, so cutoff 2 has not happened. The row shows the attempt as still Running, and
+/// the worker asks again.
 #[tokio::test]
 async fn lst_01_an_authorization_that_never_arrived_is_asked_for_again() -> anyhow::Result<()> {
     let on = OnTheLine::new().await?;

@@ -1,5 +1,5 @@
-//! While the answer was on its way, somebody else moved the row on: the attempt sees its id in another state, or not at
-//! all, and writes nothing to the row.
+//! While the database's reply is on its way, somebody else changes the job. The attempt then finds its id in another state,
+//! or not at all, and writes nothing to the row.
 
 use uuid::Uuid;
 use waybill_rules::job::status::{EventKind, Status};
@@ -10,8 +10,8 @@ use waybill_tests::sftp_server::Gate;
 use super::OnTheLine;
 use crate::delivery::kinds;
 
-/// Holds a statement, lets recovery take the attempt over, and cuts. Returns the job once the worker has ended, with the
-/// row as recovery left it compared to the row as it is.
+/// Blocks a statement, lets recovery take the attempt over, and cuts the connection. Once the worker has ended, asserts that
+/// the row is still as recovery left it, and returns the job.
 async fn taken_over_while(statement: &str, moment: Moment) -> anyhow::Result<(OnTheLine, Uuid)> {
     let on = Box::pin(OnTheLine::new().await?.proven()).await?;
     let gate = Gate::default();
@@ -57,7 +57,7 @@ async fn lst_04_a_terminal_write_that_comes_too_late_changes_nothing() -> anyhow
     Ok(())
 }
 
-/// A claim that was taken over before its answer came: the requeued job is another attempt's.
+/// The claim is taken over before its reply arrives, and the requeued job belongs to another attempt.
 #[tokio::test]
 async fn lst_04_after_a_requeue_the_late_claimer_does_nothing() -> anyhow::Result<()> {
     let on = Box::pin(OnTheLine::new().await?.proven()).await?;

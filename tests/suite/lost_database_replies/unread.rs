@@ -1,4 +1,5 @@
-//! The answer was lost and the row could not be read either: nobody guesses, and the wake-up or recovery brings the job on.
+//! The database's reply is lost, and the job's row cannot be read either. The worker does not guess, and the wake-up or
+//! recovery continues the job.
 
 use std::time::Duration;
 
@@ -51,9 +52,9 @@ async fn lst_03_a_claim_that_committed_is_left_to_recovery_and_its_message_does_
     Ok(())
 }
 
-/// Then our own removal of the temporary file would look like one that came before the publish.
+/// Without the recorded reply, our own removal of the temporary file would look as if it had come before the publish.
 #[tokio::test]
-async fn lst_05_del_03_the_publishs_answer_is_recorded_again_before_what_came_after_it() -> anyhow::Result<()> {
+async fn lst_05_del_03_the_reply_to_the_publish_is_recorded_again_before_any_later_evidence() -> anyhow::Result<()> {
     for (moment, times) in [(Moment::Before, 1), (Moment::After, 2)] {
         let mut plan = Plan::default();
         plan.manifest.push_str("keeps_seconds = 86400\n");
@@ -69,7 +70,7 @@ async fn lst_05_del_03_the_publishs_answer_is_recorded_again_before_what_came_af
         let job = on.host.create().await?;
         assert_eq!(on.host.until_ended(job).await?.status, Status::OutcomeUnknown);
         assert!(cut.has_happened());
-        // The partner has moved the file, although it is to stay.
+        // The partner has moved the file, although the contract says that it stays.
         on.server.clear_hooks();
         assert!(on.server.collect(&InProcessHost::final_name(job)));
         on.host.look_is_due(job).await?;

@@ -1,5 +1,5 @@
-//! PRM-02. Every pair of statuses and every kind of event, tried by every login. The constraints of a row would refuse
-//! many of them by themselves, so they are dropped here: what is shown is the guards'.
+//! PRM-02. Every database role tries every status transition ("edge") and every kind of event. The row constraints would
+//! refuse many of them by themselves, so they are dropped here, and only the guard triggers are tested.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use waybill_rules::job::status::{EDGES, EVENT_KINDS, EventKind, Role, Status};
 use waybill_tests::SeededDatabase;
 
 #[tokio::test]
-async fn prm_02_the_tables_hold_the_edges_and_kinds_of_the_job_module() -> anyhow::Result<()> {
+async fn prm_02_the_tables_list_the_same_transitions_and_event_kinds_as_the_job_module() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let mut reader = db.login(Role::Reader).await?;
     let stored: BTreeSet<(String, Option<String>, String)> =
@@ -33,7 +33,7 @@ async fn prm_02_the_tables_hold_the_edges_and_kinds_of_the_job_module() -> anyho
     Ok(())
 }
 
-/// A database whose rows have no constraints and whose columns every login may write, so that only the guards are left.
+/// A database whose rows have no constraints and whose columns every database role may write, so that only the guards are left.
 async fn guards_only() -> anyhow::Result<SeededDatabase> {
     let db = SeededDatabase::new().await?;
     let admin = db.database.admin().await?;
@@ -79,7 +79,7 @@ fn insert(db: &SeededDatabase, job: Uuid, status: Status) -> String {
 }
 
 #[tokio::test]
-async fn prm_02_every_role_takes_only_its_edges_on_insert_and_on_update() -> anyhow::Result<()> {
+async fn prm_02_every_role_makes_only_its_own_transitions_on_insert_and_on_update() -> anyhow::Result<()> {
     let db = guards_only().await?;
     let mut jobs = Vec::new();
     let admin = db.database.admin().await?;

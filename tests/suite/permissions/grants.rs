@@ -371,7 +371,7 @@ async fn typed(statement: String, table: &str, column: &str, admin: &mut PgConne
 }
 
 #[tokio::test]
-async fn prm_01_no_login_creates_anything() -> anyhow::Result<()> {
+async fn prm_01_no_database_role_can_create_objects() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     for role in ALL {
         for statement in [
@@ -398,7 +398,7 @@ async fn prm_01_no_login_creates_anything() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn prm_02_a_temporary_table_does_not_stand_in_for_the_list_of_edges() -> anyhow::Result<()> {
+async fn prm_02_a_temporary_table_cannot_shadow_the_table_of_allowed_transitions() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.ended(waybill_store::DeliveryOutcome::OutcomeUnknown).await?.job;
     let mut connection = db.login(Worker).await?;

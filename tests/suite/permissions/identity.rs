@@ -1,5 +1,5 @@
-//! PRM-03. What never changes, and what changes only once, tried by the logins that hold the most columns; the guards
-//! know no exception for them, so every column is granted here first.
+//! PRM-03. Columns that never change, and columns that change only once. The guards make no exception for the database roles
+//! with the most privileges, so every column is granted here first.
 
 use sqlx::AssertSqlSafe;
 use waybill_rules::job::status::Role;
@@ -49,7 +49,7 @@ async fn prm_03_the_identity_of_a_job_never_changes_for_any_role() -> anyhow::Re
 }
 
 #[tokio::test]
-async fn prm_03_facts_of_an_attempt_are_written_with_their_edge_only() -> anyhow::Result<()> {
+async fn prm_03_the_facts_of_an_attempt_can_be_written_only_with_their_own_transition() -> anyhow::Result<()> {
     let db = with_every_column().await?;
     let (queued, running, delivering, intended) =
         (db.queued().await?, db.running().await?.job, db.delivering().await?.job, db.intended().await?.job);
@@ -85,7 +85,7 @@ async fn prm_03_facts_of_an_attempt_are_written_with_their_edge_only() -> anyhow
 }
 
 #[tokio::test]
-async fn prm_03_the_first_stop_request_stands() -> anyhow::Result<()> {
+async fn prm_03_the_first_stop_request_cannot_be_changed() -> anyhow::Result<()> {
     let db = with_every_column().await?;
     let job = db.running().await?.job;
     db.cancel(job).await?;

@@ -1,5 +1,5 @@
-//! What each login may do, tried for real: the product of roles, tables, columns and privileges, the edges of a job, and
-//! what never changes.
+//! What each database role may do, tried for real: every combination of role, table, column and privilege, the transitions of
+//! a job, and what never changes.
 
 mod edges;
 mod grants;

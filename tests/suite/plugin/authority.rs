@@ -1,4 +1,4 @@
-//! PLG-04: what a plugin may do is what it was handed. Before cutoff 2 that is a look, and nothing else.
+//! PLG-04: a plugin may do only what the host has given it access to. Before cutoff 2, it can only read.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ struct Rehearsal {
     server: SftpServer,
 }
 
-/// Records that the fence was asked; a write before that would be the host's fault.
+/// Records whether the publish fence was requested. A write before that would be the host's fault.
 #[derive(Default)]
 struct Record {
     intended: AtomicBool,
@@ -86,7 +86,7 @@ impl Rehearsal {
         Ok(Reader::new(session.clone(), self.names(destination)?, CancellationToken::new()))
     }
 
-    /// Builds, lists and delivers; hands back what the call said it saw, and what the host's own hand did.
+    /// Builds, lists and delivers. Returns what the plugin reported, and what the host's writer actually did.
     async fn deliver(
         &self,
         settings: &[(&str, &str)],
@@ -230,7 +230,7 @@ async fn plg_04_delivery_writes_only_what_was_declared_and_in_order() -> anyhow:
 }
 
 #[tokio::test]
-async fn plg_08_what_a_partner_answers_is_kept_without_what_the_builder_was_handed() -> anyhow::Result<()> {
+async fn plg_08_row_values_are_masked_in_a_plugins_errors_and_remarks() -> anyhow::Result<()> {
     const ANSWER: &str = "they say: the third row, contact 2, is wrong";
     const KEPT: &str = "they say: the third row, (a value), is wrong";
     let rehearsal = Rehearsal::start("").await?;
@@ -245,7 +245,7 @@ async fn plg_08_what_a_partner_answers_is_kept_without_what_the_builder_was_hand
 }
 
 #[tokio::test]
-async fn plg_08_every_text_of_a_report_is_kept_without_what_the_builder_was_handed() -> anyhow::Result<()> {
+async fn plg_08_row_values_are_masked_in_every_text_of_a_plugins_report() -> anyhow::Result<()> {
     const SAID: &str = "contact 2";
     const KEPT: &str = "(a value)";
     let rehearsal = Rehearsal::start("").await?;
@@ -272,13 +272,13 @@ async fn plg_08_every_text_of_a_report_is_kept_without_what_the_builder_was_hand
     Ok(())
 }
 
-/// A row that holds what the host itself says.
+/// One row with this text. The tests use a text that the host itself also produces.
 fn one_row(text: &str) -> Batches {
     Batches::new(&[("name", "text")], vec![vec![vec![Value::Text(text.to_owned())]]])
 }
 
 #[tokio::test]
-async fn plg_08_a_name_of_the_hosts_own_stays_exact_although_a_row_holds_a_part_of_it() -> anyhow::Result<()> {
+async fn plg_08_a_name_that_the_host_produced_is_not_masked_although_a_row_contains_part_of_it() -> anyhow::Result<()> {
     for (row, message) in [(FINAL, FINAL), ("contacts", FINAL), ("accepted", "accepted")] {
         let rehearsal = Rehearsal::start("").await?;
         let destination = rehearsal.destination(&[("behaviour", "quote"), ("message", message)]);
@@ -292,7 +292,7 @@ async fn plg_08_a_name_of_the_hosts_own_stays_exact_although_a_row_holds_a_part_
 }
 
 #[tokio::test]
-async fn del_10_a_plugin_is_told_the_names_of_the_files_beside_its_own() -> anyhow::Result<()> {
+async fn del_10_a_plugin_is_told_the_names_of_the_auxiliary_files() -> anyhow::Result<()> {
     let rehearsal = Rehearsal::start(
         "[[contract.auxiliary]]\nname = '{final}.done'\n[[contract.auxiliary]]\nname = 'sums/{key}.sum'\n",
     )
@@ -314,7 +314,8 @@ async fn del_10_a_plugin_is_told_the_names_of_the_files_beside_its_own() -> anyh
 }
 
 #[tokio::test]
-async fn plg_03_a_delivery_that_ends_badly_leaves_the_hosts_own_record() -> anyhow::Result<()> {
+async fn plg_03_the_hosts_record_of_a_delivery_stays_accurate_when_the_plugin_traps_or_times_out() -> anyhow::Result<()>
+{
     for (behaviour, published, trapped) in [
         ("panic", false, true),
         ("panic-after-send", false, true),

@@ -150,7 +150,7 @@ async fn plg_03_a_call_has_at_most_four_connections_to_the_tenants_database() ->
     partners.bundle("one", "misbehaving-builder", "misbehaving-destination", "")?;
     let bundle = partners.load_only().await?;
     let admin = database.admin().await?;
-    // A fifth connection would be refused, and that told instead of the limit.
+    // A fifth connection would be refused, and that refusal would be reported instead of the limit.
     let role = format!("few_{}", database.name());
     admin.execute(AssertSqlSafe(format!("CREATE ROLE {role} LOGIN CONNECTION LIMIT 4"))).await?;
     let sql = "select n::text as name from generate_series(1, 1000000) n where :tenant is not null".to_owned();
@@ -178,7 +178,7 @@ fn own_ticks() -> anyhow::Result<u64> {
 /// The first 200 messages are searched for the values of all these rows. If later ones were searched too, a hundred times
 /// as many messages would be about a hundred times the work.
 #[tokio::test(flavor = "current_thread")]
-async fn plg_03_messages_past_the_last_that_is_written_cost_next_to_nothing() -> anyhow::Result<()> {
+async fn plg_03_log_messages_beyond_the_limit_cost_almost_nothing() -> anyhow::Result<()> {
     let partners = Partners::new()?;
     partners.bundle("one", "misbehaving-builder", "misbehaving-destination", "[limits]\nbuild_seconds = 600\n")?;
     let bundle = partners.load_only().await?;
@@ -194,7 +194,7 @@ async fn plg_03_messages_past_the_last_that_is_written_cost_next_to_nothing() ->
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn plg_03_a_file_at_its_limit_is_whole_and_one_byte_more_is_none() -> anyhow::Result<()> {
+async fn plg_03_a_file_at_its_size_limit_is_complete_and_one_byte_more_fails_the_build() -> anyhow::Result<()> {
     waybill_tests::cap_resources()?;
     let partners = Partners::new()?;
     partners.bundle("good", "misbehaving-builder", "misbehaving-destination", "[limits]\noutput_mib = 1\n")?;

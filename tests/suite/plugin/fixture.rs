@@ -153,7 +153,7 @@ pub struct Table(pub u64);
 /// A query that never answers.
 pub struct Silent;
 
-/// A database that is away.
+/// A database that is down.
 pub struct Away;
 
 impl OpenQuery for Table {

@@ -31,7 +31,7 @@ impl Gpg {
         Ok(String::from_utf8(self.run(&["--armor", "--export", fingerprint], &[])?)?)
     }
 
-    /// What is inside. A message whose integrity is not shown is refused.
+    /// The decrypted content. A message without integrity protection is refused.
     pub fn decrypt(&self, message: &[u8]) -> anyhow::Result<Vec<u8>> {
         self.run(&["--decrypt"], message)
     }

@@ -20,7 +20,7 @@ async fn registrar(database: &Database, partners: &Path) -> anyhow::Result<(Regi
     Ok((Registrar::new(pool, plugins, partners.to_owned(), registry.clone()), registry))
 }
 
-/// Two looks: one is not enough.
+/// Runs the registrar twice, because it loads a change only when two scans agree.
 async fn twice(registrar: &Registrar) -> anyhow::Result<Vec<BundleChange>> {
     assert_eq!(registrar.run_once().await?, []);
     Ok(registrar.run_once().await?)
@@ -171,7 +171,7 @@ async fn plg_02_each_broken_bundle_is_refused_with_one_sentence_and_the_others_a
             destination_of("nul-name", 22, HOST_KEY).replace("'nul-name'", "\"a\\u0000\"").into(),
             &["destinations.toml line 3", "U+0000"],
         ),
-        // Whole as a file, and more than an index of PostgreSQL takes.
+        // This file is valid, but has a value that is too long for an index of PostgreSQL.
         (
             "long-name",
             "destinations.toml",

@@ -33,7 +33,7 @@ pub(super) fn edit(bundle: &Path, file: &str, change: impl Fn(&str) -> String) -
     Ok(std::fs::write(path, changed)?)
 }
 
-/// Two looks: one that notices, one that finds it settled.
+/// Runs the registrar twice: the first scan notices the change, and the second finds it stable.
 pub(super) async fn settled(registrar: &Registrar) -> anyhow::Result<Vec<BundleChange>> {
     assert_eq!(registrar.run_once().await?, [], "it was taken in before it was settled");
     Ok(registrar.run_once().await?)
@@ -51,7 +51,7 @@ pub(super) fn removed(bundle: &str) -> BundleChange {
     BundleChange::Removed { bundle: bundle.to_owned() }
 }
 
-/// A host whose registrar has taken its bundle in.
+/// A host whose registrar has loaded its bundle.
 pub(super) async fn host(server: &Sshd) -> anyhow::Result<(InProcessHost, Registrar)> {
     let host = InProcessHost::openssh(server, Plan::default()).await?;
     let registrar = host.registrar().await?;
@@ -90,7 +90,7 @@ async fn plg_01_a_bundle_dropped_into_a_running_host_is_served_without_a_restart
     told
 }
 
-/// Puts the host's bundle before a running host, and then a newer revision of it.
+/// Adds the host's bundle to a running host, and then a newer revision of it.
 async fn onboarded(host: &InProcessHost, partners: &Path) -> anyhow::Result<()> {
     let first = host.create().await?;
     copy(&acme(host), &partners.join("acme"))?;
@@ -108,7 +108,8 @@ async fn onboarded(host: &InProcessHost, partners: &Path) -> anyhow::Result<()> 
 }
 
 #[tokio::test]
-async fn plg_01_a_replacement_is_for_new_attempts_and_one_under_way_keeps_what_it_started_with() -> anyhow::Result<()> {
+async fn plg_01_a_replaced_bundle_applies_to_new_attempts_and_a_running_one_keeps_the_old_bundle() -> anyhow::Result<()>
+{
     let server = Sshd::start().await?;
     let (host, registrar) = host(&server).await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
@@ -178,7 +179,7 @@ async fn plg_01_a_removed_bundle_leaves_its_jobs_queued_and_they_run_when_it_is_
 }
 
 #[tokio::test]
-async fn plg_01_what_the_old_rules_put_off_starts_as_soon_as_the_new_ones_allow_it() -> anyhow::Result<()> {
+async fn plg_01_a_job_that_the_old_rules_deferred_starts_as_soon_as_the_new_ones_allow_it() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let rules = "rules = { rate = { jobs = 1, seconds = 86400 } }\n";
     let plan = Plan { destination: Plan::default().destination + rules, ..Plan::default() };
@@ -205,7 +206,7 @@ async fn plg_01_what_the_old_rules_put_off_starts_as_soon_as_the_new_ones_allow_
 }
 
 #[tokio::test]
-async fn plg_01_a_write_counts_only_when_it_is_settled() -> anyhow::Result<()> {
+async fn plg_01_a_changed_file_is_loaded_only_once_it_has_stopped_changing() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let (host, registrar) = host(&server).await?;
     for revision in 2..5 {
@@ -217,7 +218,7 @@ async fn plg_01_a_write_counts_only_when_it_is_settled() -> anyhow::Result<()> {
     assert_eq!(registrar.run_once().await?, [replaced("acme", 4)]);
     assert_eq!(host.registry.bundles()[0].manifest.revision, 4);
     assert_eq!(registrar.run_once().await?, []);
-    // A directory that cannot be read, as a mount that is away, takes nothing away.
+    // If the directory cannot be read, as with a missing mount, no bundle is removed.
     let aside = host.partners().with_file_name("aside");
     std::fs::rename(host.partners(), &aside)?;
     for _ in 0..3 {
@@ -230,7 +231,8 @@ async fn plg_01_a_write_counts_only_when_it_is_settled() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn plg_02_a_broken_replacement_is_told_in_one_sentence_and_the_old_version_serves() -> anyhow::Result<()> {
+async fn plg_02_a_broken_replacement_is_reported_in_one_sentence_and_the_old_version_is_still_served()
+-> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let (host, registrar) = host(&server).await?;
     let no_tenant = "[destination.queries.all]\nsql = 'select 1'\nurl_env = 'URL'\n";
@@ -256,7 +258,7 @@ async fn plg_02_a_broken_replacement_is_told_in_one_sentence_and_the_old_version
             &["builder.wasm", "pins 0000"],
         ),
         ("destinations.toml", format!("{destinations}{no_tenant}").into(), &["destinations.toml line", ":tenant"]),
-        // Whole, and other than what the database has under this revision.
+        // This manifest is valid, but differs from what the database has under the same revision.
         (
             "partner.toml",
             format!("{manifest}collects = true\n").into(),
@@ -287,7 +289,7 @@ async fn plg_02_a_broken_replacement_is_told_in_one_sentence_and_the_old_version
     std::fs::remove_file(acme(&host).join("destination.wasm"))?;
     let changes = settled(&registrar).await?;
     assert!(matches!(changes.as_slice(), [BundleChange::Refused { serving: true, .. }]), "{changes:?}");
-    // And it delivers, with files that are no longer there.
+    // The old version still delivers, although its files are gone.
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let job = host.create().await?;
     host.until(job, Status::Completed).await?;
@@ -312,10 +314,10 @@ async fn plg_01_what_the_operator_writes_takes_effect_under_the_same_revision() 
     Ok(())
 }
 
-/// Two hosts share a database, and one of them has the newer bundle: the other goes on with the one that it has, and what is
-/// in force stays.
+/// Two hosts share a database, and one of them has the newer bundle. The other continues with the bundle that it has, and the
+/// active version does not change.
 #[tokio::test]
-async fn plg_01_a_host_with_an_older_manifest_serves_it_and_leaves_the_newer_one_in_force() -> anyhow::Result<()> {
+async fn plg_01_a_host_with_an_older_manifest_serves_it_and_leaves_the_newer_one_active() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let (host, registrar) = host(&server).await?;
     let aside = host.partners().join(".older");
@@ -333,7 +335,7 @@ async fn plg_01_a_host_with_an_older_manifest_serves_it_and_leaves_the_newer_one
     assert_eq!((&in_force["revision"], &in_force["contract"]), (&2.into(), &contract));
     assert_ne!(serde_json::to_value(&host.bundle.manifest.contract)?, contract, "the new contract is the old one");
 
-    // This host is the other one now: its bundle is of the first revision, with an edit of its operator's.
+    // From here on, this host plays the other one. Its bundle has the first revision, with an edit by its operator.
     std::fs::remove_dir_all(acme(&host))?;
     std::fs::rename(&aside, acme(&host))?;
     edit(&acme(&host), "destinations.toml", |text| text.replace("name = 'acme'", "name = 'acme, older'"))?;
@@ -346,7 +348,7 @@ async fn plg_01_a_host_with_an_older_manifest_serves_it_and_leaves_the_newer_one
     let job = host.create().await?;
     host.until(job, Status::Completed).await?;
     assert_eq!(claimed_with(&host, job).await?, served.destination.digests);
-    // What it was delivered under is the older contract, and the attempt says so.
+    // The file was delivered under the older contract, and the attempt records that.
     let events = host.events(job).await?;
     let baseline =
         events.iter().filter_map(|event| event.detail.as_ref()).find(|detail| detail["evidence"] == "baseline");
@@ -356,10 +358,11 @@ async fn plg_01_a_host_with_an_older_manifest_serves_it_and_leaves_the_newer_one
 }
 
 #[tokio::test]
-async fn plg_02_a_bundle_refused_for_what_another_holds_is_served_once_that_is_gone() -> anyhow::Result<()> {
+async fn plg_02_a_bundle_refused_because_another_has_its_destination_is_served_once_the_other_is_gone()
+-> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let (host, registrar) = host(&server).await?;
-    // Earlier in the order of names, and still the second to come.
+    // This bundle sorts first by name, but is added second.
     copy(&acme(&host), &host.partners().join("aaa"))?;
     let changes = settled(&registrar).await?;
     let [BundleChange::Refused { bundle, why, serving: false }] = changes.as_slice() else { panic!("{changes:?}") };

@@ -3,7 +3,7 @@
 use super::fixture::{Partners, Table, destination, expected};
 
 #[tokio::test]
-async fn a_second_start_loads_what_the_first_compiled_and_mends_what_was_changed() -> anyhow::Result<()> {
+async fn a_second_start_loads_what_the_first_compiled_and_recompiles_corrupted_files() -> anyhow::Result<()> {
     let partners = Partners::new()?;
     partners.bundle("one", "misbehaving-builder", "misbehaving-destination", "")?;
     partners.load_only().await?;

@@ -1,4 +1,5 @@
-//! PLG-03: what a guest was told that it cannot have, it cannot swallow: a file that came of it is no file.
+//! PLG-03: a plugin cannot hide an error that the host has reported to it. If it ignores the error and finishes its file, the
+//! build still fails.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ fn rows() -> String {
 }
 
 #[tokio::test]
-async fn plg_03_a_row_stream_that_a_guest_takes_for_ended_makes_no_file() -> anyhow::Result<()> {
+async fn plg_03_a_build_fails_if_its_plugin_treats_a_broken_row_stream_as_ended() -> anyhow::Result<()> {
     let partners = Partners::sharing_the_cache()?;
     partners.bundle("one", "misbehaving-builder", "misbehaving-destination", "")?;
     let bundle = partners.load_only().await?;
@@ -49,7 +50,7 @@ async fn plg_03_a_row_stream_that_a_guest_takes_for_ended_makes_no_file() -> any
 }
 
 #[tokio::test]
-async fn plg_03_a_guest_that_ends_at_a_fault_of_the_host_is_not_blamed_for_it() -> anyhow::Result<()> {
+async fn plg_03_a_plugin_that_traps_because_of_a_fault_of_the_host_is_not_blamed_for_it() -> anyhow::Result<()> {
     let partners = Partners::sharing_the_cache()?;
     partners.bundle("one", "misbehaving-builder", "misbehaving-destination", "")?;
     let bundle = partners.load_only().await?;
@@ -142,7 +143,7 @@ impl Rows for FreeingRows {
             if self.given == 2 {
                 std::fs::remove_file(self.filler.as_path()).unwrap();
             }
-            // Larger than what is gathered before the file system is asked.
+            // The row is larger than the spool's buffer, so it is written to the file system.
             let row = vec![Value::Text(self.given.to_string().repeat(300 * 1024))];
             Ok(if self.given > 2 { Vec::new() } else { vec![row] })
         })

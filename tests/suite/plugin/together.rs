@@ -1,4 +1,4 @@
-//! PLG-01 and PLG-02 for several bundles at once: while one is compiled, while one fails, and when names change hands.
+//! PLG-01 and PLG-02 for several bundles at once: while one is compiled, while one fails, and when names move between them.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -45,7 +45,7 @@ async fn opened(file: &Path, times: usize) -> anyhow::Result<()> {
     wait::until("the file to be opened", async || {
         let mut found = 0;
         for entry in std::fs::read_dir("/proc/self/fd")? {
-            // A descriptor may be closed between the listing and the look.
+            // A descriptor may be closed between listing it and reading its link.
             found += usize::from(std::fs::read_link(entry?.path()).is_ok_and(|target| target == file));
         }
         Ok((found == times).then_some(()))
@@ -65,7 +65,7 @@ async fn plg_01_while_a_version_is_compiled_the_old_one_delivers_and_others_come
         .scanning_every(Duration::from_millis(20));
     assert_eq!(settled(&registrar).await?, [added("acme")]);
 
-    // Nothing is compiled while another process has its turn.
+    // Nothing is compiled while another process holds this lock.
     let turn = std::fs::File::create(cache_dir.join("lock"))?;
     turn.lock()?;
     std::fs::write(acme(&host).join("builder.wasm"), guest("json-lines-builder"))?;
@@ -83,7 +83,7 @@ async fn plg_01_while_a_version_is_compiled_the_old_one_delivers_and_others_come
     host.until(job, Status::Completed).await?;
     let served = |destination| host.registry.find(destination).map(|served| served.bundle.manifest.revision);
     assert_eq!(served(DESTINATION), Some(1));
-    // The builder that both bundles of before have is in the cache.
+    // The builder that the earlier versions used is in the cache, so this bundle needs no compilation.
     let beta = host.partners().join("beta");
     another(&host, "beta", OTHER)?;
     std::fs::copy(plugins()?.join("csv-builder.wasm"), beta.join("builder.wasm"))?;
@@ -91,7 +91,7 @@ async fn plg_01_while_a_version_is_compiled_the_old_one_delivers_and_others_come
     std::fs::remove_dir_all(&beta)?;
     wait::until("the other bundle to be gone", async || Ok(served(OTHER).is_none().then_some(()))).await?;
 
-    // What was read before this is not what is there when it is compiled.
+    // The bundle changes again between being read and being compiled.
     raise(&acme(&host), 2)?;
     drop(turn);
     let mut changes = running.await??;
@@ -164,11 +164,11 @@ async fn plg_01_a_shared_component_is_updated_by_one_pin_and_no_revision() -> an
 
 /// The host's worker makes four attempts at once.
 #[tokio::test]
-async fn plg_03_a_partner_whose_builds_do_not_end_leaves_a_place_to_another() -> anyhow::Result<()> {
+async fn plg_03_a_partner_whose_builds_do_not_end_leaves_a_worker_slot_for_another() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let (host, registrar) = host(&server).await?;
     another(&host, "beta", OTHER)?;
-    // Beside the table for which the other builds wait.
+    // This query does not read the locked table for which the other builds wait.
     let one = "(select 1 as id, current_user::text as name, current_user::text as email) as one";
     edit(&host.partners().join("beta"), "destinations.toml", |text| {
         text.replace("crm.contacts", one).replace("tenant_id = :tenant::uuid", ":tenant::uuid is not null")
@@ -227,7 +227,7 @@ async fn plg_02_a_destination_whose_name_is_taken_is_refused_by_itself_until_tha
 }
 
 #[tokio::test]
-async fn plg_02_an_error_of_the_moment_leaves_one_bundle_for_later_and_the_others_are_served() -> anyhow::Result<()> {
+async fn plg_02_a_transient_error_postpones_one_bundle_and_the_others_are_served() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let (host, registrar) = host(&server).await?;
     for statement in [
@@ -272,7 +272,8 @@ async fn plg_01_bundles_that_change_names_all_at_once_are_served_under_the_new_o
     };
     assert_eq!(served(), named([("acme", "beta"), ("beta", "gamma"), ("gamma", "acme")]));
 
-    // A chain, against the order of names: the first waits for what the second gives up, and that for what is gone.
+    // A chain of renames, against the order of names: the first needs the name that the second gives up, and the second needs
+    // that of the removed bundle.
     for (from, to) in [("acme", ".away"), ("beta", "acme"), ("gamma", "beta")] {
         std::fs::rename(at(from), at(to))?;
     }
@@ -300,7 +301,7 @@ async fn plg_01_a_graceful_stop_does_not_wait_for_a_compiler() -> anyhow::Result
     let served = Host::start(&config, shutdown.clone()).await?;
     let data = config.directories.data.canonicalize()?;
     let told = async {
-        // Its compiler waits for its turn, which never comes.
+        // The host's compiler waits for this lock, which is never released.
         let turn = std::fs::File::create(data.join("compiled/lock"))?;
         turn.lock()?;
         copy(&acme(&host), &config.directories.partners.join("acme"))?;

@@ -11,7 +11,7 @@ use waybill_tests::{Database, InProcessHost, Plan, SftpServer, wait};
 use waybill_upkeep::LookResult;
 
 use super::fixture::guest;
-use crate::settling::{COMPLETED, ONE_STEP, Silent, agreed, renames};
+use crate::settling::{COMPLETED, ONE_STEP, Scenario, agreed, renames};
 
 const MANIFEST: &str = "[names]\nfinal = 'out/*-{key}.csv'\ntemporary = 'out/.{attempt}.part'\n\
     [contract]\npublishes_whole = true\none_name_space = true\nmay_remove_temporaries = true\n\
@@ -49,7 +49,7 @@ async fn delivered(builder: &'static str, destination: &'static str) -> anyhow::
 }
 
 #[tokio::test]
-async fn plg_01_a_bundle_of_an_earlier_version_of_the_contract_goes_on_delivering() -> anyhow::Result<()> {
+async fn plg_01_a_bundle_for_an_earlier_version_of_the_plugin_interface_still_delivers() -> anyhow::Result<()> {
     let mut rows = String::new();
     for n in 1..=250 {
         rows.push_str(&format!("{n},{n}\n"));
@@ -65,9 +65,9 @@ async fn plg_01_a_bundle_of_an_earlier_version_of_the_contract_goes_on_deliverin
     Ok(())
 }
 
-/// Recovery and reconciler call the same old component, with what it knows and nothing else.
+/// Recovery and the reconciler call the same old component, using only what its version of the interface has.
 #[tokio::test]
-async fn plg_01_rec_02_an_outcome_that_an_earlier_version_left_open_is_looked_at_by_it_and_settled()
+async fn plg_01_rec_02_an_outcome_left_unknown_by_a_plugin_of_an_earlier_interface_is_checked_with_it_and_settled()
 -> anyhow::Result<()> {
     let no_leave = ONE_STEP.replace("may_remove_temporaries = true\n", "");
     let contract = format!("{no_leave}\n[[contract.auxiliary]]\nname = '{{final}}.done'");
@@ -78,25 +78,26 @@ async fn plg_01_rec_02_an_outcome_that_an_earlier_version_left_open_is_looked_at
         plugin: "earlier-destination",
         ..plan
     };
-    let mut silent = Silent::at(renames(), plan, When::Before, Action::Rename).await?;
-    assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown);
+    let mut scenario = Scenario::at(renames(), plan, When::Before, Action::Rename).await?;
+    assert_eq!(scenario.taken_over().await?.status, Status::OutcomeUnknown);
     let seen = async || -> anyhow::Result<Vec<Receipt>> {
-        let evidence = silent.evidence().await?.into_iter();
+        let evidence = scenario.evidence().await?.into_iter();
         Ok(evidence.filter_map(|one| if let Evidence::Observation(seen) = one { Some(seen) } else { None }).collect())
     };
-    // Its worker is held before the publish: the file is not there, for recovery's look and for a later one.
-    assert_eq!(silent.looked().await?, [LookResult::Open]);
+    // The worker is blocked before the publish, so neither recovery's check nor a later one finds the file.
+    assert_eq!(scenario.looked().await?, [LookResult::Open]);
     let before = seen().await?;
-    silent.gate.open();
-    wait::until("the file", async || Ok(silent.server.read(&silent.name()))).await?;
-    silent.until_receipt().await?;
-    assert_eq!(silent.looked().await?, [LookResult::Reconciled(Status::Completed)]);
-    assert_eq!(silent.stands().await?, COMPLETED);
+    scenario.gate.open();
+    wait::until("the file", async || Ok(scenario.server.read(&scenario.name()))).await?;
+    scenario.until_receipt().await?;
+    assert_eq!(scenario.looked().await?, [LookResult::Reconciled(Status::Completed)]);
+    assert_eq!(scenario.outcome().await?, COMPLETED);
     let after = seen().await?;
-    let (name, last) = (silent.name(), after.last().cloned().unwrap_or_default());
+    let (name, last) = (scenario.name(), after.last().cloned().unwrap_or_default());
     assert!(!before.is_empty() && after.len() > before.len(), "{after:?}");
     for (seen, found) in [(before.last().cloned().unwrap_or_default(), "absent"), (last, "present")] {
-        // What the plugin says is its own look, in the words of the version that it was built for, and differs in nothing.
+        // The plugin reports its own check in the terms of the version that it was built for, and the report agrees with the
+        // host's.
         let reported = seen.reported.clone().unwrap_or_default();
         let listing = reported.get("listing").cloned().unwrap_or_default();
         assert_eq!((listing["at"].as_str(), seen.call.as_ref()), (Some(name.as_str()), None), "{seen:?}");

@@ -1,4 +1,4 @@
-//! PLG-08: a guest's words are kept without the values that it was handed, however it says them.
+//! PLG-08: the row values that a plugin was given are masked in its messages, however it emits them.
 
 use waybill_plugin::CallError;
 use waybill_source::Value;
@@ -18,7 +18,7 @@ fn person() -> Batches {
 }
 
 #[tokio::test]
-async fn plg_08_neither_a_failure_nor_a_trap_tells_what_a_guest_was_handed() -> anyhow::Result<()> {
+async fn plg_08_neither_a_failure_nor_a_trap_reveals_the_values_that_a_plugin_was_given() -> anyhow::Result<()> {
     const SAID: &str = "the first row holds (a value) and (a value) and (a value) and (a value) and (a value)";
     let partners = Partners::sharing_the_cache()?;
     partners.bundle("one", "misbehaving-builder", "misbehaving-destination", "")?;

@@ -1,4 +1,5 @@
-//! A [`SeededDatabase`] with the logins that come after the worker, and what a partner's silence leaves behind.
+//! A [`SeededDatabase`] with the database roles that act after the worker, and helpers that put jobs into the states that an
+//! interrupted attempt leaves.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -41,7 +42,7 @@ impl Actors {
         Ok(Self { db, recovery, reconciler, corrector })
     }
 
-    /// An attempt that went silent in the state that each takeover is for.
+    /// An attempt whose lease has expired, in the state that this kind of takeover is for.
     pub async fn silent(&self, case: TakeOverKind) -> anyhow::Result<Attempt> {
         let of = match case {
             TakeOverKind::Requeue | TakeOverKind::Stop => self.running().await?,
@@ -94,7 +95,7 @@ impl Actors {
         Correction { tenant: self.tenant, job: of.job, attempt: of.attempt, corrected, decision: decision() }
     }
 
-    /// A replacement of an original, with words for what is open.
+    /// A replacement of an original, with a person's statement that earlier attempts cannot upload.
     pub fn new_replacement(&self, original: Uuid) -> NewReplacement {
         NewReplacement {
             id: Uuid::new_v4(),
@@ -156,18 +157,18 @@ impl Actors {
         self.unguarded("UPDATE export_jobs SET known_timeline = known_timeline + 1 WHERE id = $1", job).await
     }
 
-    /// As if its creator had said nothing of the attempts before a replacement.
-    pub async fn take_words(&self, replacement: Uuid) -> anyhow::Result<()> {
+    /// Removes the creator's statement that the attempts before this replacement cannot upload.
+    pub async fn remove_statement(&self, replacement: Uuid) -> anyhow::Result<()> {
         self.unguarded("UPDATE export_jobs SET cannot_upload_statement = NULL WHERE id = $1", replacement).await
     }
 
-    /// As if it had a lease that ran out.
+    /// Gives the job an expired lease, whatever its status.
     pub async fn lapse(&self, job: Uuid) -> anyhow::Result<()> {
         let statement = "UPDATE export_jobs SET lease_expires_at = clock_timestamp() - interval '1 s' WHERE id = $1";
         self.unguarded(statement, job).await
     }
 
-    /// Writes its row anew, as it is.
+    /// Rewrites the job's row unchanged, which moves it within the table.
     pub async fn touch(&self, job: Uuid) -> anyhow::Result<()> {
         self.unguarded("UPDATE export_jobs SET known_timeline = known_timeline WHERE id = $1", job).await
     }
@@ -176,7 +177,7 @@ impl Actors {
         self.unguarded("DELETE FROM looks WHERE job_id = $1", job).await
     }
 
-    /// As time would.
+    /// Makes all checks due, as if time had passed.
     pub async fn make_looks_due(&self) -> anyhow::Result<()> {
         self.unguarded(
             "UPDATE looks SET next_at = clock_timestamp() - interval '1 s' WHERE $1 IS NOT NULL",
@@ -185,14 +186,14 @@ impl Actors {
         .await
     }
 
-    /// As time would.
+    /// Ends all pauses, as if time had passed.
     pub async fn end_pauses(&self) -> anyhow::Result<()> {
         let statement = "UPDATE destinations SET paused_until = clock_timestamp() - interval '1 s'
                          WHERE paused_until IS NOT NULL AND $1 IS NOT NULL";
         self.unguarded(statement, Uuid::nil()).await
     }
 
-    /// As time would.
+    /// Lets all probes expire, as if time had passed.
     pub async fn end_probes(&self) -> anyhow::Result<()> {
         let statement = "UPDATE destinations SET probe_until = clock_timestamp() - interval '1 s'
                          WHERE probe_until IS NOT NULL AND $1 IS NOT NULL";
@@ -206,7 +207,8 @@ impl Actors {
         self.unguarded(statement, destination).await
     }
 
-    /// Of one job the name and endpoint of another, in a folder of its own; of that one's stranger the same name elsewhere.
+    /// Records that two other jobs used the name `contacts-spring.csv`: `neighbour` in another folder, and `stranger` in the
+    /// same folder at another endpoint.
     pub async fn uses_of_names_alike(&self, neighbour: Uuid, stranger: Uuid) -> anyhow::Result<()> {
         let spring = "contacts-spring.csv";
         for statement in [
@@ -226,7 +228,7 @@ impl Actors {
         self.unguarded(statement, job).await
     }
 
-    /// Evidence as no statement of the host would record it.
+    /// Inserts evidence that no statement of the host would record.
     pub async fn record(&self, job: Uuid, attempt: Uuid, detail: &str) -> anyhow::Result<()> {
         let statement = format!(
             "INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, detail, recorded_at)
@@ -239,7 +241,7 @@ impl Actors {
         Ok(store::find_job(&self.worker, job).await?.context("the job")?.created_at)
     }
 
-    /// What only the superuser can do to a row.
+    /// Runs a statement as the superuser, with the triggers turned off.
     async fn unguarded(&self, statement: &str, job: Uuid) -> anyhow::Result<()> {
         let mut connection = self.database.admin().await?.acquire().await?.detach();
         connection.execute("SET session_replication_role = replica").await?;
@@ -248,7 +250,7 @@ impl Actors {
         Ok(())
     }
 
-    /// A person says what the restored database lost.
+    /// Records a person's acceptance of what the restored database has lost for this job.
     pub async fn accept_loss(&self, job: Uuid, fences_intact: bool) -> anyhow::Result<()> {
         let statement = format!(
             "INSERT INTO accepted_losses (job_id, system, timeline, fences_intact, statement, accepted_by)
@@ -274,8 +276,8 @@ impl Actors {
         self.db.hold(role, statement).await
     }
 
-    /// The correction of a Failed job to Completed, by its own statement, not committed yet. The other way to hold a
-    /// statement open would lock the job's row by itself, since an event refers to it.
+    /// Runs the real statement that corrects a Failed job to Completed, and leaves it uncommitted. `hold` cannot be used for
+    /// this, because its event refers to the job's row and so would lock that row by itself.
     pub async fn open_correction(&self, of: Attempt) -> anyhow::Result<OpenTransaction> {
         let (tenant, job, attempt) = (self.tenant.to_string(), of.job.to_string(), of.attempt.to_string());
         let values = [&tenant, &job, &attempt, "Failed", "Completed", "NotDelivered", "rosa", "{}"];

@@ -48,7 +48,7 @@ async fn cor_01_a_named_person_corrects_once_in_either_direction_with_reason_and
 }
 
 #[tokio::test]
-async fn cor_01_a_correction_asks_for_the_record_that_it_mends() -> anyhow::Result<()> {
+async fn cor_01_a_correction_must_match_the_recorded_outcome_that_it_changes() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let of = actors.ended(NOT_DELIVERED).await?;
     let other = Attempt { attempt: Uuid::new_v4(), ..of };
@@ -70,14 +70,14 @@ async fn cor_01_a_correction_asks_for_the_record_that_it_mends() -> anyhow::Resu
     let never = actors.silent(TakeOverKind::Exhaust).await?;
     assert!(actors.take_over(TakeOverKind::Exhaust, never, "run-1").await?.is_written());
     assert_eq!(correct(&actors, never, CorrectedOutcome::ToCompleted).await?, Err(CorrectionRefused::NeverAuthorized));
-    // Whatever else may have been lost.
+    // That holds even if the database may have lost commits.
     actors.forget_history(never.job).await?;
     assert_eq!(correct(&actors, never, CorrectedOutcome::ToCompleted).await?, Err(CorrectionRefused::NeverAuthorized));
     Ok(())
 }
 
 #[tokio::test]
-async fn cor_01_fen_03_what_never_passed_the_fence_is_not_corrected_to_completed() -> anyhow::Result<()> {
+async fn cor_01_fen_03_a_job_that_never_passed_the_fence_cannot_be_corrected_to_completed() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let lost = actors.unknown(false).await?;
     assert!(actors.reconcile(lost, ReconciledOutcome::NeverFenced).await?.is_written());
@@ -131,7 +131,7 @@ async fn cor_02_the_database_refuses_every_role_but_the_correctors() -> anyhow::
             let error = store::correct(&pool, actors.correction(of, corrected)).await.unwrap_err();
             assert!(matches!(error.code(), Some("42501" | "WB001")), "{role:?}: {error:?}");
         }
-        // Without the event, so that it is the edge that is refused.
+        // This statement has no event, so that the transition itself is what is refused.
         let bare = match corrected {
             CorrectedOutcome::ToCompleted => "status = 'Completed', failure_reason = NULL",
             CorrectedOutcome::ToFailed(_) => "status = 'Failed', failure_reason = 'NotDelivered'",
@@ -154,7 +154,7 @@ async fn cor_02_the_database_refuses_every_role_but_the_correctors() -> anyhow::
 }
 
 #[tokio::test]
-async fn cor_03_a_failed_replacement_is_not_corrected_while_another_holds_the_slot() -> anyhow::Result<()> {
+async fn cor_03_a_failed_replacement_cannot_be_corrected_while_another_replacement_is_open() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let original = actors.unknown(true).await?;
     let first = actors.replacement_under_way(original.job, Sha256([8; 32])).await?;
@@ -172,7 +172,7 @@ async fn cor_03_a_failed_replacement_is_not_corrected_while_another_holds_the_sl
 }
 
 #[tokio::test]
-async fn rec_03_failed_has_a_code_and_nothing_else_has_through_the_correction_statement() -> anyhow::Result<()> {
+async fn rec_03_a_correction_keeps_a_failure_reason_exactly_when_the_status_is_failed() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let completed = actors.ended(DeliveryOutcome::Completed).await?;
     let failed = actors.ended(NOT_DELIVERED).await?;
@@ -205,7 +205,7 @@ async fn rec_03_failed_has_a_code_and_nothing_else_has_through_the_correction_st
 }
 
 #[tokio::test]
-async fn rec_03_failed_has_a_code_and_nothing_else_has_on_any_path() -> anyhow::Result<()> {
+async fn rec_03_every_role_must_set_a_failure_reason_exactly_when_the_status_is_failed() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let (running, delivering) = (actors.running().await?, actors.delivering().await?);
     let (unknown, failed) = (actors.unknown(true).await?, actors.ended(NOT_DELIVERED).await?);

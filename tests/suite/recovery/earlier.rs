@@ -1,4 +1,5 @@
-//! The statement by which a replacement's worker takes an earlier attempt's look and says that it will remove its file.
+//! The statement by which a replacement's worker leases the check of an earlier attempt (its row in `looks`), and records
+//! that it will remove that attempt's temporary file. The tests call this "fencing" the earlier attempt.
 
 use std::time::Duration;
 
@@ -47,7 +48,7 @@ async fn evidence(actors: &Actors, of: Attempt) -> anyhow::Result<i64> {
 }
 
 #[tokio::test]
-async fn rpl_09_one_at_a_time_holds_the_look_of_an_earlier_attempt() -> anyhow::Result<()> {
+async fn rpl_09_only_one_caller_at_a_time_can_lease_the_check_of_an_earlier_attempt() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let earlier = actors.unknown(true).await?;
     let of = delivering(&actors, earlier.job).await?;
@@ -70,9 +71,9 @@ async fn rpl_09_one_at_a_time_holds_the_look_of_an_earlier_attempt() -> anyhow::
 }
 
 #[tokio::test]
-async fn rpl_09_an_earlier_attempt_is_fenced_in_any_status_but_under_way() -> anyhow::Result<()> {
+async fn rpl_09_an_earlier_attempt_can_be_fenced_even_after_it_is_settled() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
-    // Looking has ended there, and nothing was left of it in one case.
+    // The attempt's checks have ended, and in one case its row in `looks` is gone too.
     for with_a_look in [true, false] {
         let earlier = actors.unknown(true).await?;
         let of = delivering(&actors, earlier.job).await?;
@@ -89,7 +90,8 @@ async fn rpl_09_an_earlier_attempt_is_fenced_in_any_status_but_under_way() -> an
 }
 
 #[tokio::test]
-async fn rpl_09_nothing_is_fenced_for_who_does_not_own_the_replacement_or_what_is_closed() -> anyhow::Result<()> {
+async fn rpl_09_only_the_owner_of_the_replacement_can_fence_and_only_an_attempt_that_is_still_open()
+-> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let (earlier, unfenced) = (actors.unknown(true).await?, actors.unknown(false).await?);
     let of = delivering(&actors, earlier.job).await?;
@@ -114,7 +116,7 @@ async fn rpl_09_nothing_is_fenced_for_who_does_not_own_the_replacement_or_what_i
     ] {
         assert!(!fence(&actors, fencing).await?, "{case}");
     }
-    // After a restore an attempt without a fence is open, and yet nothing tells of a file that it might publish.
+    // After a restore, an attempt without a publish fence counts as open, but there is no record of a file that it might publish.
     actors.forget_history(unfenced.job).await?;
     assert!(!fence(&actors, fencing(of_unfenced, unfenced)).await?);
 
@@ -135,12 +137,13 @@ async fn rpl_09_nothing_is_fenced_for_who_does_not_own_the_replacement_or_what_i
 }
 
 #[tokio::test]
-async fn rpl_09_what_is_open_is_told_by_job_and_words_close_it() -> anyhow::Result<()> {
+async fn rpl_09_open_earlier_attempts_are_listed_until_a_persons_statement_or_a_removal_closes_them()
+-> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let earlier = actors.unknown(true).await?;
     let of = delivering(&actors, earlier.job).await?;
     assert_eq!(store::open_earlier_attempts(&actors.worker, of.job).await?, [], "its creator gave words");
-    actors.take_words(of.job).await?;
+    actors.remove_statement(of.job).await?;
     let open = store::open_earlier_attempts(&actors.worker, of.job).await?;
     assert_eq!(open, [(earlier.job, Some(earlier.attempt))]);
     actors.confirm_removal(earlier).await?;

@@ -44,7 +44,7 @@ async fn rec_01_an_unknown_outcome_is_reconciled_once_and_both_events_survive() 
 }
 
 #[tokio::test]
-async fn rec_01_a_reconciliation_asks_for_status_and_attempt() -> anyhow::Result<()> {
+async fn rec_01_a_reconciliation_requires_the_right_status_and_attempt() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let of = actors.unknown(true).await?;
     let other = Attempt { attempt: Uuid::new_v4(), ..of };
@@ -60,7 +60,7 @@ async fn rec_01_a_reconciliation_asks_for_status_and_attempt() -> anyhow::Result
 }
 
 #[tokio::test]
-async fn rec_01_of_two_reconcilers_and_a_person_one_settles_it() -> anyhow::Result<()> {
+async fn rec_01_if_a_reconciler_and_a_person_settle_a_job_concurrently_only_one_succeeds() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let of = actors.unknown(true).await?;
     let held = actors.hold(Role::Reconciler, of, EventKind::Reconciled).await?;
@@ -109,7 +109,7 @@ async fn rec_01_by_hand_a_named_person_records_why_and_where_the_evidence_is() -
 }
 
 #[tokio::test]
-async fn rec_01_each_reconciliation_has_its_own_login() -> anyhow::Result<()> {
+async fn rec_01_only_the_permitted_database_roles_can_reconcile() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let of = actors.unknown(true).await?;
     for role in [Role::Owner, Role::Api, Role::Worker, Role::Dispatcher, Role::Recovery, Role::Reader] {
@@ -224,7 +224,8 @@ async fn rec_05_a_listing_completes_neither_once_another_attempt_of_the_key_was_
 }
 
 #[tokio::test]
-async fn rec_05_a_replacement_that_was_not_authorized_takes_nothing_away() -> anyhow::Result<()> {
+async fn rec_05_a_replacement_that_was_not_authorized_does_not_prevent_completing_the_original_by_a_listing()
+-> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let original = actors.unknown(true).await?;
     let replacement = actors.replacement(original.job).await?;
@@ -234,7 +235,7 @@ async fn rec_05_a_replacement_that_was_not_authorized_takes_nothing_away() -> an
 }
 
 #[tokio::test]
-async fn rec_04_the_look_for_the_outcome_ends_or_goes_on_for_the_acknowledgment() -> anyhow::Result<()> {
+async fn rec_04_settling_a_job_ends_its_checks_unless_an_acknowledgment_is_still_expected() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let period = Some(Duration::from_secs(3600));
     let look = |of: Attempt, what: &str| {

@@ -23,7 +23,7 @@ async fn jobs(actors: &Actors) -> anyhow::Result<i64> {
 }
 
 #[tokio::test]
-async fn rpl_01_a_replacement_carries_its_originals_key_and_place_with_a_wake_up() -> anyhow::Result<()> {
+async fn rpl_01_a_replacement_has_its_originals_key_and_destination_and_gets_a_wake_up() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let original = actors.unknown(true).await?;
     let new = NewReplacement {
@@ -140,7 +140,8 @@ async fn rpl_02_of_two_at_once_one_fails_on_the_index() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A replacement by a direct insert: while it is open, a creation waits for the index, holding its original.
+/// A direct insert of a replacement. While it is uncommitted, a real creation locks its original and then waits on the unique
+/// index.
 async fn rival(actors: &Actors, original: Uuid) -> anyhow::Result<String> {
     let job = store::find_job(&actors.worker, original).await?.context("the original")?;
     Ok(direct(job.tenant, job.destination, &job.delivery_key, original))
@@ -156,7 +157,7 @@ fn direct(tenant: Uuid, destination: Uuid, key: &str, replaces: Uuid) -> String 
 }
 
 #[tokio::test]
-async fn rpl_02_which_states_of_a_replacement_keep_the_slot() -> anyhow::Result<()> {
+async fn rpl_02_a_replacement_blocks_another_unless_it_ended_without_the_file_being_delivered() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     for status in Status::ALL {
         for reason in FailureReason::ALL {
@@ -390,7 +391,7 @@ async fn rpl_08_a_replacement_keeps_its_originals_destination_and_name() -> anyh
 }
 
 #[tokio::test]
-async fn rpl_09_an_open_earlier_attempt_demands_the_persons_words() -> anyhow::Result<()> {
+async fn rpl_09_an_open_earlier_attempt_requires_a_persons_cannot_upload_statement() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let original = actors.unknown(true).await?;
     let wordless = |cannot_upload: Option<&str>| NewReplacement {

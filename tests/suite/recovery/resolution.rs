@@ -11,7 +11,8 @@ const SAME: Sha256 = Sha256([7; 32]);
 const OTHER: Sha256 = Sha256([8; 32]);
 
 #[tokio::test]
-async fn rcv_04_an_expired_delivery_is_completed_only_past_the_fence_else_unknown() -> anyhow::Result<()> {
+async fn rcv_04_an_expired_delivery_is_completed_only_if_it_passed_the_fence_and_is_otherwise_unknown()
+-> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let unfenced = actors.delivering().await?;
     actors.expire(unfenced).await?;
@@ -34,7 +35,7 @@ async fn rcv_04_an_expired_delivery_is_completed_only_past_the_fence_else_unknow
     Ok(())
 }
 
-/// The types cannot say it; the statement cannot either.
+/// The Rust types cannot express this outcome, and the test shows that the SQL statement refuses it too.
 #[tokio::test]
 async fn rcv_04_recovery_never_fails_a_delivery() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
@@ -62,7 +63,8 @@ async fn rcv_04_recovery_never_fails_a_delivery() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn rcv_04_what_stays_unknown_is_looked_for_again_and_a_late_acknowledgment_too() -> anyhow::Result<()> {
+async fn rcv_04_recovery_schedules_a_check_for_an_unknown_outcome_and_for_an_expected_acknowledgment()
+-> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let unknown = actors.silent(TakeOverKind::Resolve).await?;
     assert!(actors.resolve(unknown, Resolution::OutcomeUnknown).await?.is_written());
@@ -89,7 +91,8 @@ async fn rcv_04_what_stays_unknown_is_looked_for_again_and_a_late_acknowledgment
 }
 
 #[tokio::test]
-async fn rec_05_recovery_takes_no_listing_once_another_attempt_of_the_key_was_authorized() -> anyhow::Result<()> {
+async fn rec_05_recovery_accepts_no_listing_as_evidence_once_another_attempt_of_the_key_was_authorized()
+-> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let original = actors.unknown(true).await?;
     let replacement = actors.replacement_under_way(original.job, SAME).await?;
@@ -114,7 +117,8 @@ async fn rec_05_recovery_takes_no_listing_once_another_attempt_of_the_key_was_au
 }
 
 #[tokio::test]
-async fn rec_05_an_attempt_that_was_never_authorized_takes_no_listing_from_the_next_one() -> anyhow::Result<()> {
+async fn rec_05_an_attempt_that_was_never_authorized_does_not_prevent_completing_the_next_one_by_a_listing()
+-> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let original = actors.running().await?;
     let failed =
@@ -156,7 +160,7 @@ async fn fen_02_a_takeover_waits_for_an_open_fence_and_never_becomes_not_deliver
 }
 
 #[tokio::test]
-async fn fen_01_fen_02_a_fence_waits_for_an_open_takeover_and_gives_no_leave() -> anyhow::Result<()> {
+async fn fen_01_fen_02_a_fence_waits_for_an_open_takeover_and_is_then_refused() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let of = actors.delivering().await?;
     actors.expire(of).await?;

@@ -25,7 +25,7 @@ async fn woken(db: &SeededDatabase, job: Uuid, minutes: u32) -> anyhow::Result<(
 }
 
 #[tokio::test]
-async fn swp_01_past_the_threshold_a_job_is_woken_again_and_before_it_not() -> anyhow::Result<()> {
+async fn swp_01_a_job_is_woken_again_only_after_the_threshold() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let (past, before) = (waiting(&actors, 31).await?, waiting(&actors, 29).await?);
     assert_eq!(

@@ -41,7 +41,7 @@ async fn rcv_02_an_expired_attempt_with_a_stop_request_is_stopped_and_keeps_its_
 }
 
 #[tokio::test]
-async fn rcv_03_a_job_that_ends_each_worker_ends_failed_at_the_cap() -> anyhow::Result<()> {
+async fn rcv_03_a_job_that_crashes_every_worker_fails_at_the_attempt_limit() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let job = actors.queued().await?;
     for turn in 1..=MAX_ATTEMPTS {
@@ -64,7 +64,7 @@ async fn rcv_03_a_job_that_ends_each_worker_ends_failed_at_the_cap() -> anyhow::
     Ok(())
 }
 
-/// Whatever a scan nominated, the statement asks again.
+/// The takeover statement checks the job's state again, whatever the scan has found.
 #[tokio::test]
 async fn rcv_01_rcv_02_rcv_03_each_takeover_fits_its_own_case_only() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
@@ -86,7 +86,8 @@ async fn rcv_01_rcv_02_rcv_03_each_takeover_fits_its_own_case_only() -> anyhow::
 }
 
 #[tokio::test]
-async fn rcv_01_rcv_02_rcv_03_a_takeover_asks_for_the_attempt_the_lease_and_the_database() -> anyhow::Result<()> {
+async fn rcv_01_rcv_02_rcv_03_a_takeover_requires_the_right_attempt_an_expired_lease_and_no_lost_commits()
+-> anyhow::Result<()> {
     let actors = Actors::new().await?;
     for case in CASES {
         let of = actors.silent(case).await?;
@@ -119,7 +120,7 @@ async fn rcv_01_rcv_02_rcv_03_a_takeover_asks_for_the_attempt_the_lease_and_the_
 }
 
 #[tokio::test]
-async fn rcv_05_a_takeover_first_and_the_late_authorization_is_refused() -> anyhow::Result<()> {
+async fn rcv_05_if_the_takeover_comes_first_the_late_authorization_is_refused() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let of = actors.silent(TakeOverKind::Requeue).await?;
     let held = actors.hold(Role::Recovery, of, EventKind::RequeuedByRecovery).await?;
@@ -146,10 +147,10 @@ async fn rcv_05_a_takeover_first_and_the_late_authorization_is_refused() -> anyh
 }
 
 #[tokio::test]
-async fn rcv_05_an_authorization_first_and_the_takeover_waits_and_matches_nothing() -> anyhow::Result<()> {
+async fn rcv_05_if_the_authorization_comes_first_the_takeover_waits_and_is_refused() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let of = actors.running().await?;
-    // Long enough for the authorization to begin under it, and it runs out while that one is open.
+    // The lease is long enough for the authorization to begin, and expires while the authorization is uncommitted.
     let short = std::time::Duration::from_secs(2);
     assert!(store::renew(&actors.worker, of.job, of.attempt, short).await?.is_written());
     let held = actors.hold(Role::Worker, of, EventKind::DeliveryAuthorized).await?;
@@ -263,7 +264,7 @@ async fn lse_07_a_renewal_after_the_scan_prevents_the_takeover() -> anyhow::Resu
 }
 
 #[tokio::test]
-async fn lse_07_a_takeover_waits_for_an_open_renewal_and_looks_again() -> anyhow::Result<()> {
+async fn lse_07_a_takeover_waits_for_an_uncommitted_renewal_and_is_then_refused() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     for case in CASES {
         let of = actors.silent(case).await?;
@@ -289,7 +290,7 @@ async fn lse_07_a_takeover_waits_for_an_open_renewal_and_looks_again() -> anyhow
 }
 
 #[tokio::test]
-async fn rcv_01_a_stop_request_after_the_scan_turns_the_requeue_away() -> anyhow::Result<()> {
+async fn rcv_01_a_stop_request_after_the_scan_prevents_the_requeue() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let of = actors.silent(TakeOverKind::Requeue).await?;
     let capped = TakeOver { job: of.job, attempt: of.attempt, run: "run-1".to_owned() };

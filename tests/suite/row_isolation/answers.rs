@@ -1,4 +1,4 @@
-//! What a claim, a cutoff, a look or a count answers is about its own row, where others would answer as well.
+//! The result of a claim, an authorization, a check or a count concerns its own row, even where other rows would fit too.
 
 use anyhow::Context;
 use serde_json::json;
@@ -19,7 +19,7 @@ use super::{SOON, Stage, another_tenant, bring, delivery, reader};
 use crate::recovery::actors::{Actors, reconciliation};
 
 #[tokio::test]
-async fn evidence_is_appended_once_however_much_an_attempt_has_on_record() -> anyhow::Result<()> {
+async fn evidence_is_appended_once_however_many_events_an_attempt_has() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let of = bring(&actors, &actors.new_job(), Stage::Intended).await?;
     let receipt = Evidence::Receipt(Receipt::default());
@@ -30,7 +30,7 @@ async fn evidence_is_appended_once_however_much_an_attempt_has_on_record() -> an
 }
 
 #[tokio::test]
-async fn aut_06_a_replacement_is_held_by_its_own_original_and_by_no_other() -> anyhow::Result<()> {
+async fn aut_06_a_replacement_is_blocked_by_its_own_completed_original_and_by_no_other() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let [original, replacement] = replaced(&actors, actors.tenant, actors.destination, "spring").await?;
     replaced(&actors, actors.tenant, actors.destination, "summer").await?;
@@ -42,7 +42,8 @@ async fn aut_06_a_replacement_is_held_by_its_own_original_and_by_no_other() -> a
 }
 
 #[tokio::test]
-async fn rpl_08_an_earlier_replacement_that_built_nothing_is_not_what_a_name_differs_from() -> anyhow::Result<()> {
+async fn rpl_08_a_replacements_name_is_compared_with_the_original_and_not_with_a_replacement_that_built_nothing()
+-> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let original = bring(&actors, &actors.new_job(), Stage::Unknown).await?;
     let first = actors.replacement(original.job).await?;
@@ -51,7 +52,7 @@ async fn rpl_08_an_earlier_replacement_that_built_nothing_is_not_what_a_name_dif
     assert!(failed.await?.is_written());
     let second = actors.replacement(original.job).await?;
     let second = Attempt { job: second, attempt: actors.claimed(second).await?.attempt };
-    // Its row lies behind the others now.
+    // This moves the original's row behind the others in the table.
     actors.touch(original.job).await?;
     let right = delivery(&actors, second).await?;
     let wrong = FileToAuthorize { last_part: "other.csv".to_owned(), ..right.clone() };
@@ -64,7 +65,7 @@ async fn rpl_08_an_earlier_replacement_that_built_nothing_is_not_what_a_name_dif
 }
 
 #[tokio::test]
-async fn a_job_of_a_destination_that_is_switched_off_waits_while_others_go_on() -> anyhow::Result<()> {
+async fn a_job_of_a_disabled_destination_waits_while_others_continue() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let other = actors.destination(actors.tenant, json!({})).await?;
     let waits = actors.queued().await?;
@@ -83,7 +84,7 @@ async fn a_job_of_a_destination_that_is_switched_off_waits_while_others_go_on() 
 }
 
 #[tokio::test]
-async fn lst_01_a_claim_tells_of_its_own_job_and_original_with_and_without_its_answer() -> anyhow::Result<()> {
+async fn lst_01_a_claim_returns_its_own_job_and_original_whether_or_not_its_reply_is_lost() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let line = Proxy::before(&actors.database)?;
     let worker = line.store(&actors.database, Role::Worker).await?;
@@ -116,7 +117,7 @@ async fn lst_01_a_claim_tells_of_its_own_job_and_original_with_and_without_its_a
 }
 
 #[tokio::test]
-async fn lst_01_another_jobs_claim_and_an_ended_one_are_no_answer() -> anyhow::Result<()> {
+async fn lst_01_another_jobs_claim_or_an_ended_one_is_not_mistaken_for_this_claim() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let running = bring(&actors, &actors.new_job(), Stage::Running).await?;
     let canceled = bring(&actors, &actors.new_job(), Stage::Canceled).await?;
@@ -136,7 +137,7 @@ async fn lst_01_another_jobs_claim_and_an_ended_one_are_no_answer() -> anyhow::R
 }
 
 #[tokio::test]
-async fn rec_02_a_look_is_taken_for_its_own_jobs_destination_until_it_ends() -> anyhow::Result<()> {
+async fn rec_02_a_check_is_claimed_only_for_its_own_destination_and_not_after_it_has_ended() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let other = actors.destination(actors.tenant, json!({})).await?;
     let unknown = bring(&actors, &actors.new_job(), Stage::Unknown).await?;
@@ -158,11 +159,11 @@ async fn rec_02_a_look_is_taken_for_its_own_jobs_destination_until_it_ends() -> 
 }
 
 #[tokio::test]
-async fn fen_03_a_look_that_is_long_overdue_is_anybodys_only_where_the_row_can_settle_it() -> anyhow::Result<()> {
+async fn fen_03_any_host_may_claim_a_long_overdue_check_only_if_the_jobs_row_can_settle_it() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let unfenced = bring(&actors, &actors.new_job(), Stage::Unfenced).await?;
     bring(&actors, &actors.new_job(), Stage::Unknown).await?;
-    // Settled already, and looked at for a late answer.
+    // This job is already settled, and its check is only for a late acknowledgment.
     let settled = bring(&actors, &actors.new_job(), Stage::Unfenced).await?;
     let reconciled = reconciliation(settled, ReconciledOutcome::NeverFenced);
     let reconciled = store::Reconciliation { acknowledgment_within: Some(SOON), ..reconciled };
@@ -193,12 +194,12 @@ async fn out_05_a_dead_entry_is_not_claimed_though_its_time_has_come() -> anyhow
 }
 
 #[tokio::test]
-async fn a_scan_nominates_attempts_under_way_and_nothing_else() -> anyhow::Result<()> {
+async fn the_scan_finds_only_attempts_that_are_under_way() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let completed = bring(&actors, &actors.new_job(), Stage::Completed).await?;
     let running = bring(&actors, &actors.new_job(), Stage::Running).await?;
     let delivering = bring(&actors, &actors.new_job(), Stage::Delivering).await?;
-    // Were there ever a lease that nobody holds.
+    // The constraint is dropped, so that a job which has ended can have a lease.
     let admin = actors.database.admin().await?;
     sqlx::query("ALTER TABLE export_jobs DROP CONSTRAINT ck_export_jobs").execute(&admin).await?;
     for of in [completed, running, delivering] {
@@ -214,7 +215,7 @@ async fn a_scan_nominates_attempts_under_way_and_nothing_else() -> anyhow::Resul
 }
 
 #[tokio::test]
-async fn rec_04_without_a_period_nothing_is_looked_for_after_a_settled_outcome() -> anyhow::Result<()> {
+async fn rec_04_without_an_acknowledgment_period_a_settled_job_gets_no_check() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     for stage in [Stage::Completed, Stage::Failed] {
         bring(&actors, &actors.new_job(), stage).await?;
@@ -235,7 +236,7 @@ async fn an_attempt_that_failed_under_a_stop_request_is_not_stopped_as_well() ->
 }
 
 #[tokio::test]
-async fn a_removal_is_intended_only_for_what_is_open_and_passed_its_fence() -> anyhow::Result<()> {
+async fn a_removal_is_recorded_only_for_an_unsettled_attempt_that_passed_its_fence() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     for (stage, by_hand) in [(Stage::Unfenced, false), (Stage::Unknown, true)] {
         let of = bring(&actors, &actors.new_job(), stage).await?;
@@ -254,7 +255,7 @@ async fn a_removal_is_intended_only_for_what_is_open_and_passed_its_fence() -> a
 }
 
 #[tokio::test]
-async fn ops_04_words_from_before_a_job_was_created_say_nothing_of_it() -> anyhow::Result<()> {
+async fn ops_04_a_loss_that_was_accepted_before_a_job_was_created_does_not_concern_that_job() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let lost = "INSERT INTO accepted_losses (system, timeline, fences_intact, statement, accepted_by)
                 SELECT system, timeline, false, 'nothing after noon', 'rosa' FROM database_history()";
@@ -279,7 +280,7 @@ fn keyed(actors: &Actors, tenant: Uuid, destination: Uuid, key: &str) -> KeyedCr
 }
 
 #[tokio::test]
-async fn cre_03_a_key_answers_for_its_own_tenant_and_request() -> anyhow::Result<()> {
+async fn cre_03_an_idempotency_key_returns_the_job_of_its_own_tenant_and_request() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let (tenant, theirs) = another_tenant(&actors).await?;
     let mut made = Vec::new();
@@ -310,19 +311,20 @@ async fn cre_03_a_key_answers_for_its_own_tenant_and_request() -> anyhow::Result
 }
 
 #[tokio::test]
-async fn ops_04_only_live_jobs_that_nothing_proves_are_held_back() -> anyhow::Result<()> {
+async fn ops_04_recovery_mode_counts_only_open_jobs_and_unknown_outcomes_without_a_fence() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let reader = reader(&actors).await?;
     for stage in [Stage::Completed, Stage::Failed, Stage::Canceled, Stage::Unknown, Stage::Unfenced, Stage::Queued] {
         let of = bring(&actors, &actors.new_job(), stage).await?;
         actors.forget_history(of.job).await?;
     }
-    // A job of this very history counts nowhere.
+    // A job from the current timeline is not counted.
     bring(&actors, &actors.new_job(), Stage::Running).await?;
     let state = store::database_state(&reader).await?;
     assert_eq!(state.held_back, HeldBack { queued: 1, owned: 0, unproven: 1 });
     assert!(!state.standing);
-    // Words about one job, and standing words about another system, stand for nothing here.
+    // Neither an acceptance for one job nor an advance acceptance (`standing`) for another cluster counts as an advance
+    // acceptance here.
     let words = |job: &str, system: &str, standing: bool| {
         format!(
             "INSERT INTO accepted_losses (job_id, system, timeline, standing, fences_intact, statement, accepted_by)

@@ -16,7 +16,7 @@ use crate::recovery::actors::Actors;
 type Run = for<'a> fn(&'a Actors, Uuid, Uuid) -> BoxFuture<'a, anyhow::Result<()>>;
 
 #[tokio::test]
-async fn clm_06_what_is_said_of_one_destination_is_said_of_no_other() -> anyhow::Result<()> {
+async fn clm_06_a_write_about_one_destination_changes_no_other() -> anyhow::Result<()> {
     let acts: [(&str, Run); 7] = [
         ("mark_attention", |actors, destination, _| {
             Box::pin(async move {
@@ -76,7 +76,7 @@ async fn clm_06_what_is_said_of_one_destination_is_said_of_no_other() -> anyhow:
             })
         }),
     ];
-    // One after the other on the same: each finds what the one before left.
+    // The writes run in order on the same destination, so each finds what the one before has left.
     let actors = Actors::new().await?;
     let (tenant, theirs) = another_tenant(&actors).await?;
     let ours = actors.destination(actors.tenant, json!({})).await?;
@@ -114,7 +114,7 @@ async fn messages(actors: &Actors) -> anyhow::Result<BTreeSet<(Uuid, Uuid, bool)
 }
 
 #[tokio::test]
-async fn del_08_who_waits_at_a_destination_that_is_ready_again_is_woken_and_nobody_else() -> anyhow::Result<()> {
+async fn del_08_only_the_jobs_that_wait_at_a_destination_that_is_ready_again_are_woken() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let (tenant, theirs) = another_tenant(&actors).await?;
     let ours = actors.destination(actors.tenant, json!({})).await?;
@@ -136,7 +136,7 @@ async fn del_08_who_waits_at_a_destination_that_is_ready_again_is_woken_and_nobo
     let (before, destination) = (messages(&actors).await?, actors.destination);
     let wake = async |tenant| store::wake_waiting(&actors.api, tenant, destination).await;
     let resume = async || store::resume_destination(&actors.api, actors.tenant, destination, "rosa").await;
-    // Whatever holds it up: attention, a pause, the operator's switch.
+    // Nothing is woken while the destination needs attention, is paused or is disabled.
     store::mark_attention(&actors.worker, destination, "the host key changed").await?;
     assert_eq!(wake(actors.tenant).await?, None);
     resume().await?;
@@ -203,7 +203,7 @@ async fn plg_01_a_disabled_destination_without_open_jobs_gives_its_name_to_a_suc
         };
         let _ = store::disable_destination(&actors.api, &switch).await?;
         assert_eq!(join(&joined(Uuid::new_v4(), former.name.clone())).await?, JoinOutcome::Joined);
-        // Joined beside the successor, it is no bundle's that is gone.
+        // If both are registered together, the former destination is still in a bundle, so it keeps its name.
         let both =
             store::upsert_destinations(&actors.worker, &[former.clone(), successor.clone()], &BTreeMap::new()).await?.0;
         assert!(matches!(both.last(), Some((_, JoinOutcome::NameTaken { .. }))), "{stage:?}: {both:?}");

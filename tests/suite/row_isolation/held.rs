@@ -1,5 +1,5 @@
-//! Each statement holds by itself: a write that a lock before it made safe asks again for what it needs, and what settles
-//! a lost answer is this very caller's record.
+//! Each statement is safe by itself. A write checks its conditions again even after an earlier lock has checked them, and
+//! after a lost reply only the caller's own record counts as success.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::recovery::actors::Actors;
 
 const TO_FAILED: CorrectedOutcome = CorrectedOutcome::ToFailed(FailureReason::NotDelivered);
 
-/// A line on which the statement that locks a job for a cancellation says something else.
+/// A proxy that rewrites the statement which locks a job for a cancellation, so that it returns a false state.
 fn lying(actors: &Actors, truth: &'static str, lie: String) -> anyhow::Result<Proxy> {
     let rewrite: Rewrite = Arc::new(move |sql| {
         let locks = sql.starts_with("-- store::request_cancellation\n");
@@ -26,10 +26,10 @@ fn lying(actors: &Actors, truth: &'static str, lie: String) -> anyhow::Result<Pr
 }
 
 #[tokio::test]
-async fn can_01_a_cancellation_writes_nothing_to_a_row_that_is_not_as_its_lock_said() -> anyhow::Result<()> {
+async fn can_01_a_cancellation_writes_nothing_if_the_row_differs_from_what_its_lock_returned() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let (tenant, _) = another_tenant(&actors).await?;
-    // What is true, how the lock's statement is made to say something else, and on whose behalf.
+    // Each case has the job's true stage, the rewrite that falsifies the lock's result, and the tenant that asks.
     let theirs = ("tenant_id = $2", "$2::uuid IS NOT NULL");
     let cases = [
         (Stage::Running, ("SELECT status,", "SELECT 'Queued'::text AS status,"), actors.tenant),
@@ -53,7 +53,7 @@ async fn can_01_a_cancellation_writes_nothing_to_a_row_that_is_not_as_its_lock_s
 }
 
 #[tokio::test]
-async fn lst_01_only_the_callers_own_correction_settles_its_lost_answer() -> anyhow::Result<()> {
+async fn lst_01_after_a_lost_reply_only_the_callers_own_correction_counts_as_success() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let line = Proxy::before(&actors.database)?;
     let corrector = line.store(&actors.database, Role::Corrector).await?;
@@ -61,13 +61,13 @@ async fn lst_01_only_the_callers_own_correction_settles_its_lost_answer() -> any
     let other = actors.ended(DeliveryOutcome::Completed).await?;
     store::correct(&corrector, actors.correction(one, TO_FAILED)).await??;
 
-    // In the same words, of another job.
+    // The earlier correction has the same reason, but is for another job.
     let struck = line.at("correct", Fault::cut(Moment::Before));
     let answer = store::correct(&corrector, actors.correction(other, TO_FAILED)).await;
     assert!(struck.has_happened() && !matches!(answer, Ok(Ok(()))), "{answer:?}");
     assert_eq!(actors.status(other.job).await?, Status::Completed);
 
-    // Of the same job and by the same person, in other words.
+    // The earlier correction is for the same job and by the same person, but has another reason.
     let Correction { decision, .. } = actors.correction(one, TO_FAILED);
     let decision = OutcomeDecision::new(decision.by(), "something else", "ticket 2")?;
     let struck = line.at("correct", Fault::cut(Moment::After));
@@ -77,7 +77,7 @@ async fn lst_01_only_the_callers_own_correction_settles_its_lost_answer() -> any
 }
 
 #[tokio::test]
-async fn lst_01_only_the_attempts_own_release_settles_its_lost_answer() -> anyhow::Result<()> {
+async fn lst_01_after_a_lost_reply_only_the_attempts_own_release_counts_as_success() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let line = Proxy::before(&actors.database)?;
     let worker = line.store(&actors.database, Role::Worker).await?;
@@ -92,10 +92,11 @@ async fn lst_01_only_the_attempts_own_release_settles_its_lost_answer() -> anyho
 }
 
 #[tokio::test]
-async fn rcv_03_a_takeover_that_stops_asks_by_itself_whether_the_job_runs() -> anyhow::Result<()> {
+async fn rcv_03_a_takeover_that_stops_a_job_checks_by_itself_that_the_job_is_running() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let of = bring(&actors, &actors.new_job(), Stage::Delivering).await?;
-    // No row can be so; if one were, a file might be on its way.
+    // The constraints forbid a Delivering job with a stop request. If one existed, its file might be on its way, so it must
+    // not be stopped.
     let mut admin = actors.database.admin().await?.acquire().await?.detach();
     admin
         .execute(

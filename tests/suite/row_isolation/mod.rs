@@ -1,8 +1,9 @@
-//! Every statement is about the rows that it names, in the state that it asks for, and about no other.
+//! Every statement affects only the rows that it names, and only in the state that it requires.
 //!
-//! Each write is tried with half of its key belonging to somebody else, and in every state but its own: it must say that
-//! nothing was written, and nothing may have changed in the whole database. Each read must tell the same after strangers
-//! moved in: other jobs of the tenant, and another tenant's that look alike, down to delivery key, names and content.
+//! Each write is tried with a part of its key belonging to another row, and in every state but its own. It must report that
+//! nothing was written, and nothing may have changed in the whole database. Each read must return the same result after
+//! unrelated rows ("strangers") are added: other jobs of the tenant, and another tenant's jobs with the same delivery keys,
+//! names and content.
 
 mod answers;
 mod destinations;
@@ -60,7 +61,7 @@ pub const STAGES: [Stage; 10] = [
     Stage::Unfenced,
 ];
 
-/// Brings a new job there. Its attempt is a stranger's word where it has none.
+/// Creates a job and brings it to this stage. If the stage has no attempt, the returned attempt id is a random one.
 pub async fn bring(actors: &Actors, new: &NewJob, stage: Stage) -> anyhow::Result<Attempt> {
     anyhow::ensure!(
         store::create(&actors.api, new.clone(), store::CreationDetails::default()).await? == Creation::Created

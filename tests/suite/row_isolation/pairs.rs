@@ -1,4 +1,4 @@
-//! Writes about one job: by the whole key or not at all, and from their own states only.
+//! Writes about one job take effect only with the whole key, and only from their own states.
 
 use futures::future::BoxFuture;
 use serde_json::json;
@@ -133,7 +133,7 @@ fn taking(of: Attempt) -> TakeOver {
     TakeOver { job: of.job, attempt: of.attempt, run: "run-1".to_owned() }
 }
 
-/// Brought there, with its lease as the act wants it.
+/// A job at this stage, whose lease has expired if the write requires that.
 async fn subject(
     actors: &Actors,
     act: &Act,
@@ -151,7 +151,7 @@ async fn subject(
 }
 
 #[tokio::test]
-async fn aut_03_no_write_goes_by_half_of_its_key_and_none_touches_a_stranger() -> anyhow::Result<()> {
+async fn aut_03_no_write_succeeds_with_only_part_of_its_key_and_none_changes_another_job() -> anyhow::Result<()> {
     for act in ACTS {
         let actors = Actors::new().await?;
         let (other, their) = another_tenant(&actors).await?;
@@ -169,7 +169,7 @@ async fn aut_03_no_write_goes_by_half_of_its_key_and_none_touches_a_stranger() -
             (ours.0, Uuid::new_v4(), one.attempt),
         ] {
             let before = everything(&actors).await?;
-            // Whoever names a job that is not there cannot be told what it should deliver.
+            // For a job that does not exist, the test cannot even build the file to authorize, so an error counts as a refusal.
             let answer = (act.run)(&actors, tenant, Attempt { job, attempt }).await;
             assert!(!answer.unwrap_or(false), "{}: written by half of its key", act.name);
             assert!(everything(&actors).await? == before, "{}: something changed", act.name);
@@ -193,7 +193,7 @@ async fn aut_03_every_write_is_refused_in_every_state_but_its_own() -> anyhow::R
             let before = everything(&actors).await?;
             let answer = (act.run)(&actors, actors.tenant, of).await;
             let answer = answer.map_err(|error| error.context(format!("{} from {stage:?}", act.name)))?;
-            // Asked once more, cutoff 2 tells what it has already written.
+            // If it is repeated, cutoff 2 reports the authorization that it has already written.
             let told = act.name == "authorize_delivery" && matches!(stage, Stage::Delivering | Stage::Intended);
             assert_eq!(answer, told, "{} from {stage:?}", act.name);
             assert!(everything(&actors).await? == before, "{} from {stage:?} changed something", act.name);
@@ -217,7 +217,7 @@ async fn rcv_10_no_takeover_of_a_current_lease() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn edt_01_can_03_terms_and_people_reach_the_job_and_tenant_that_they_name() -> anyhow::Result<()> {
+async fn edt_01_can_03_an_edit_or_a_rejection_affects_only_the_job_and_tenant_that_it_names() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let (other, their) = another_tenant(&actors).await?;
     let key = |tenant, destination, key: &str| store::NewJob {
@@ -269,7 +269,7 @@ async fn edt_01_can_03_terms_and_people_reach_the_job_and_tenant_that_they_name(
 }
 
 #[tokio::test]
-async fn rec_02_a_look_is_held_by_job_attempt_and_lease() -> anyhow::Result<()> {
+async fn rec_02_a_claimed_check_is_identified_by_its_job_attempt_and_lease_token() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let new = |key: &str| store::NewJob { delivery_key: key.to_owned(), ..actors.new_job() };
     bring(&actors, &new("spring"), Stage::Unknown).await?;
@@ -313,7 +313,7 @@ async fn rec_02_a_look_is_held_by_job_attempt_and_lease() -> anyhow::Result<()> 
 }
 
 #[tokio::test]
-async fn rec_02_a_look_is_requested_where_something_was_sent_and_none_is_under_way() -> anyhow::Result<()> {
+async fn rec_02_a_check_can_be_requested_only_if_something_was_sent_and_no_check_is_under_way() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let (sent, never) = (actors.unknown(true).await?, actors.silent(TakeOverKind::Exhaust).await?);
     assert!(actors.take_over(TakeOverKind::Exhaust, never, "run-1").await?.is_written());

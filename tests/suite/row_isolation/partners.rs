@@ -1,4 +1,4 @@
-//! What is read, counted and switched of one destination is its own: its check, its probe, its starts, its wake-ups.
+//! A destination's server check, probe, starts and wake-ups are read, counted and changed without affecting other destinations.
 
 use anyhow::Context;
 use serde_json::json;
@@ -11,7 +11,7 @@ use super::{SOON, another_tenant};
 use crate::recovery::actors::Actors;
 
 #[tokio::test]
-async fn clm_06_a_check_that_has_not_ended_proves_nothing_and_takes_nothing_away() -> anyhow::Result<()> {
+async fn clm_06_an_unfinished_server_check_does_not_replace_the_last_finished_one() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let proof = json!({ "form": "link" });
     store::keep_check(&actors.worker, check_of(actors.destination, "openssh", proof.clone())).await?;
@@ -29,7 +29,7 @@ async fn clm_06_a_check_that_has_not_ended_proves_nothing_and_takes_nothing_away
 }
 
 #[tokio::test]
-async fn plg_01_a_check_is_told_and_kept_of_its_own_destination() -> anyhow::Result<()> {
+async fn plg_01_a_server_check_is_stored_and_returned_for_its_own_destination() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let other = actors.destination(actors.tenant, json!({})).await?;
     let open = Uuid::new_v4();
@@ -64,7 +64,7 @@ async fn clm_06_policy_reads_of_its_own_destination_and_counts_claims_only() -> 
         let facts = store::policy_facts(&actors.worker, job, Some(SOON)).await?.context("facts")?;
         assert_eq!((facts.destination, facts.destination_name), (destination, state.name));
     }
-    // What another job probes is told as long as it has time or runs.
+    // Another job is reported as the probe while its time lasts or while it runs.
     store::pause_destination(&actors.worker, actors.destination, first).await?;
     actors.end_pauses().await?;
     let prober = actors.queued().await?;
@@ -88,13 +88,13 @@ async fn clm_06_policy_reads_of_its_own_destination_and_counts_claims_only() -> 
 }
 
 #[tokio::test]
-async fn brk_03_what_waits_for_later_stands_in_nobodys_way() -> anyhow::Result<()> {
+async fn brk_03_deferred_wakeups_do_not_block_a_ready_one() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let dispatcher = actors.pool(Role::Dispatcher).await?;
     let receive = async |most| {
         store::receive_wakeups(&actors.worker, "w-1", Uuid::new_v4(), &[actors.destination], most, SOON).await
     };
-    // More of them, and more urgent, than are looked at for one.
+    // These wake-ups have a higher priority, and there are more of them than a request for one wake-up examines.
     for _ in 0..4 {
         let job = actors.create(&store::NewJob { priority: 9, ..actors.new_job() }).await?;
         let published = store::publish_wakeups(&dispatcher, &[(Uuid::new_v4(), job)]).await?[0];
@@ -115,7 +115,7 @@ async fn brk_03_what_waits_for_later_stands_in_nobodys_way() -> anyhow::Result<(
 }
 
 #[tokio::test]
-async fn clm_06_a_destinations_state_is_its_own_and_a_lapsed_probe_is_none() -> anyhow::Result<()> {
+async fn clm_06_a_destinations_state_is_its_own_and_an_expired_probe_is_not_reported() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let (_, theirs) = another_tenant(&actors).await?;
     let others = [actors.destination(actors.tenant, json!({})).await?, theirs];
@@ -142,7 +142,7 @@ pub(super) fn switch(tenant: Uuid, destination: Uuid) -> Switch {
 }
 
 #[tokio::test]
-async fn plg_01_switching_on_is_decided_by_the_destinations_own_finished_check() -> anyhow::Result<()> {
+async fn plg_01_enabling_is_decided_by_the_destinations_own_finished_check() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let (ours, other) = (actors.destination, actors.destination(actors.tenant, json!({})).await?);
     for destination in [ours, other] {
@@ -153,7 +153,7 @@ async fn plg_01_switching_on_is_decided_by_the_destinations_own_finished_check()
     let check = store::latest_check(&actors.api, ours, CHECKED).await?.context("no check")?.id;
     let admin = actors.database.admin().await?;
     let as_it_is = format!("UPDATE destinations SET digests = jsonb_build_object('checked', '{CHECKED}')");
-    // Asked for, and not done.
+    // This check is requested, but not finished.
     let asked = format!(
         "INSERT INTO destination_checks (id, tenant_id, destination_id, requested_by, checked)
          VALUES ('{}', '{}', '{ours}', 'rosa', '{CHECKED}')",

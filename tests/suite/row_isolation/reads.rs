@@ -1,4 +1,4 @@
-//! Reads about one job tell the same whoever else is there.
+//! Reads about one job return the same result whatever other jobs exist.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use waybill_tests::Attempt;
 use super::{SOON, Stage, another_tenant, bring, go_on, of, reader};
 use crate::recovery::actors::Actors;
 
-/// What is read about.
+/// The jobs that the reads are about.
 struct Subject {
     original: Attempt,
     replacement: Attempt,
@@ -103,16 +103,16 @@ async fn readings(actors: &Actors, subject: &Subject) -> anyhow::Result<Vec<(&'s
 }
 
 #[tokio::test]
-async fn can_03_what_is_read_of_a_job_is_not_changed_by_strangers() -> anyhow::Result<()> {
+async fn can_03_reads_of_a_job_are_not_changed_by_unrelated_jobs() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let subject_of = subject(&actors, actors.tenant, actors.destination, "spring").await?;
-    actors.take_words(subject_of.replacement.job).await?;
+    actors.remove_statement(subject_of.replacement.job).await?;
     let before = readings(&actors, &subject_of).await?;
 
     // Another tenant's, alike in everything, with its destination in trouble and its jobs being stopped.
     let (tenant, theirs) = another_tenant(&actors).await?;
     let alike = subject(&actors, tenant, theirs, "spring").await?;
-    actors.take_words(alike.replacement.job).await?;
+    actors.remove_statement(alike.replacement.job).await?;
     store::mark_attention(&actors.worker, theirs, "the key was refused").await?;
     store::pause_destination(&actors.worker, theirs, alike.queued).await?;
     actors.end_pauses().await?;
@@ -120,7 +120,7 @@ async fn can_03_what_is_read_of_a_job_is_not_changed_by_strangers() -> anyhow::R
     actors.promise_acknowledgments(theirs).await?;
     // The tenant's own, of another key.
     let neighbour = subject(&actors, actors.tenant, actors.destination, "summer").await?;
-    actors.take_words(neighbour.replacement.job).await?;
+    actors.remove_statement(neighbour.replacement.job).await?;
     let new = store::NewJob { tenant, destination: theirs, delivery_key: "autumn".to_owned(), ..actors.new_job() };
     bring(&actors, &new, Stage::Stopping).await?;
     // A file of the same name elsewhere, and files of other names beside it.
@@ -146,7 +146,7 @@ async fn can_03_what_is_read_of_a_job_is_not_changed_by_strangers() -> anyhow::R
 }
 
 #[tokio::test]
-async fn can_03_nothing_is_read_by_half_of_a_key() -> anyhow::Result<()> {
+async fn can_03_nothing_is_read_with_only_part_of_its_key() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let one = subject(&actors, actors.tenant, actors.destination, "spring").await?;
     let other = subject(&actors, actors.tenant, actors.destination, "summer").await?;

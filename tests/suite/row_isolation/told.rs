@@ -1,4 +1,4 @@
-//! What a refusal or a record tells is about the right row, where older strangers lie before it.
+//! A refusal or a stored record describes the right row, even if older, unrelated rows come before it in the table.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn named(of: Attempt, delivery: FileToAuthorize, endpoint: &str, directory: &str
 }
 
 #[tokio::test]
-async fn aut_07_the_holder_of_the_very_name_is_told_among_many() -> anyhow::Result<()> {
+async fn aut_07_the_delivery_that_has_exactly_this_name_is_reported_among_many() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let (tenant, theirs) = another_tenant(&actors).await?;
     let new = |key: &str| store::NewJob { delivery_key: key.to_owned(), ..actors.new_job() };
@@ -74,7 +74,7 @@ pub(super) async fn replaced(
 }
 
 #[tokio::test]
-async fn rpl_08_the_earlier_attempt_that_differs_is_told_among_strangers() -> anyhow::Result<()> {
+async fn rpl_08_the_earlier_attempt_whose_name_differs_is_reported_among_unrelated_ones() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let (tenant, theirs) = another_tenant(&actors).await?;
     // Older, and different in every part: another tenant's of the same key, the tenant's own of another.
@@ -89,7 +89,7 @@ async fn rpl_08_the_earlier_attempt_that_differs_is_told_among_strangers() -> an
     let told = Some("contacts-spring.csv".to_owned());
     let answer = store::authorize_delivery(&actors.worker, wrong, None).await?;
     assert_eq!(answer, Authorization::DiffersFromEarlier { destination: actors.destination, name: told });
-    // What the tenant's other keys were delivered as says nothing of this one: only its lease is in the way.
+    // The names of the tenant's other deliveries do not matter. Only the expired lease prevents the authorization.
     let right = delivery(&actors, replacement).await?;
     actors.expire(replacement).await?;
     assert_eq!(store::authorize_delivery(&actors.worker, right.clone(), None).await?, Authorization::LeaseLapsed);
@@ -100,7 +100,7 @@ async fn rpl_08_the_earlier_attempt_that_differs_is_told_among_strangers() -> an
 }
 
 #[tokio::test]
-async fn rcv_04_what_is_on_record_of_an_attempt_is_its_own() -> anyhow::Result<()> {
+async fn rcv_04_the_recorded_facts_of_an_attempt_are_its_own() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     replaced(&actors, actors.tenant, actors.destination, "winter").await?;
     let [original, replacement] = replaced(&actors, actors.tenant, actors.destination, "spring").await?;
@@ -116,7 +116,8 @@ async fn rcv_04_what_is_on_record_of_an_attempt_is_its_own() -> anyhow::Result<(
     assert_eq!(claimed.original, Some(waybill_rules::job::status::Status::OutcomeUnknown));
     assert_eq!(actors.found(original.job).await?.original, None);
 
-    // What settles counts from its own end, whatever was recorded since: of another attempt, of another job, or a look.
+    // The settle time counts from the attempt's own end, publish or removal. Later evidence of another attempt, of another
+    // job, or from a check does not restart it.
     actors.age_events(original.job).await?;
     for (job, attempt, detail) in [
         (original.job, Uuid::new_v4(), r#"{"evidence": "publish"}"#),

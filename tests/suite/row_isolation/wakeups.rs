@@ -41,7 +41,7 @@ async fn out_04_an_entry_is_settled_by_message_and_lease() -> anyhow::Result<()>
     let failed = of(&actors, one.message).await?;
     assert_eq!(store::complete_outbox(&dispatcher, &[other[0].message], Some(again)).await?[0], OutboxAnswer::Applied);
     assert!(of(&actors, one.message).await? == failed);
-    // An end is an end.
+    // A completed entry cannot be changed again.
     let before = everything(&actors).await?;
     assert_ne!(store::complete_outbox(&dispatcher, &[other[0].message], Some(again)).await?[0], OutboxAnswer::Applied);
     assert_ne!(
@@ -95,13 +95,13 @@ async fn brk_03_a_wake_up_is_settled_by_message_and_lease() -> anyhow::Result<()
 }
 
 #[tokio::test]
-async fn brk_03_what_another_worker_took_meanwhile_is_not_received_as_well() -> anyhow::Result<()> {
+async fn brk_03_a_wakeup_that_another_worker_took_meanwhile_is_not_received_twice() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let dispatcher = actors.pool(Role::Dispatcher).await?;
     let job = actors.queued().await?;
     let published = store::publish_wakeups(&dispatcher, &[(Uuid::new_v4(), job)]).await?[0];
     assert!(matches!(published, PublishedWakeup::Published { .. }), "{published:?}");
-    // The slow worker stops between its look and its lock: at a gate in a policy of the table.
+    // A row security policy on the table blocks the slow worker between its read and its lock.
     let mut gate = actors.database.admin().await?.acquire().await?.detach();
     gate.execute(
         "CREATE FUNCTION gate() RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN

@@ -1,5 +1,5 @@
-//! Real servers on a disk that is really full. Some say yes to every write and to the close: the size that is read back is
-//! what tells.
+//! Real servers on a disk that is really full. Some confirm every write and the close, so only the size that is read back
+//! reveals the failure.
 
 use waybill_rules::job::status::Status;
 use waybill_tests::{InProcessHost, PartnerServer, Plan, Product, Reach, SmallDisk, wait};
@@ -31,7 +31,7 @@ async fn has_no_file(product: Product) -> anyhow::Result<()> {
     assert_eq!((job.status, job.failure_reason), NOT_DELIVERED, "{:?}", host.events(job.id).await?);
     assert_eq!(job.publish_intended_at, None, "the publish was asked for");
     assert!(job.expected.is_some_and(|expected| expected.bytes > 1 << 20));
-    // The temporary file is removed once the end is on record.
+    // The temporary file is removed after the attempt's end is recorded.
     wait::until("nothing to stay at the partner", async || Ok(disk.names()?.is_empty().then_some(()))).await
 }
 

@@ -23,7 +23,7 @@ pub enum Files<'a> {
     OnDisk(&'a Path),
     InProcess(&'a SftpServer),
     At(&'a dyn Place),
-    /// It keeps none, whatever it says.
+    /// The server stores no files, whatever it reports.
     None,
 }
 
@@ -50,7 +50,7 @@ impl Files<'_> {
         }
     }
 
-    /// What somebody else puts there. False: nobody can.
+    /// Puts a file there as somebody else would. Returns false if that is not possible.
     fn put(&self, name: &str, bytes: &[u8]) -> anyhow::Result<bool> {
         match self {
             Self::OnDisk(directory) => std::fs::write(directory.join(name), bytes)?,
@@ -64,7 +64,7 @@ impl Files<'_> {
 
 /// The rows of a server, or of a store, in the two tables of `measured.md` for its kind.
 pub struct Measured {
-    /// What it did, word for word the same wherever it is measured.
+    /// How the server behaved. This text is the same on every machine.
     pub behaviour: Vec<String>,
     /// What it announced: its name and its identification string, which names a version.
     pub announced: Vec<String>,

@@ -1,4 +1,4 @@
-//! Slow servers: within its bound a delivery waits and ends well; at its bound it ends in the true state.
+//! Slow servers: within its timeout a delivery waits and succeeds, and at its timeout it ends in the true state.
 
 use std::time::Duration;
 
@@ -8,22 +8,23 @@ use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, When};
 use waybill_tests::{InProcessHost, Plan, Reach, SftpServer, wait};
 
-use crate::settling::{NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
+use crate::settling::{NOT_DELIVERED, ONE_STEP, Scenario, UNKNOWN, agreed, renames};
 
 /// Long for a server on this machine, short for a test that waits until it is over.
 const BOUND: Duration = Duration::from_secs(3);
 
 #[tokio::test]
-async fn del_07_a_server_that_never_greets_is_left_within_the_bound_and_nothing_is_authorized() -> anyhow::Result<()> {
-    let silent = TcpListener::bind(("127.0.0.1", 0)).await?;
-    let port = silent.local_addr()?.port();
+async fn del_07_a_server_that_never_greets_is_abandoned_within_the_timeout_and_nothing_is_authorized()
+-> anyhow::Result<()> {
+    let scenario = TcpListener::bind(("127.0.0.1", 0)).await?;
+    let port = scenario.local_addr()?.port();
     let greeting = tokio::spawn(async move {
         let mut lines = Vec::new();
-        while let Ok(line) = silent.accept().await {
+        while let Ok(line) = scenario.accept().await {
             lines.push(line);
         }
     });
-    // A server that answers only lends its account and key.
+    // This working server only provides the account and the host key.
     let (server, directory) = (SftpServer::start(Behaviour::default()).await?, tempfile::tempdir()?);
     let reach = Reach { port, ..Reach::in_process(&server, directory.path())? };
     let limits = SessionLimits { connect: BOUND, ..SessionLimits::default() };
@@ -105,13 +106,13 @@ fn bounded() -> Plan {
 
 #[tokio::test]
 async fn del_07_an_upload_that_stalls_past_its_bound_is_not_delivered() -> anyhow::Result<()> {
-    let silent = Silent::ended(renames(), bounded(), |_, event| {
+    let scenario = Scenario::ended(renames(), bounded(), |_, event| {
         (event.when == When::Before && event.action == Action::Write).then_some(Fault::Hang)
     })
     .await?;
-    assert_eq!(silent.stands().await?, NOT_DELIVERED);
-    assert_eq!(silent.server.times_created(&silent.name()), 0);
-    let receipt = silent.until_receipt().await?;
+    assert_eq!(scenario.outcome().await?, NOT_DELIVERED);
+    assert_eq!(scenario.server.times_created(&scenario.name()), 0);
+    let receipt = scenario.until_receipt().await?;
     assert!(receipt.call.is_some_and(|call| call.contains("within")), "the bound is not named");
     Ok(())
 }
@@ -120,13 +121,13 @@ async fn del_07_an_upload_that_stalls_past_its_bound_is_not_delivered() -> anyho
 async fn del_07_a_publish_that_is_not_answered_within_its_bound_is_unknown_whether_or_not_it_happened()
 -> anyhow::Result<()> {
     for (when, code) in [(When::Before, "unanswered_and_absent"), (When::After, "interrupted")] {
-        let silent = Silent::ended(renames(), bounded(), move |name, event| {
+        let scenario = Scenario::ended(renames(), bounded(), move |name, event| {
             (event.when == when && event.action == Action::Rename && event.path.ends_with(name)).then_some(Fault::Hang)
         })
         .await?;
-        assert_eq!(silent.stands().await?, UNKNOWN, "{when:?}");
-        assert_eq!(silent.server.read(&silent.name()).is_some(), when == When::After);
-        assert_eq!(silent.detail(EventKind::Finished).await?["proof"]["code"], code, "{when:?}");
+        assert_eq!(scenario.outcome().await?, UNKNOWN, "{when:?}");
+        assert_eq!(scenario.server.read(&scenario.name()).is_some(), when == When::After);
+        assert_eq!(scenario.detail(EventKind::Finished).await?["proof"]["code"], code, "{when:?}");
     }
     Ok(())
 }

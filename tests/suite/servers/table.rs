@@ -1,5 +1,5 @@
-//! `measured.md` against what was measured: the rows that say what a server or a store did are compared, those that name
-//! versions are only written. With `WAYBILL_BLESS` set, the measured rows are written into the document.
+//! Compares `measured.md` with what was measured. Rows that describe the behaviour of a server or store are compared, and
+//! rows that name versions are only written. With `WAYBILL_BLESS` set, the measured rows are written into the document.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

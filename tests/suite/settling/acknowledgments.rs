@@ -1,4 +1,4 @@
-//! Several acknowledgment files beside each other: which one counts.
+//! Which acknowledgment counts when a delivery has several acknowledgment files.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,89 +8,91 @@ use waybill_tests::sftp_server::{Action, Fault, When};
 use waybill_upkeep::LookResult;
 
 use super::replacements::replace;
-use super::{COMPLETED, Silent, UNKNOWN, agreed, renames};
+use super::{COMPLETED, Scenario, UNKNOWN, agreed, renames};
 
-/// The key always, the attempt where the partner names it.
+/// An acknowledgment always quotes the delivery key, and may also quote the attempt.
 const CONTRACT: &str = "[contract.acknowledgment]\nname = '{final}.*.ack'\n\
     accept = '^ok (?P<key>\\S+)(?: (?P<attempt>\\S+))?'\nperiod_seconds = 3600";
 
 #[tokio::test]
-async fn vrd_03_del_10_an_acceptance_that_names_only_the_key_hides_none_that_names_the_attempt() -> anyhow::Result<()> {
-    // Files are read in the order of the listing, so either one comes first once.
+async fn vrd_03_del_10_an_acceptance_that_quotes_only_the_key_does_not_hide_one_that_quotes_the_attempt()
+-> anyhow::Result<()> {
+    // Files are read in the order of the listing, so the test tries both orders.
     for (vague, tied) in [("1", "2"), ("2", "1")] {
-        let silent = Silent::ended(renames(), agreed(CONTRACT), |name, event| {
+        let scenario = Scenario::ended(renames(), agreed(CONTRACT), |name, event| {
             let publish = event.action == Action::Rename && event.path.ends_with(name);
             (publish && event.when == When::Before).then_some(Fault::Cut)
         })
         .await?;
-        let replacement = silent.host.until_ended(replace(&silent, None).await?).await?;
-        let original = silent.host.job(silent.job).await?;
+        let replacement = scenario.host.until_ended(replace(&scenario, None).await?).await?;
+        let original = scenario.host.job(scenario.job).await?;
         for job in [&original, &replacement] {
             assert_eq!((job.status, job.publish_intended_at.is_some()), (Status::OutcomeUnknown, true));
         }
         let (key, attempt) = (&original.delivery_key, original.attempt.unwrap_or_default());
-        silent.server.put(&format!("{}.{vague}.ack", silent.name()), format!("ok {key}\n"))?;
-        assert_eq!(silent.looked().await?, [LookResult::Open]);
-        assert_eq!(silent.stands().await?, UNKNOWN, "two attempts passed the fence, and the key names both");
-        silent.server.put(&format!("{}.{tied}.ack", silent.name()), format!("ok {key} {attempt}\n"))?;
-        assert_eq!(silent.looked().await?, [LookResult::Reconciled(Status::Completed)], "the tied one is {tied}");
-        assert_eq!(silent.stands().await?, COMPLETED);
-        assert_eq!(silent.detail(EventKind::Reconciled).await?["proof"]["conclusion"], "acknowledged_attempt");
-        assert_eq!(silent.looked_at(replacement.id).await?, [LookResult::Open], "it is the original's alone");
+        scenario.server.put(&format!("{}.{vague}.ack", scenario.name()), format!("ok {key}\n"))?;
+        assert_eq!(scenario.looked().await?, [LookResult::Open]);
+        assert_eq!(scenario.outcome().await?, UNKNOWN, "two attempts passed the fence, and the key names both");
+        scenario.server.put(&format!("{}.{tied}.ack", scenario.name()), format!("ok {key} {attempt}\n"))?;
+        assert_eq!(scenario.looked().await?, [LookResult::Reconciled(Status::Completed)], "the tied one is {tied}");
+        assert_eq!(scenario.outcome().await?, COMPLETED);
+        assert_eq!(scenario.detail(EventKind::Reconciled).await?["proof"]["conclusion"], "acknowledged_attempt");
+        assert_eq!(scenario.looked_at(replacement.id).await?, [LookResult::Open], "it is the original's alone");
     }
     Ok(())
 }
 
-/// An answer that cannot be read may say no, so nothing counts for the delivery beside it; and it hides no refusal.
+/// An acknowledgment that cannot be read may be a refusal, so no acceptance counts while it exists. A readable refusal still
+/// counts.
 #[tokio::test]
-async fn del_10_beside_an_answer_that_cannot_be_read_only_a_refusal_counts() -> anyhow::Result<()> {
+async fn del_10_while_one_acknowledgment_is_unreadable_only_a_refusal_counts() -> anyhow::Result<()> {
     for refusal in [false, true] {
         let contract = format!("{CONTRACT}\nrefuse = '^no (?P<key>\\S+)'");
-        let silent = Silent::ended(renames(), agreed(&contract), |name, event| {
+        let scenario = Scenario::ended(renames(), agreed(&contract), |name, event| {
             let publish = event.action == Action::Rename && event.path.ends_with(name);
             (publish && event.when == When::After).then_some(Fault::Cut)
         })
         .await?;
-        let (key, name) = (silent.host.job(silent.job).await?.delivery_key, silent.name());
+        let (key, name) = (scenario.host.job(scenario.job).await?.delivery_key, scenario.name());
         for number in [1, 2] {
-            silent.server.put(&format!("{name}.{number}.ack"), format!("ok {key}\n"))?;
+            scenario.server.put(&format!("{name}.{number}.ack"), format!("ok {key}\n"))?;
         }
         if refusal {
-            silent.server.put(&format!("{name}.3.ack"), format!("no {key}\n"))?;
+            scenario.server.put(&format!("{name}.3.ack"), format!("no {key}\n"))?;
         }
-        silent.server.clear_hooks();
-        silent.server.hook(|event| {
+        scenario.server.clear_hooks();
+        scenario.server.hook(|event| {
             let unreadable = event.action == Action::Open && event.path.ends_with(".1.ack");
             (unreadable && event.when == When::Before).then(|| Fault::refuse(3, "permission denied"))
         });
-        assert_eq!((silent.looked().await?, silent.stands().await?), (vec![LookResult::Open], UNKNOWN));
-        let seen = silent.evidence().await?.into_iter().rev().find_map(|one| one.look().cloned()).unwrap_or_default();
+        assert_eq!((scenario.looked().await?, scenario.outcome().await?), (vec![LookResult::Open], UNKNOWN));
+        let seen = scenario.evidence().await?.into_iter().rev().find_map(|one| one.look().cloned()).unwrap_or_default();
         let said: Vec<&str> = seen.acknowledgments.iter().map(|said| said.says.as_str()).collect();
         assert_eq!(said, if refusal { vec!["refused"] } else { vec![] });
         assert!(seen.unread.as_ref().is_some_and(|why| why.contains(".1.ack\" cannot be read")), "{seen:?}");
-        silent.server.clear_hooks();
-        let (looked, stands) = (silent.looked().await?, silent.stands().await?);
-        assert_eq!((looked == [LookResult::Open], stands), (refusal, if refusal { UNKNOWN } else { COMPLETED }));
+        scenario.server.clear_hooks();
+        let (looked, outcome) = (scenario.looked().await?, scenario.outcome().await?);
+        assert_eq!((looked == [LookResult::Open], outcome), (refusal, if refusal { UNKNOWN } else { COMPLETED }));
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn rec_04_a_look_for_a_late_answer_reads_no_delivered_file_back() -> anyhow::Result<()> {
+async fn rec_04_a_check_for_a_late_acknowledgment_does_not_read_the_delivered_file_back() -> anyhow::Result<()> {
     let mut plan = agreed(&format!("publishes_whole = true\n{CONTRACT}"));
     plan.manifest = plan.manifest.replace("read_back_mib = 0", "read_back_mib = 1");
-    let silent = Silent::ended(renames(), plan, |_, _| None).await?;
-    assert_eq!(silent.stands().await?, COMPLETED);
+    let scenario = Scenario::ended(renames(), plan, |_, _| None).await?;
+    assert_eq!(scenario.outcome().await?, COMPLETED);
     let read = Arc::new(AtomicUsize::new(0));
-    let (met, name) = (Arc::clone(&read), silent.name());
-    silent.server.hook(move |event| {
+    let (met, name) = (Arc::clone(&read), scenario.name());
+    scenario.server.hook(move |event| {
         met.fetch_add(usize::from(event.action == Action::Read && event.path.ends_with(&name)), Ordering::SeqCst);
         None
     });
-    assert_eq!((silent.looked().await?, read.load(Ordering::SeqCst)), (vec![LookResult::Quiet], 0));
-    let bytes = silent.server.read(&silent.name()).unwrap_or_default();
-    silent.server.put(&silent.name(), [bytes.as_slice(), b"more"].concat())?;
-    assert_eq!(silent.looked().await?, [LookResult::Contradicted], "another size tells, unread");
+    assert_eq!((scenario.looked().await?, read.load(Ordering::SeqCst)), (vec![LookResult::Quiet], 0));
+    let bytes = scenario.server.read(&scenario.name()).unwrap_or_default();
+    scenario.server.put(&scenario.name(), [bytes.as_slice(), b"more"].concat())?;
+    assert_eq!(scenario.looked().await?, [LookResult::Contradicted], "another size tells, unread");
     assert_eq!(read.load(Ordering::SeqCst), 0);
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! What is settled after an attempt went silent: recovery and reconciler as actors, before a real server, with the
-//! delivering worker still there, paused or dead.
+//! Settling the outcome of an attempt that has stopped responding. Recovery and the reconciler run against an SFTP server,
+//! while the delivering worker is still running, blocked or dead.
 
 mod acknowledgments;
 mod cuts;
@@ -26,8 +26,9 @@ use waybill_tests::sftp_server::{Action, Behaviour, Event, Fault, Gate, HardLink
 use waybill_tests::{InProcessHost, Operation, Plan, SftpServer, wait};
 use waybill_upkeep::LookResult;
 
-/// A job that an attempt holds while the partner's server, held at a gate, does not answer it.
-pub struct Silent {
+/// One job with its host and its SFTP server. The job's attempt is either blocked in a request that the server delays until
+/// `gate` opens, or has ended after an injected fault.
+pub struct Scenario {
     pub server: SftpServer,
     pub host: InProcessHost,
     pub job: Uuid,
@@ -36,14 +37,14 @@ pub struct Silent {
     dispatcher: Option<Task>,
 }
 
-/// The words that a contract adds to the names of the default plan.
+/// The default plan, with these lines as its contract and without read-back.
 pub fn agreed(contract: &str) -> Plan {
     let manifest =
         format!("[names]\nfinal = 'contacts-{{key}}.csv'\n[limits]\nread_back_mib = 0\n[contract]\n{contract}\n");
     Plan { manifest, renew_every: Duration::from_hours(1), ..Plan::default() }
 }
 
-/// All that a partner with a one-step rename signs.
+/// The contract of a partner whose server renames in one step.
 pub const ONE_STEP: &str =
     "publishes_whole = true\none_name_space = true\nmay_remove_temporaries = true\nrename_one_step = true";
 
@@ -52,8 +53,8 @@ pub fn renames() -> Behaviour {
     Behaviour { hard_link: HardLink::NotOffered, ..Behaviour::default() }
 }
 
-impl Silent {
-    /// Held before or after the first operation of this kind on the final name.
+impl Scenario {
+    /// Blocks the delivery before or after the first operation of this kind on the final name.
     pub async fn at(behaviour: Behaviour, plan: Plan, when: When, action: Action) -> anyhow::Result<Self> {
         Self::held(behaviour, plan, move |name, event_when, event_action, path| {
             event_when == when && event_action == action && path.ends_with(name)
@@ -61,7 +62,8 @@ impl Silent {
         .await
     }
 
-    /// Held at the first operation that `here` picks: final name, moment, operation, path.
+    /// Blocks the delivery at the first operation for which `here` is true. `here` gets the final name, the moment, the
+    /// operation and its path.
     pub async fn held(
         behaviour: Behaviour,
         plan: Plan,
@@ -72,7 +74,7 @@ impl Silent {
         Self::held_in(host, server, here).await
     }
 
-    /// Holds a delivery at a server that an earlier job has checked, so that every request is this job's own.
+    /// Like `held`, but an earlier job has already run the server check, so that every request is this job's own.
     pub async fn held_at_a_known_server(
         behaviour: Behaviour,
         plan: Plan,
@@ -106,8 +108,8 @@ impl Silent {
         Ok(Self { server, host, job, gate, worker, dispatcher })
     }
 
-    /// A job that its worker takes to the end, before a server that breaks as `breaks` says of the final name and the event.
-    /// An earlier job has shown how the server publishes, so every request is this job's own.
+    /// Runs a job to its end, with the faults that `breaks` returns for the final name and each event at the server. An
+    /// earlier job has already run the server check, so every request is this job's own.
     pub async fn ended(
         behaviour: Behaviour,
         plan: Plan,
@@ -116,7 +118,7 @@ impl Silent {
         Self::ended_with(behaviour, plan, &[], breaks).await
     }
 
-    /// An attempt that has ended, at a server that has these folders.
+    /// Like `ended`, at a server that has these folders.
     pub async fn ended_with(
         behaviour: Behaviour,
         plan: Plan,
@@ -140,7 +142,7 @@ impl Silent {
         Ok(Self { server, host, job, gate: Gate::default(), worker, dispatcher })
     }
 
-    /// The lease runs out and recovery takes over.
+    /// Expires the job's lease and lets recovery take the job over.
     pub async fn taken_over(&mut self) -> anyhow::Result<Job> {
         if let Some(dispatcher) = self.dispatcher.take() {
             dispatcher.stop().await?;
@@ -150,7 +152,7 @@ impl Silent {
         self.host.job(self.job).await
     }
 
-    /// The next look comes due and is done.
+    /// Makes the job's next check due, and runs the reconciler once.
     pub async fn looked(&self) -> anyhow::Result<Vec<LookResult>> {
         self.looked_at(self.job).await
     }
@@ -192,7 +194,7 @@ impl Silent {
         self.recorded_receipt().await?.context("the attempt left no receipt")
     }
 
-    /// What the server answered when it was asked to remove the temporary file, which is after the attempt's end.
+    /// Waits for the server's reply to the removal of the temporary file, which happens after the attempt has ended.
     pub async fn until_removal(&self) -> anyhow::Result<Answer> {
         wait::until("the removal's answer", async || {
             Ok(self.evidence().await?.into_iter().find_map(|one| match one {
@@ -210,13 +212,13 @@ impl Silent {
         }))
     }
 
-    /// How the job stands.
-    pub async fn stands(&self) -> anyhow::Result<(Status, Option<FailureReason>)> {
+    /// The job's status and failure reason.
+    pub async fn outcome(&self) -> anyhow::Result<(Status, Option<FailureReason>)> {
         let job = self.host.job(self.job).await?;
         Ok((job.status, job.failure_reason))
     }
 
-    /// The last event of this kind, with its detail.
+    /// The detail of the job's last event of this kind.
     pub async fn detail(&self, kind: EventKind) -> anyhow::Result<serde_json::Value> {
         let events = self.host.events(self.job).await?;
         let event = events.into_iter().rev().find(|event| event.kind == kind);

@@ -1,4 +1,4 @@
-//! Recovery as an actor.
+//! Recovery, which takes over attempts whose leases have expired.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,14 +12,14 @@ use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
 use waybill_tests::{InProcessHost, Plan, SftpServer, wait};
 use waybill_upkeep::LookResult;
 
-use super::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
+use super::{COMPLETED, NOT_DELIVERED, ONE_STEP, Scenario, UNKNOWN, agreed, renames};
 
 fn quiet() -> Plan {
     Plan { renew_every: Duration::from_hours(1), ..Plan::default() }
 }
 
 #[tokio::test]
-async fn rcv_03_a_job_that_ends_every_worker_ends_failed_at_the_cap() -> anyhow::Result<()> {
+async fn rcv_03_a_job_that_crashes_every_worker_fails_at_the_attempt_limit() -> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
     let plan = Plan { max_attempts: 2, ..quiet() };
     let host = InProcessHost::simulated(&server, plan).await?;
@@ -48,66 +48,67 @@ async fn rcv_03_a_job_that_ends_every_worker_ends_failed_at_the_cap() -> anyhow:
 #[tokio::test]
 async fn rcv_06_fen_03_a_crash_before_the_fence_is_unknown_and_then_not_delivered_without_a_person()
 -> anyhow::Result<()> {
-    let mut silent = Silent::held_at_a_known_server(Behaviour::default(), agreed(ONE_STEP), |_, when, action, _| {
-        when == When::Before && action == Action::Write
-    })
-    .await?;
-    assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown);
-    // Somebody else's file under the very name, with any content.
-    silent.server.put(&silent.name(), b"not ours".to_vec())?;
-    silent.looked().await?;
-    assert_eq!(silent.stands().await?, NOT_DELIVERED);
-    // What it had sent is cleared away; its worker, should it wake up, is stopped at the fence.
-    assert_eq!(silent.server.read(&silent.temporary().await?), None);
-    assert_eq!(silent.until_removal().await?, Answer::Acknowledged);
-    let proof = silent.detail(EventKind::Reconciled).await?;
+    let mut scenario =
+        Scenario::held_at_a_known_server(Behaviour::default(), agreed(ONE_STEP), |_, when, action, _| {
+            when == When::Before && action == Action::Write
+        })
+        .await?;
+    assert_eq!(scenario.taken_over().await?.status, Status::OutcomeUnknown);
+    // Somebody else's file appears under the job's final name.
+    scenario.server.put(&scenario.name(), b"not ours".to_vec())?;
+    scenario.looked().await?;
+    assert_eq!(scenario.outcome().await?, NOT_DELIVERED);
+    // The partial upload is removed. If the old worker resumes, it is stopped at the publish fence.
+    assert_eq!(scenario.server.read(&scenario.temporary().await?), None);
+    assert_eq!(scenario.until_removal().await?, Answer::Acknowledged);
+    let proof = scenario.detail(EventKind::Reconciled).await?;
     assert_eq!(proof["rests_on"], "absent_fence", "{proof}");
     assert_eq!(proof["proof"]["observation"]["look"]["found"], "present", "the file is named in the event: {proof}");
-    silent.gate.open();
+    scenario.gate.open();
     wait::until("the old attempt to end", async || {
-        Ok(silent.evidence().await?.iter().any(|one| matches!(one, Evidence::Receipt(_))).then_some(()))
+        Ok(scenario.evidence().await?.iter().any(|one| matches!(one, Evidence::Receipt(_))).then_some(()))
     })
     .await?;
-    assert_eq!(silent.stands().await?, NOT_DELIVERED);
-    assert_eq!(silent.server.times_created(&silent.name()), 0);
+    assert_eq!(scenario.outcome().await?, NOT_DELIVERED);
+    assert_eq!(scenario.server.times_created(&scenario.name()), 0);
     Ok(())
 }
 
 #[tokio::test]
 async fn rcv_04_rcv_07_a_crash_after_the_publish_is_completed_from_evidence_and_nothing_is_sent_again()
 -> anyhow::Result<()> {
-    let mut silent = Silent::at(renames(), agreed(ONE_STEP), When::After, Action::Rename).await?;
-    let job = silent.taken_over().await?;
-    assert_eq!(job.status, Status::Completed, "{:?}", silent.detail(EventKind::ResolvedByRecovery).await?);
-    let proof = silent.detail(EventKind::ResolvedByRecovery).await?;
+    let mut scenario = Scenario::at(renames(), agreed(ONE_STEP), When::After, Action::Rename).await?;
+    let job = scenario.taken_over().await?;
+    assert_eq!(job.status, Status::Completed, "{:?}", scenario.detail(EventKind::ResolvedByRecovery).await?);
+    let proof = scenario.detail(EventKind::ResolvedByRecovery).await?;
     assert_eq!((&proof["ground"], &proof["proof"]["conclusion"]), (&"listing".into(), &"listing".into()), "{proof}");
-    silent.worker.crash();
-    let _worker = silent.host.worker().await?;
-    assert_eq!(silent.server.times_created(&InProcessHost::final_name(silent.job)), 1);
-    assert_eq!(silent.host.job(silent.job).await?.attempt_count, 1);
+    scenario.worker.crash();
+    let _worker = scenario.host.worker().await?;
+    assert_eq!(scenario.server.times_created(&InProcessHost::final_name(scenario.job)), 1);
+    assert_eq!(scenario.host.job(scenario.job).await?.attempt_count, 1);
     Ok(())
 }
 
 #[tokio::test]
 async fn rcv_08_lse_03_a_late_receipt_of_an_attempt_that_was_taken_over_is_kept_and_changes_nothing()
 -> anyhow::Result<()> {
-    let mut silent = Silent::at(renames(), agreed(ONE_STEP), When::Before, Action::Rename).await?;
-    assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown);
-    silent.gate.open();
+    let mut scenario = Scenario::at(renames(), agreed(ONE_STEP), When::Before, Action::Rename).await?;
+    assert_eq!(scenario.taken_over().await?.status, Status::OutcomeUnknown);
+    scenario.gate.open();
     wait::until("the late receipt", async || {
-        Ok(silent.evidence().await?.iter().any(|one| matches!(one, Evidence::Receipt(_))).then_some(()))
+        Ok(scenario.evidence().await?.iter().any(|one| matches!(one, Evidence::Receipt(_))).then_some(()))
     })
     .await?;
-    assert_eq!(silent.stands().await?, UNKNOWN);
-    // The reconciler weighs it.
-    silent.looked().await?;
-    assert_eq!(silent.stands().await?, COMPLETED);
-    assert_eq!(silent.server.times_created(&silent.name()), 1);
+    assert_eq!(scenario.outcome().await?, UNKNOWN);
+    // The reconciler then evaluates the late receipt.
+    scenario.looked().await?;
+    assert_eq!(scenario.outcome().await?, COMPLETED);
+    assert_eq!(scenario.server.times_created(&scenario.name()), 1);
     Ok(())
 }
 
 #[tokio::test]
-async fn rcv_09_a_cancellation_after_recovery_gave_the_job_back_cancels_it() -> anyhow::Result<()> {
+async fn rcv_09_a_job_that_recovery_has_requeued_can_be_canceled() -> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
     let host = InProcessHost::simulated(&server, quiet()).await?;
     let dispatcher = host.dispatcher().await?;
@@ -159,29 +160,30 @@ async fn rcv_10_two_recoveries_at_once_take_each_job_over_once() -> anyhow::Resu
 
 #[tokio::test]
 async fn rcv_12_a_partner_that_cannot_be_reached_leaves_the_outcome_unknown() -> anyhow::Result<()> {
-    let mut silent = Silent::at(renames(), agreed(ONE_STEP), When::After, Action::Rename).await?;
-    // Whoever connects from now on gets no answer before its connection ends.
-    silent.server.always(When::Before, Action::RealPath, Fault::Cut);
-    assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown);
-    silent.looked().await?;
-    assert_eq!(silent.stands().await?, UNKNOWN);
-    silent.server.clear_hooks();
-    silent.looked().await?;
-    assert_eq!(silent.stands().await?, COMPLETED);
+    let mut scenario = Scenario::at(renames(), agreed(ONE_STEP), When::After, Action::Rename).await?;
+    // From here on, every new connection is cut before its first reply.
+    scenario.server.always(When::Before, Action::RealPath, Fault::Cut);
+    assert_eq!(scenario.taken_over().await?.status, Status::OutcomeUnknown);
+    scenario.looked().await?;
+    assert_eq!(scenario.outcome().await?, UNKNOWN);
+    scenario.server.clear_hooks();
+    scenario.looked().await?;
+    assert_eq!(scenario.outcome().await?, COMPLETED);
     Ok(())
 }
 
 #[tokio::test]
-async fn rcv_13_recovery_takes_nothing_over_within_a_lease_of_the_databases_first_answer() -> anyhow::Result<()> {
-    let mut silent = Silent::at(renames(), agreed(ONE_STEP), When::After, Action::Rename).await?;
-    silent.host.expire_lease(silent.job).await?;
-    let recovery = silent.host.recovery_after(Duration::from_hours(1)).await?;
+async fn rcv_13_recovery_takes_nothing_over_for_one_lease_period_after_it_first_reaches_the_database()
+-> anyhow::Result<()> {
+    let mut scenario = Scenario::at(renames(), agreed(ONE_STEP), When::After, Action::Rename).await?;
+    scenario.host.expire_lease(scenario.job).await?;
+    let recovery = scenario.host.recovery_after(Duration::from_hours(1)).await?;
     for _ in 0..2 {
         let ran = recovery.run_once().await?;
         assert!(ran.waiting && ran.taken_over.is_empty(), "{ran:?}");
     }
-    assert_eq!(silent.stands().await?.0, Status::Delivering);
-    assert_eq!(silent.taken_over().await?.status, Status::Completed);
+    assert_eq!(scenario.outcome().await?.0, Status::Delivering);
+    assert_eq!(scenario.taken_over().await?.status, Status::Completed);
     Ok(())
 }
 
@@ -189,19 +191,19 @@ async fn rcv_13_recovery_takes_nothing_over_within_a_lease_of_the_databases_firs
 async fn rcv_12_a_plugin_that_traps_while_it_observes_leaves_the_outcome_unknown() -> anyhow::Result<()> {
     let settings = "settings = { name = 'contacts-{key}.csv', query = 'rows', behaviour = 'panic', in = 'observe' }\n";
     let plan = Plan { plugin: "misbehaving-destination", destination: settings.to_owned(), ..agreed(ONE_STEP) };
-    let mut silent = Silent::at(renames(), plan, When::After, Action::Rename).await?;
-    assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown);
-    let evidence = silent.evidence().await?;
+    let mut scenario = Scenario::at(renames(), plan, When::After, Action::Rename).await?;
+    assert_eq!(scenario.taken_over().await?.status, Status::OutcomeUnknown);
+    let evidence = scenario.evidence().await?;
     let Some(Evidence::Observation(seen)) = evidence.last() else { panic!("{evidence:?}") };
     assert!(seen.call.as_deref().is_some_and(|call| call.contains("trap")), "{seen:?}");
-    // The host's own look needs no plugin.
-    silent.looked().await?;
-    assert_eq!(silent.stands().await?, COMPLETED);
+    // The host's own check needs no plugin.
+    scenario.looked().await?;
+    assert_eq!(scenario.outcome().await?, COMPLETED);
     Ok(())
 }
 
 #[tokio::test]
-async fn vrd_05_plg_05_a_receipt_that_the_plugin_made_up_convinces_nobody() -> anyhow::Result<()> {
+async fn vrd_05_plg_05_a_receipt_that_the_plugin_made_up_is_not_believed() -> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
     let settings = "settings = { name = 'contacts-{key}.csv', query = 'rows', behaviour = 'lie-receipt' }\n";
     let plan = Plan { plugin: "misbehaving-destination", destination: settings.to_owned(), ..Plan::default() };
@@ -218,7 +220,7 @@ async fn vrd_05_plg_05_a_receipt_that_the_plugin_made_up_convinces_nobody() -> a
 }
 
 #[tokio::test]
-async fn rcv_13_an_outage_that_recovery_saw_makes_it_wait_again() -> anyhow::Result<()> {
+async fn rcv_13_after_a_database_outage_recovery_waits_one_lease_period_again() -> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
     let host = InProcessHost::simulated(&server, quiet()).await?;
     let recovery = host.recovery_after(Duration::from_secs(1)).await?;
@@ -239,14 +241,14 @@ async fn rcv_13_an_outage_that_recovery_saw_makes_it_wait_again() -> anyhow::Res
     let away = recovery.run_once().await;
     assert!(away.is_err(), "{away:?}");
     change(format!("GRANT CONNECT ON DATABASE {name} TO PUBLIC")).await?;
-    // Connections that died with the outage may each cost a run.
+    // Each connection that died in the outage may make one run fail.
     let back = wait::until("the database's first answer", async || Ok(recovery.run_once().await.ok())).await?;
     assert!(back.waiting, "what expired during an outage was taken over at once: {back:?}");
     Ok(())
 }
 
 #[tokio::test]
-async fn rcv_01_an_attempt_whose_takeover_the_database_refuses_keeps_no_other_one_silent() -> anyhow::Result<()> {
+async fn rcv_01_one_takeover_that_the_database_refuses_does_not_prevent_the_others() -> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
     let host = InProcessHost::simulated(&server, quiet()).await?;
     let dispatcher = host.dispatcher().await?;
@@ -258,7 +260,7 @@ async fn rcv_01_an_attempt_whose_takeover_the_database_refuses_keeps_no_other_on
     }
     worker.crash();
     dispatcher.stop().await?;
-    // The first in the scan's order cannot be written by anybody.
+    // A trigger makes every status change of the first job in the scan fail.
     let statement = format!(
         "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'refused'; END $$;
          CREATE TRIGGER refuse BEFORE UPDATE OF status ON export_jobs FOR EACH ROW WHEN (OLD.id = '{}') EXECUTE FUNCTION refuse()",
@@ -274,30 +276,30 @@ async fn rcv_01_an_attempt_whose_takeover_the_database_refuses_keeps_no_other_on
     Ok(())
 }
 
-/// A partner that answers nobody, and beside it an attempt that needs no look at anything.
+/// The partner's server hangs. A second attempt, which has not passed cutoff 2, can be taken over without checking that server.
 #[tokio::test]
-async fn rcv_01_while_a_look_waits_for_its_partner_others_are_taken_over() -> anyhow::Result<()> {
-    let silent = Silent::at(renames(), agreed(ONE_STEP), When::After, Action::Rename).await?;
+async fn rcv_01_other_attempts_are_taken_over_while_one_check_waits_for_its_partner() -> anyhow::Result<()> {
+    let scenario = Scenario::at(renames(), agreed(ONE_STEP), When::After, Action::Rename).await?;
     let connected = Arc::new(AtomicUsize::new(0));
     let met = Arc::clone(&connected);
-    silent.server.hook(move |event| {
+    scenario.server.hook(move |event| {
         let connecting = event.when == When::Before && event.action == Action::RealPath;
         connecting.then(|| {
             met.fetch_add(1, Ordering::SeqCst);
             Fault::Hang
         })
     });
-    // It hangs before cutoff 2.
-    let beside = silent.host.create().await?;
-    silent.host.until(beside, Status::Running).await?;
+    // This second job hangs before cutoff 2.
+    let beside = scenario.host.create().await?;
+    scenario.host.until(beside, Status::Running).await?;
     wait::until("its connection", async || Ok((connected.load(Ordering::SeqCst) == 1).then_some(()))).await?;
-    silent.host.expire_lease(silent.job).await?;
-    let recovery = silent.host.recovery().await?;
+    scenario.host.expire_lease(scenario.job).await?;
+    let recovery = scenario.host.recovery().await?;
     let given_back = async {
         wait::until("recovery to connect", async || Ok((connected.load(Ordering::SeqCst) == 2).then_some(()))).await?;
-        silent.host.expire_lease(beside).await?;
+        scenario.host.expire_lease(beside).await?;
         wait::until("the other to be given back", async || {
-            let events = silent.host.events(beside).await?;
+            let events = scenario.host.events(beside).await?;
             Ok(events.iter().any(|event| event.kind == EventKind::RequeuedByRecovery).then_some(()))
         })
         .await
@@ -306,18 +308,18 @@ async fn rcv_01_while_a_look_waits_for_its_partner_others_are_taken_over() -> an
         given_back = given_back => given_back?,
         ran = recovery.run_once() => anyhow::bail!("the look was over first: {ran:?}"),
     }
-    assert_eq!(silent.stands().await?.0, Status::Delivering);
+    assert_eq!(scenario.outcome().await?.0, Status::Delivering);
     Ok(())
 }
 
 #[tokio::test]
-async fn rcv_13_a_database_that_stood_still_makes_recovery_wait_again() -> anyhow::Result<()> {
+async fn rcv_13_after_the_database_has_stalled_recovery_waits_one_lease_period_again() -> anyhow::Result<()> {
     let lease = Duration::from_secs(2);
-    let silent = Silent::at(renames(), agreed(ONE_STEP), When::After, Action::Rename).await?;
-    let recovery = silent.host.recovery_after(lease).await?;
+    let scenario = Scenario::at(renames(), agreed(ONE_STEP), When::After, Action::Rename).await?;
+    let recovery = scenario.host.recovery_after(lease).await?;
     wait::until("recovery to have waited", async || Ok((!recovery.run_once().await?.waiting).then_some(()))).await?;
-    silent.host.expire_lease(silent.job).await?;
-    let mut still = silent.host.admin.begin().await?;
+    scenario.host.expire_lease(scenario.job).await?;
+    let mut still = scenario.host.admin.begin().await?;
     sqlx::query("LOCK TABLE export_jobs").execute(&mut *still).await?;
     let over = async {
         tokio::time::sleep(lease).await;
@@ -327,59 +329,62 @@ async fn rcv_13_a_database_that_stood_still_makes_recovery_wait_again() -> anyho
     over?;
     let ran = ran?;
     assert!(ran.waiting && ran.taken_over.is_empty(), "{ran:?}");
-    assert_eq!(silent.stands().await?.0, Status::Delivering);
+    assert_eq!(scenario.outcome().await?.0, Status::Delivering);
     Ok(())
 }
 
-/// Its plugin computes for longer than all the looks may take.
+/// The plugin computes for longer than the whole check may take.
 #[tokio::test]
-async fn rec_02_a_plugin_that_takes_too_long_costs_its_own_report_and_no_look_of_the_hosts() -> anyhow::Result<()> {
+async fn rec_02_a_plugin_that_takes_too_long_loses_its_own_report_but_the_hosts_check_still_counts()
+-> anyhow::Result<()> {
     let settings = "settings = { name = 'contacts-{key}.csv', query = 'rows', behaviour = 'loop', in = 'observe' }\n";
     let agreed = agreed(ONE_STEP);
     let manifest = agreed.manifest.replace("[limits]\n", "[limits]\ncall_seconds = 600\n");
     let plan = Plan { plugin: "misbehaving-destination", destination: settings.to_owned(), manifest, ..agreed };
-    let silent = Silent::ended(renames(), plan, |name, event| {
+    let scenario = Scenario::ended(renames(), plan, |name, event| {
         let publish = event.action == Action::Rename && event.path.ends_with(name);
         (publish && event.when == When::After).then_some(Fault::Cut)
     })
     .await?;
-    assert_eq!(silent.stands().await?, UNKNOWN);
-    silent.host.look_is_due(silent.job).await?;
-    let reconciler = silent.host.reconciler_with(Duration::from_secs(4)).await?;
+    assert_eq!(scenario.outcome().await?, UNKNOWN);
+    scenario.host.look_is_due(scenario.job).await?;
+    let reconciler = scenario.host.reconciler_with(Duration::from_secs(4)).await?;
     assert_eq!(reconciler.run_once().await?, [LookResult::Reconciled(Status::Completed)]);
-    let seen = silent.evidence().await?.into_iter().rev().find_map(|one| one.look().cloned()).unwrap_or_default();
+    let seen = scenario.evidence().await?.into_iter().rev().find_map(|one| one.look().cloned()).unwrap_or_default();
     assert!(seen.call.as_deref().is_some_and(|call| call.contains("server took longer than 3 s")), "{seen:?}");
     assert!(seen.look.is_some_and(|look| matches!(look.found, Found::Present(_))));
     Ok(())
 }
 
-/// Its partner's bundle was taken away for good, and the row tells enough.
+/// No host has the partner's bundle, but the job's row is enough to show that nothing was published.
 #[tokio::test]
-async fn fen_03_what_never_passed_the_fence_is_settled_though_nobody_serves_its_destination() -> anyhow::Result<()> {
-    let overdue = async |silent: &Silent| -> anyhow::Result<Vec<LookResult>> {
-        silent.host.registry.replace(Vec::new());
-        assert_eq!(silent.looked().await?, [], "another host may have the bundle");
+async fn fen_03_a_job_that_never_passed_the_fence_is_settled_although_no_host_serves_its_destination()
+-> anyhow::Result<()> {
+    let overdue = async |scenario: &Scenario| -> anyhow::Result<Vec<LookResult>> {
+        scenario.host.registry.replace(Vec::new());
+        assert_eq!(scenario.looked().await?, [], "another host may have the bundle");
         sqlx::query("UPDATE looks SET next_at = clock_timestamp() - interval '11 minutes'")
-            .execute(&mut silent.host.unguarded().await?)
+            .execute(&mut scenario.host.unguarded().await?)
             .await?;
-        Ok(silent.host.reconciler().await?.run_once().await?)
+        Ok(scenario.host.reconciler().await?.run_once().await?)
     };
-    let mut silent = Silent::held_at_a_known_server(Behaviour::default(), agreed(ONE_STEP), |_, when, action, _| {
-        when == When::Before && action == Action::Write
-    })
-    .await?;
-    assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown);
-    assert_eq!(overdue(&silent).await?, [LookResult::Reconciled(Status::Failed)]);
-    assert_eq!(silent.stands().await?, NOT_DELIVERED);
-    assert_eq!(silent.detail(EventKind::Reconciled).await?["rests_on"], "absent_fence");
-    let mut fenced = Silent::at(renames(), agreed(ONE_STEP), When::Before, Action::Rename).await?;
+    let mut scenario =
+        Scenario::held_at_a_known_server(Behaviour::default(), agreed(ONE_STEP), |_, when, action, _| {
+            when == When::Before && action == Action::Write
+        })
+        .await?;
+    assert_eq!(scenario.taken_over().await?.status, Status::OutcomeUnknown);
+    assert_eq!(overdue(&scenario).await?, [LookResult::Reconciled(Status::Failed)]);
+    assert_eq!(scenario.outcome().await?, NOT_DELIVERED);
+    assert_eq!(scenario.detail(EventKind::Reconciled).await?["rests_on"], "absent_fence");
+    let mut fenced = Scenario::at(renames(), agreed(ONE_STEP), When::Before, Action::Rename).await?;
     assert_eq!(fenced.taken_over().await?.status, Status::OutcomeUnknown);
-    assert_eq!((overdue(&fenced).await?, fenced.stands().await?), (vec![], UNKNOWN));
+    assert_eq!((overdue(&fenced).await?, fenced.outcome().await?), (vec![], UNKNOWN));
     Ok(())
 }
 
 #[tokio::test]
-async fn rcv_12_a_server_that_does_not_answer_recovery_is_asked_once_and_not_for_each_attempt() -> anyhow::Result<()> {
+async fn rcv_12_recovery_does_not_try_an_unreachable_server_again_for_each_attempt() -> anyhow::Result<()> {
     let server = SftpServer::start(renames()).await?;
     let plan = Plan { concurrency: 6, ..agreed(ONE_STEP) };
     let host = InProcessHost::simulated(&server, plan).await?;

@@ -1,4 +1,4 @@
-//! The same file name every week: what the standing agreement of a reused name lets us replace.
+//! A file name that is reused every week, and which files the contract's `overwrites_last` agreement lets us overwrite.
 
 use uuid::Uuid;
 use waybill_rules::job::evidence::{Evidence, PublishForm};
@@ -13,7 +13,7 @@ const NAME: &str = "weekly.csv";
 const OCCUPIED: (Status, Option<FailureReason>) = (Status::Failed, Some(FailureReason::FinalNameOccupied));
 const DELIVERED: (Status, Option<FailureReason>) = (Status::Completed, None);
 
-/// A partner that wants one name, whatever the delivery.
+/// A partner that wants the same file name for every delivery.
 struct Weekly {
     server: SftpServer,
     host: InProcessHost,
@@ -57,60 +57,61 @@ impl Weekly {
     }
 }
 
-fn stands(job: &Job) -> (Status, Option<FailureReason>) {
+fn outcome(job: &Job) -> (Status, Option<FailureReason>) {
     (job.status, job.failure_reason)
 }
 
 #[tokio::test]
-async fn rpl_07_the_standing_agreement_replaces_only_the_file_that_we_delivered_there_last() -> anyhow::Result<()> {
+async fn rpl_07_overwrites_last_replaces_only_the_file_that_we_last_delivered_under_that_name() -> anyhow::Result<()> {
     let weekly = Weekly::agreed("overwrites_last = 'mail of 2026-11-02'").await?;
     let first = weekly.next().await?;
-    assert_eq!((stands(&first), weekly.form(first.id).await?), (DELIVERED, Some(PublishForm::Link)));
+    assert_eq!((outcome(&first), weekly.form(first.id).await?), (DELIVERED, Some(PublishForm::Link)));
     let of_the_first = weekly.there();
     let second = weekly.next().await?;
-    assert_eq!((stands(&second), weekly.form(second.id).await?), (DELIVERED, Some(PublishForm::PosixRename)));
+    assert_eq!((outcome(&second), weekly.form(second.id).await?), (DELIVERED, Some(PublishForm::PosixRename)));
     let of_the_second = weekly.there();
     assert_ne!(of_the_second, of_the_first);
-    // A foreign file of the very size, and then a file of ours that is not the last.
+    // First a foreign file of exactly the same size, and then a file of ours that is not the last.
     let mut foreign = of_the_second.clone();
     foreign[0] = b'#';
     for other in [foreign, of_the_first] {
         weekly.server.put(NAME, other.clone())?;
         let job = weekly.next().await?;
-        assert_eq!((stands(&job), weekly.there() == other), (OCCUPIED, true));
+        assert_eq!((outcome(&job), weekly.there() == other), (OCCUPIED, true));
         assert_eq!((job.delivery_authorized_at, weekly.form(job.id).await?), (None, None));
     }
-    // The last one again, by whatever hand: it is known by its content.
+    // Our last file is recognized by its content, whoever has put it back.
     weekly.server.put(NAME, of_the_second.clone())?;
-    assert_eq!(stands(&weekly.next().await?), DELIVERED);
+    assert_eq!(outcome(&weekly.next().await?), DELIVERED);
     assert_ne!(weekly.there(), of_the_second);
     Ok(())
 }
 
-/// A replacement can bring it; one of a job that ended with its name occupied could not be made.
+/// The database connection is cut while the worker reads our last delivery under that name. The job must not end as
+/// `FinalNameOccupied`, because no replacement could then be created for it.
 #[tokio::test]
-async fn rpl_07_where_the_last_delivery_cannot_be_read_its_file_is_not_taken_for_a_foreign_one() -> anyhow::Result<()> {
+async fn rpl_07_if_reading_the_last_delivery_fails_its_file_is_not_taken_for_a_foreign_one() -> anyhow::Result<()> {
     let weekly = Weekly::agreed("overwrites_last = 'mail of 2026-11-02'").await?;
-    assert_eq!(stands(&weekly.next().await?), DELIVERED);
+    assert_eq!(outcome(&weekly.next().await?), DELIVERED);
     let there = weekly.there();
-    // The first time it is read before cutoff 2.
+    // The first read comes before cutoff 2, so the second one is cut.
     let cut = weekly.line.at_nth("key_history", 2, Fault::cut(Moment::Before));
-    assert_eq!((stands(&weekly.next().await?), weekly.there() == there), (DELIVERED, false));
+    assert_eq!((outcome(&weekly.next().await?), weekly.there() == there), (DELIVERED, false));
     assert!(cut.has_happened());
-    assert_eq!(stands(&weekly.next().await?), DELIVERED);
+    assert_eq!(outcome(&weekly.next().await?), DELIVERED);
     Ok(())
 }
 
 #[tokio::test]
-async fn rpl_07_a_reused_name_without_the_standing_agreement_replaces_nothing() -> anyhow::Result<()> {
+async fn rpl_07_a_reused_name_without_overwrites_last_overwrites_nothing() -> anyhow::Result<()> {
     let weekly = Weekly::agreed("").await?;
-    assert_eq!(stands(&weekly.next().await?), DELIVERED);
+    assert_eq!(outcome(&weekly.next().await?), DELIVERED);
     let there = weekly.there();
     let second = weekly.host.create().await?;
     weekly.host.until_it_waits_for_its_name(second).await?;
     assert_eq!(weekly.there(), there);
     // Once the partner has taken the file, the name is free.
     assert!(weekly.server.collect(NAME));
-    assert_eq!(stands(&weekly.host.until_ended(second).await?), DELIVERED);
+    assert_eq!(outcome(&weekly.host.until_ended(second).await?), DELIVERED);
     Ok(())
 }

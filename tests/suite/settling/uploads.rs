@@ -1,4 +1,4 @@
-//! Uploads that are ended early: by a takeover, as the lease keeper finds it, and by the time that a plugin's call has.
+//! Uploads that end early, because the lease keeper notices a takeover or because the plugin's call runs out of time.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ use waybill_tests::in_process_host::PlannedQuery;
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{Database, Operation, Plan, wait};
 
-use super::{NOT_DELIVERED, ONE_STEP, Silent, agreed, renames};
+use super::{NOT_DELIVERED, ONE_STEP, Scenario, agreed, renames};
 
-/// Three megabytes, so that much of the file is not on its way yet when its first bytes are written.
+/// A query for three megabytes, so that much of the file is still unsent when its first bytes are written.
 fn large(data: &Database) -> PlannedQuery {
     let sql = "select n as id, repeat(md5(n::text), 32) as name from generate_series(1, 3000) as n where :tenant::uuid is not null";
     PlannedQuery { url: data.url(), sql }
 }
 
-/// How long the job's file and its temporary are: what was to be sent, and what was.
-async fn lengths(silent: &Silent) -> anyhow::Result<(u64, u64)> {
-    let temporary = silent.temporary().await?;
-    let expected = silent.host.job(silent.job).await?.expected.context("no file is expected")?;
-    let written = silent.server.operations().into_iter().find_map(|done| match done.operation {
+/// The size of the job's file, and the number of bytes that were written to its temporary file.
+async fn lengths(scenario: &Scenario) -> anyhow::Result<(u64, u64)> {
+    let temporary = scenario.temporary().await?;
+    let expected = scenario.host.job(scenario.job).await?.expected.context("no file is expected")?;
+    let written = scenario.server.operations().into_iter().find_map(|done| match done.operation {
         Operation::Close { path, written, .. } if path.ends_with(&temporary) => Some(written),
         _ => None,
     });
@@ -29,11 +29,12 @@ async fn lengths(silent: &Silent) -> anyhow::Result<(u64, u64)> {
 }
 
 #[tokio::test]
-async fn del_09_an_upload_that_outlasts_the_plugins_call_is_ended_and_its_temporary_is_removed() -> anyhow::Result<()> {
+async fn del_09_an_upload_that_outlasts_the_plugins_time_limit_is_ended_and_its_temporary_file_is_removed()
+-> anyhow::Result<()> {
     let data = Database::fresh().await?;
     let mut plan = Plan { query: Some(large(&data)), ..agreed(ONE_STEP) };
     plan.manifest = plan.manifest.replace("[limits]", "[limits]\ndeliver_seconds = 1");
-    let silent = Silent::ended(renames(), plan, |_, event| {
+    let scenario = Scenario::ended(renames(), plan, |_, event| {
         let gate = Gate::default();
         let slow = (event.when, event.action) == (When::Before, Action::Write);
         slow.then(|| {
@@ -46,32 +47,32 @@ async fn del_09_an_upload_that_outlasts_the_plugins_call_is_ended_and_its_tempor
         })
     })
     .await?;
-    assert_eq!((silent.stands().await?, silent.until_removal().await?), (NOT_DELIVERED, Answer::Acknowledged));
-    let (expected, written) = lengths(&silent).await?;
+    assert_eq!((scenario.outcome().await?, scenario.until_removal().await?), (NOT_DELIVERED, Answer::Acknowledged));
+    let (expected, written) = lengths(&scenario).await?;
     assert!(written < expected, "{written} of {expected} bytes were sent for nothing");
     Ok(())
 }
 
 #[tokio::test]
-async fn lse_03_a_takeover_that_the_lease_keeper_finds_ends_the_upload_and_removes_its_temporary() -> anyhow::Result<()>
-{
+async fn lse_03_a_takeover_that_the_lease_keeper_notices_ends_the_upload_and_removes_its_temporary_file()
+-> anyhow::Result<()> {
     let data = Database::fresh().await?;
     let plan = Plan { query: Some(large(&data)), renew_every: Duration::from_millis(200), ..agreed(ONE_STEP) };
     let first_write = |_: &str, when, action, _: &str| when == When::Before && action == Action::Write;
-    let mut silent = Silent::held_at_a_known_server(renames(), plan, first_write).await?;
-    let temporary = silent.temporary().await?;
-    if let Some(dispatcher) = silent.dispatcher.take() {
+    let mut scenario = Scenario::held_at_a_known_server(renames(), plan, first_write).await?;
+    let temporary = scenario.temporary().await?;
+    if let Some(dispatcher) = scenario.dispatcher.take() {
         dispatcher.stop().await?;
     }
-    // The keeper renews all the while, so it takes a moment at which recovery is faster.
-    let recovery = silent.host.recovery().await?;
+    // The lease keeper keeps renewing, so the test repeats the expiry until recovery wins the race.
+    let recovery = scenario.host.recovery().await?;
     wait::until("the takeover", async || {
-        silent.host.expire_lease(silent.job).await?;
+        scenario.host.expire_lease(scenario.job).await?;
         recovery.run_once().await?;
-        Ok((silent.host.job(silent.job).await?.status == Status::OutcomeUnknown).then_some(()))
+        Ok((scenario.host.job(scenario.job).await?.status == Status::OutcomeUnknown).then_some(()))
     })
     .await?;
-    // A renewal that matched nothing reads what was found, as its connection's last statement.
+    // A renewal that updates no row then reads the job's state. That read shows as the last statement of its connection.
     wait::until("the renewal that finds the takeover", async || {
         let found: bool = sqlx::query_scalar(
             "SELECT EXISTS (
@@ -80,21 +81,21 @@ async fn lse_03_a_takeover_that_the_lease_keeper_finds_ends_the_upload_and_remov
                   AND activity.state = 'idle' AND event.job_id = $1 AND event.kind = 'ResolvedByRecovery'
                   AND activity.query_start > event.recorded_at)",
         )
-        .bind(silent.job)
-        .fetch_one(&silent.host.admin)
+        .bind(scenario.job)
+        .fetch_one(&scenario.host.admin)
         .await?;
         Ok(found.then_some(()))
     })
     .await?;
-    silent.gate.open();
-    assert_eq!(silent.until_removal().await?, Answer::Acknowledged);
-    assert_eq!(silent.server.read(&temporary), None);
-    let (expected, written) = lengths(&silent).await?;
+    scenario.gate.open();
+    assert_eq!(scenario.until_removal().await?, Answer::Acknowledged);
+    assert_eq!(scenario.server.read(&temporary), None);
+    let (expected, written) = lengths(&scenario).await?;
     assert!(written < expected, "{written} of {expected} bytes were sent");
-    assert_eq!(silent.server.times_created(&silent.name()), 0);
-    let events = silent.host.events(silent.job).await?;
+    assert_eq!(scenario.server.times_created(&scenario.name()), 0);
+    let events = scenario.host.events(scenario.job).await?;
     assert!(events.iter().all(|event| event.kind != EventKind::PublishIntended), "the fence was passed");
-    silent.looked().await?;
-    assert_eq!(silent.stands().await?, NOT_DELIVERED);
+    scenario.looked().await?;
+    assert_eq!(scenario.outcome().await?, NOT_DELIVERED);
     Ok(())
 }

@@ -30,7 +30,7 @@ async fn del_08_an_unknown_host_key_is_named_with_the_line_that_would_admit_it()
     let ConnectError::HostKey { fingerprint, line, .. } = &error else { panic!("{error}") };
     assert!(pinned[0].starts_with(line.as_str()) && fingerprint.starts_with("SHA256:"), "{error}");
     assert!(error.to_string().contains("destinations.toml") && error.to_string().contains(line), "{error}");
-    // Both forms that the sentence shows are what mends it.
+    // Either of the two forms that the message shows fixes the error.
     for line in [line.clone(), fingerprint.clone()] {
         endpoint.host_keys = vec![line];
         let session = connect(&endpoint).await?;
@@ -56,7 +56,7 @@ async fn del_08_a_wrong_credential_names_user_and_place_and_no_secret() -> anyho
 }
 
 #[tokio::test]
-async fn del_08_an_unreachable_host_may_pass_by_itself() -> anyhow::Result<()> {
+async fn del_08_an_unreachable_host_is_a_transient_error() -> anyhow::Result<()> {
     let mut sshd = Sshd::start().await?;
     let endpoint = openssh_endpoint(&sshd)?;
     sshd.stop().await?;
@@ -104,7 +104,7 @@ async fn one_session_is_kept_for_the_next_job_and_never_shared() -> anyhow::Resu
     second.stat("a").await?;
     assert_eq!(connections(), Some(2), "two attempts at once have two sessions");
 
-    // One of which someone still holds a clone is not kept.
+    // A session of which someone still holds a clone is not kept.
     let held = second.clone();
     sessions.give_back(destination, second).await;
     assert!(!held.is_usable());

@@ -1,4 +1,4 @@
-//! The publish fence against any sequence of calls, judged by OpenSSH's own log.
+//! The publish fence against any sequence of calls, checked against OpenSSH's own log.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -133,7 +133,8 @@ fn names_beside(key: &str, beside: &[(&str, bool)]) -> anyhow::Result<Arc<Names>
     Ok(Arc::new(Names::mint(&contract, Some(&temporary), &format!("{key}.csv"), key, &format!("attempt-{key}"))?))
 }
 
-/// The attempt's durable record, in memory. The fence can refuse, and can look around when it is asked.
+/// An in-memory stand-in for the attempt's durable record. Its publish fence can refuse, and can run a callback when it is
+/// requested.
 #[derive(Default)]
 pub struct Record {
     refuses: AtomicBool,
@@ -189,7 +190,7 @@ pub fn writer(
     losing(session, names, file, form, record, &CancellationToken::new())
 }
 
-/// The hand of an attempt that has lost its job once the token fires.
+/// The writer of an attempt that loses its job when the token is canceled.
 fn losing(
     session: &Session,
     names: &Arc<Names>,

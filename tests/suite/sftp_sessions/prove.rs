@@ -1,4 +1,4 @@
-//! What a server was shown to do decides the form; what it says about itself decides nothing.
+//! The form of the publish is chosen by what the server check has observed, not by what the server announces.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ async fn proof(session: &Session) -> anyhow::Result<ServerProof> {
 }
 
 #[tokio::test]
-async fn del_05_servers_are_found_out_and_left_clean() -> anyhow::Result<()> {
+async fn del_05_the_server_check_detects_each_servers_behaviour_and_leaves_no_files() -> anyhow::Result<()> {
     let honest = Behaviour::default();
     let replaces = Behaviour { rename_over: RenameOver::Replaces, ..Behaviour::default() };
     let no_link = |behaviour: Behaviour, hard_link| Behaviour { hard_link, ..behaviour };
@@ -98,7 +98,7 @@ async fn del_06_openssh_links_and_refuses() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn del_05_a_check_tells_folders_of_answers_sizes_and_times_each_by_itself() -> anyhow::Result<()> {
+async fn del_05_a_check_reports_acknowledgment_folders_sizes_and_times_separately() -> anyhow::Result<()> {
     let scratch = ScratchNames::mint(&NamePattern::parse(".{attempt}.part")?, "k.csv")?;
     let checked = async |behaviour: Behaviour, answers: &[&str]| -> anyhow::Result<_> {
         let partner = Partner::start(behaviour).await?;
@@ -129,7 +129,7 @@ async fn del_05_a_check_tells_folders_of_answers_sizes_and_times_each_by_itself(
 #[tokio::test]
 async fn del_05_a_check_that_is_asked_to_stop_ends_at_its_next_step_and_leaves_nothing() -> anyhow::Result<()> {
     let scratch = ScratchNames::mint(&NamePattern::parse(".{attempt}.part")?, "k.csv")?;
-    // The first write is the look's, the second the proof's.
+    // The check is stopped in each of its two phases: while it observes the server, and while it tests the forms of publishing.
     for (nth, held) in [("looking", Action::Write), ("proving", Action::Link)] {
         let partner = Partner::start(Behaviour::default()).await?;
         let session = partner.session().await?;

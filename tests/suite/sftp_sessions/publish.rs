@@ -1,4 +1,4 @@
-//! One publish an attempt, whatever happens to it.
+//! An attempt sends at most one publish, whatever happens to it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -69,7 +69,7 @@ async fn fen_09_each_form_sends_whole_then_fences_then_publishes_once() -> anyho
         assert_eq!((record.intended(), record.answers()), (1, vec![(form, Answer::Acknowledged)]));
         let sending = writer.outcome(PATIENCE).await;
         assert_eq!(sending.publish, Some((form, Answer::Acknowledged)));
-        // What is sent at the publish is read back there.
+        // If the form sends the file as part of the publish, its size is read back only then.
         assert_eq!((sent.read_back, sending.sent), (form.has_temporary(), Some(SentFile { read_back: true, ..sent })));
         assert_eq!(sending.temporary_removed, (form == PublishForm::Link).then_some(true));
     }
@@ -107,7 +107,7 @@ async fn fen_01_an_attempt_that_knows_that_it_lost_the_job_begins_nothing() -> a
 }
 
 #[tokio::test]
-async fn del_10_the_data_waits_for_what_comes_before_it() -> anyhow::Result<()> {
+async fn del_10_the_data_is_published_only_after_the_auxiliary_file_that_must_precede_it() -> anyhow::Result<()> {
     // What becomes of the file that comes first, and whether the data may follow.
     for (becomes, follows) in [("put", true), ("found", true), ("refused", false), ("left out", false)] {
         let partner = Partner::start(behaviour(PublishForm::Link)).await?;
@@ -248,7 +248,7 @@ async fn del_05_a_link_that_is_not_seen_gets_no_trigger_and_its_temporary_stays(
     Ok(())
 }
 
-/// The server keeps another size under this name than was written there.
+/// Makes the server report a size for this name that differs from what was written.
 fn keeps_otherwise(partner: &Partner, name: &'static str, bytes: u64) {
     partner.server.hook(move |event| {
         let here = event.when == When::Before && event.action == Action::Stat && event.path.ends_with(name);
@@ -277,8 +277,8 @@ async fn del_03_a_linked_name_of_another_size_gets_no_trigger_and_its_temporary_
 }
 
 #[tokio::test]
-async fn del_10_a_file_beside_the_data_that_is_kept_otherwise_is_not_confirmed_and_the_data_waits() -> anyhow::Result<()>
-{
+async fn del_10_an_auxiliary_file_that_is_stored_incorrectly_is_not_confirmed_and_the_data_is_not_published()
+-> anyhow::Result<()> {
     for (shown, told) in [(Some(1), "shows 1 bytes of 2"), (None, "shows no file")] {
         let partner = Partner::start(Behaviour::default()).await?;
         let (session, names, record) = (partner.session().await?, names_with_sum("k")?, Arc::new(Record::default()));
@@ -302,7 +302,7 @@ async fn del_10_a_file_beside_the_data_that_is_kept_otherwise_is_not_confirmed_a
 }
 
 #[tokio::test]
-async fn del_10_a_trigger_that_is_kept_otherwise_is_not_confirmed() -> anyhow::Result<()> {
+async fn del_10_a_trigger_that_is_stored_incorrectly_is_not_confirmed() -> anyhow::Result<()> {
     let partner = Partner::start(Behaviour::default()).await?;
     let (session, names, record) = (partner.session().await?, names("k")?, Arc::new(Record::default()));
     let file = built(&partner.directory, b"content").await?;
@@ -410,7 +410,7 @@ async fn lse_03_a_job_that_is_lost_during_the_upload_ends_it_and_lets_the_tempor
 }
 
 #[tokio::test]
-async fn lse_03_a_job_that_is_lost_past_the_fence_ends_nothing() -> anyhow::Result<()> {
+async fn lse_03_losing_the_job_after_the_fence_does_not_interrupt_the_publish() -> anyhow::Result<()> {
     for (form, action) in [(PublishForm::Rename, Action::Rename), (PublishForm::ExclusiveCreate, Action::Write)] {
         let partner = Partner::start(behaviour(form)).await?;
         let (session, names, record) = (partner.session().await?, names("k")?, Arc::new(Record::default()));
@@ -434,7 +434,7 @@ async fn lse_03_a_job_that_is_lost_past_the_fence_ends_nothing() -> anyhow::Resu
 }
 
 #[tokio::test]
-async fn plg_04_what_the_contract_bounds_the_host_bounds() -> anyhow::Result<()> {
+async fn plg_04_the_host_enforces_the_limits_of_the_plugin_interface() -> anyhow::Result<()> {
     waybill_tests::cap_resources()?;
     const MOST_BYTES: usize = 65_536;
     const MOST_ENTRIES: usize = 1000;

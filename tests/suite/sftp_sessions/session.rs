@@ -1,4 +1,4 @@
-//! Single requests: what is known about a failure's effect is its type, and a lost session stays lost.
+//! Single requests: the type of an error says what is known about the request's effect, and a lost session stays lost.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ async fn an_upload_arrives_byte_for_byte_at_openssh() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_lost_line_is_unknown_and_the_session_is_never_used_again() -> anyhow::Result<()> {
+async fn a_lost_connection_gives_an_unknown_result_and_the_session_is_never_used_again() -> anyhow::Result<()> {
     for (when, fault) in [
         (When::Before, Fault::Cut),
         (When::After, Fault::Cut),
@@ -87,8 +87,8 @@ async fn a_lost_line_is_unknown_and_the_session_is_never_used_again() -> anyhow:
 }
 
 #[tokio::test]
-async fn a_server_that_lost_what_stands_behind_it_answered_nothing() -> anyhow::Result<()> {
-    // Two codes of a gateway: the request may have been done behind it.
+async fn a_gateway_that_lost_its_backend_gives_an_unknown_result() -> anyhow::Result<()> {
+    // A gateway returns these two codes, and its backend may have performed the request.
     for code in [6, 7] {
         let partner = Partner::start(Behaviour::default()).await?;
         partner.server.put("a", "1")?;
@@ -109,14 +109,14 @@ async fn a_reading_back_that_takes_too_long_is_given_up_and_the_session_goes_on(
     let session = Session::connect(&partner.endpoint(), &limits).await?;
     let given_up = session.read_digest("long", 200_000).await.unwrap_err();
     assert!(matches!(&given_up, RemoteError::Invalid { why } if why.contains("longer than")), "{given_up:?}");
-    // What the host looks at afterwards is still seen.
+    // The session can still be used for later checks.
     assert!(session.is_usable());
     assert!(matches!(session.stat("long").await?, Found::Present(_)));
     Ok(())
 }
 
 #[tokio::test]
-async fn del_12_a_server_that_returns_little_at_once_is_read_whole() -> anyhow::Result<()> {
+async fn del_12_a_file_is_read_completely_from_a_server_that_returns_short_reads() -> anyhow::Result<()> {
     let partner = Partner::start(Behaviour { read_bytes: 4096, ..Behaviour::default() }).await?;
     let content: Vec<u8> = (0..100_000_u32).map(|number| (number % 251) as u8).collect();
     partner.server.put("whole", content.clone())?;
@@ -127,7 +127,7 @@ async fn del_12_a_server_that_returns_little_at_once_is_read_whole() -> anyhow::
 }
 
 #[tokio::test]
-async fn del_12_a_server_that_tells_no_kinds_shows_files_that_are_read_back() -> anyhow::Result<()> {
+async fn del_12_files_are_read_back_from_a_server_that_reports_no_file_types() -> anyhow::Result<()> {
     let partner = Partner::start(Behaviour { permissions: false, ..Behaviour::default() }).await?;
     partner.server.put("k.csv", "content")?;
     let seen = partner.session().await?.observe("k.csv", 100).await;
@@ -157,7 +157,7 @@ async fn a_request_whose_caller_is_dropped_is_still_finished() -> anyhow::Result
 }
 
 #[tokio::test]
-async fn absent_is_said_by_the_server_or_not_at_all() -> anyhow::Result<()> {
+async fn a_file_counts_as_absent_only_if_the_server_says_so() -> anyhow::Result<()> {
     let partner = Partner::start(Behaviour::default()).await?;
     let session = partner.impatient_session().await?;
     assert_eq!(session.observe("a", 0).await.found, Found::Absent);

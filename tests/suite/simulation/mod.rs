@@ -1,5 +1,5 @@
 //! A simulated year of the ledger, without a host. No row arrives twice, and a balance finds each one that the partner lacks.
-//! `make ledger-simulation` runs many seeds. What `waybill status` says is judged in `tests/simulation/`.
+//! `make ledger-simulation` runs many seeds. `tests/simulation/` checks what `waybill status` says.
 
 mod operator;
 mod restore;
@@ -32,9 +32,10 @@ enum Event {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn row_01_in_a_year_no_row_arrives_twice_and_none_is_lost_in_silence() -> Result<()> {
+async fn row_01_in_a_year_no_row_arrives_twice_and_none_is_lost_unreported() -> Result<()> {
     #[expect(clippy::disallowed_methods, reason = "the variable chooses the seeds")]
-    // In the year of seed 36, a restore loses the release of a refused row, and that row's second file has not arrived.
+    // In the year of seed 36, a restore loses the decision to send a refused row again, and that row's second file has not
+    // arrived.
     let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "1,3-4,36".to_owned());
     let mut chosen = Vec::new();
     for range in seeds.split(',') {

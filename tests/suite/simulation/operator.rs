@@ -115,7 +115,7 @@ impl World {
             let was = change.and_then(|change| change.was).unwrap_or_default();
             let is_yes = wait.is_question().then(|| was.starts_with(&format!("<{}>", self.address.0)));
             let (by, reason) = decision();
-            // There is nothing to skip if the partner has refused the forgotten files, or is a new one.
+            // There is nothing to skip if the partner has refused the files that were lost in the restore, or is a new partner.
             let anyway = wait == RowsWait::Restored && self.partner.is_empty();
             rows::confirm(
                 &self.db.api,
@@ -171,7 +171,8 @@ impl World {
                     self.write_off(job).await?;
                 }
             }
-            // The file's record was begun anew in the lost time. The operator has skipped only the rows that the partner has.
+            // The file's ledger was started anew in the time that the restore lost. The operator has skipped only the rows
+            // that the partner has.
             None if is_partly_accepted(&story) => {
                 self.db.decide("give-up", id, "")?.says(0, &[]);
             }
@@ -184,7 +185,7 @@ impl World {
         Ok(())
     }
 
-    /// Looks up the rows that the partner lacks, and returns those that stand like this.
+    /// Looks up the rows that the partner lacks, and returns those with this status.
     async fn lacking_with(&self, standing: RowStanding) -> Result<Vec<String>> {
         let keys: Vec<_> = self.lacking().iter().chain(&[0]).map(u32::to_string).collect();
         let found = rows::look_up(&self.db.api, self.db.tenant, self.db.destination, None, &keys, None).await?;

@@ -55,7 +55,7 @@ impl World {
         if !plan.ends_hold {
             self.db.program("database", &["accept", "--all", "--lost", "weeks", "--as", "rosa"])?.says(0, &[]);
         }
-        // The partner's folder still has the answers. The operator dismisses those about files that stay forgotten.
+        // The partner's folder still has the answers. The operator dismisses those about files that were not restored.
         for (job, says) in self.answers.iter().filter(|(job, _)| plan.deliveries.iter().any(|one| one.job == *job)) {
             self.read_answer(*job, says).await?;
         }

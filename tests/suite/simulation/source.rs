@@ -1,4 +1,4 @@
-//! The tenant's table, and the query that reads it with a margin of one day.
+//! The tenant's table, and the query that reads it with a lookback of one day.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub struct Payment {
     pub at: OffsetDateTime,
     /// The builder fails on it.
     pub is_bad: bool,
-    /// The query passes over it for now.
+    /// The query does not return it for now.
     pub is_on_hold: bool,
 }
 

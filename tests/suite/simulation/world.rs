@@ -44,14 +44,14 @@ pub struct World {
     pub table: Table,
     /// The replica has stopped at this time, with these rows.
     pub replica: Option<(OffsetDateTime, Table)>,
-    /// The query passes over the ids that this divides. With 1, it is mistyped and returns nothing.
+    /// The query omits the ids that are divisible by this. With 1, it is mistyped and returns nothing.
     pub filter: Option<u32>,
     /// Who receives, and at which of their servers.
     pub address: (u32, u32),
     /// The version of each row that the present receiver has accepted.
     pub partner: BTreeMap<u32, u32>,
     pub arrived: BTreeSet<Uuid>,
-    /// The rows that a person has let leave once more, by confirming the record after a restore.
+    /// The rows that may be sent once more, because a person confirmed the ledger after a restore.
     pub may_repeat: BTreeSet<u32>,
     /// The answers since the backup, each with its job.
     pub answers: Vec<(Uuid, Verdicts)>,
@@ -96,10 +96,10 @@ impl World {
         Ok(world)
     }
 
-    /// Puts the present query and address in force, as a host does after an edit.
+    /// Makes the present query and address the active version, as a host does after an edit.
     pub async fn register(&self) -> Result<()> {
         let receiver = format!("<{}>/{}", self.address.0, self.address.1);
-        self.db.put_in_force(&format!("{receiver} {:?}", self.filter), &receiver).await
+        self.db.activate_version(&format!("{receiver} {:?}", self.filter), &receiver).await
     }
 
     pub async fn now(&self) -> Result<OffsetDateTime> {
@@ -199,7 +199,7 @@ impl World {
         let results: Vec<_> = says.iter().map(|(id, (_, result))| (*id, *result)).collect();
         self.db.answer_by(|id| says[&id].0, Some(job), &results).await?;
         if says.contains_key(&0) {
-            // The reconciler announces that after its next look.
+            // The reconciler announces that after its next check.
             self.db.ask(&format!("announce_contradiction('{job}', 'refused', false)")).await?;
         }
         Ok(())

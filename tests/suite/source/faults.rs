@@ -1,4 +1,5 @@
-//! What each fault asks for: another attempt, the database, a person; or it is the query's or its data's, and nothing helps.
+//! The remedy for each fault: another attempt, waiting for the database, or a person. An error in the query or its data has
+//! no remedy.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use super::{TENANT, open};
 
 const SQL: &str = "select 'x' as name where :tenant is not null";
 
-/// Why nothing could be opened there.
+/// The error with which opening a query at this place fails.
 async fn unopened(place: Place) -> anyhow::Result<SourceError> {
     let query = Query { sql: SQL.to_owned(), database: place };
     let queries = Queries::new(TENANT, BTreeMap::from([("rows".to_owned(), query)]));
@@ -20,7 +21,7 @@ async fn unopened(place: Place) -> anyhow::Result<SourceError> {
 }
 
 #[tokio::test]
-async fn source_what_another_attempt_needs_is_told_from_what_the_query_did_wrong() -> anyhow::Result<()> {
+async fn source_transient_errors_are_distinguished_from_errors_of_the_query() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
     let admin = database.admin().await?;
     admin
@@ -56,7 +57,7 @@ async fn source_what_another_attempt_needs_is_told_from_what_the_query_did_wrong
 }
 
 #[tokio::test]
-async fn source_a_connection_that_is_not_had_waits_for_the_database_or_for_a_person() -> anyhow::Result<()> {
+async fn source_a_failed_connection_waits_for_the_database_or_for_a_person() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
     let (admin, address) = (database.admin().await?, database.address());
     let (none, barred) = (format!("none_{}", database.name()), format!("barred_{}", database.name()));

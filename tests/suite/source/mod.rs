@@ -24,7 +24,7 @@ async fn open(database: &waybill_tests::Database, sql: &str) -> Result<Box<dyn R
     queries(database, sql).open("rows", &[]).await
 }
 
-/// The columns' types in the contract's words, and the only row.
+/// The columns' types as the plugin interface names them, and the only row.
 async fn only_row(database: &waybill_tests::Database, sql: &str) -> anyhow::Result<(Vec<String>, Vec<Value>)> {
     let mut rows = open(database, sql).await?;
     let types = rows.columns().iter().map(|column| column.of.clone()).collect();

@@ -95,7 +95,7 @@ async fn source_mysql_gives_the_values_of_postgresql_from_one_snapshot() -> anyh
 }
 
 #[tokio::test]
-async fn source_mysql_passes_over_nothing_and_gives_each_fault_its_class() -> anyhow::Result<()> {
+async fn source_mysql_ignores_no_warning_and_gives_each_fault_its_class() -> anyhow::Result<()> {
     let mut server = MysqlServer::start().await?;
     let tables = "CREATE TABLE old (id int) ENGINE = MyISAM; CREATE VIEW over_old AS SELECT * FROM old; \
         CREATE TABLE odd (zero date, flag boolean, huge bigint unsigned, word text); \

@@ -128,7 +128,7 @@ async fn behind_a_pooler_the_position_is_that_of_the_server_with_the_snapshot() 
 }
 
 #[tokio::test]
-async fn a_logical_replica_is_doubted_and_its_stalled_subscription_is_named() -> anyhow::Result<()> {
+async fn a_logical_replica_gets_a_warning_and_its_stalled_subscription_is_named() -> anyhow::Result<()> {
     let logical =
         async |data: &std::path::Path| Ok(std::fs::write(data.join("postgresql.auto.conf"), "wal_level = logical")?);
     let (server, here) = (Server::primary().await?.restart(logical).await?, Installation::new()?);
@@ -154,7 +154,7 @@ async fn a_logical_replica_is_doubted_and_its_stalled_subscription_is_named() ->
 }
 
 #[tokio::test]
-async fn a_column_without_a_zone_is_doubted_until_the_query_names_one() -> anyhow::Result<()> {
+async fn a_column_without_a_zone_gets_a_warning_until_the_query_names_one() -> anyhow::Result<()> {
     let database = waybill_tests::Database::fresh().await?;
     sqlx::query("CREATE TABLE orders (plain timestamp, zoned timestamptz)").execute(&database.admin().await?).await?;
     for (column, doubts) in [("plain", 1), ("zoned", 0), ("plain AT TIME ZONE 'UTC'", 0)] {

@@ -51,7 +51,7 @@ async fn source_a_batch_of_large_rows_is_closed_early() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn source_a_row_has_at_most_16_mib_and_a_larger_one_is_told_by_its_number() -> anyhow::Result<()> {
+async fn source_a_row_has_at_most_16_mib_and_a_larger_one_is_reported_by_its_number() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
     waybill_tests::cap_resources()?;
     let at_the_limit = "select repeat('x', 16777216) as note where :tenant is not null";
@@ -67,7 +67,7 @@ async fn source_a_row_has_at_most_16_mib_and_a_larger_one_is_told_by_its_number(
 }
 
 #[tokio::test]
-async fn source_letting_go_of_the_rows_ends_the_query() -> anyhow::Result<()> {
+async fn source_dropping_the_rows_ends_the_query() -> anyhow::Result<()> {
     let (database, admin) = {
         let database = Database::fresh().await?;
         let admin = database.admin().await?;
@@ -87,7 +87,7 @@ async fn source_letting_go_of_the_rows_ends_the_query() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn source_letting_go_ends_a_query_that_computes_and_sends_nothing() -> anyhow::Result<()> {
+async fn source_dropping_the_rows_ends_a_query_that_computes_and_sends_nothing() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
     let admin = database.admin().await?;
     let running = async || -> anyhow::Result<i64> {
@@ -101,7 +101,7 @@ async fn source_letting_go_ends_a_query_that_computes_and_sends_nothing() -> any
 }
 
 #[tokio::test]
-async fn source_a_query_is_given_the_time_of_whoever_waits_for_it_and_no_more_than_its_login_has() -> anyhow::Result<()>
+async fn source_a_querys_timeout_is_that_of_its_caller_unless_the_connection_sets_a_shorter_one() -> anyhow::Result<()>
 {
     let database = Database::fresh().await?;
     let sql = "select current_setting('statement_timeout') as n where :tenant is not null";
@@ -121,7 +121,7 @@ async fn source_a_query_is_given_the_time_of_whoever_waits_for_it_and_no_more_th
 }
 
 #[tokio::test]
-async fn source_a_query_that_is_not_described_in_time_is_told() -> anyhow::Result<()> {
+async fn source_a_query_that_is_not_described_in_time_is_reported() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
     let admin = database.admin().await?;
     admin.execute("CREATE TABLE held (n integer)").await?;
@@ -139,7 +139,7 @@ async fn source_a_query_that_is_not_described_in_time_is_told() -> anyhow::Resul
 }
 
 #[tokio::test]
-async fn source_a_connection_that_is_ended_in_the_middle_is_no_end_of_rows() -> anyhow::Result<()> {
+async fn source_a_connection_that_ends_midway_is_not_taken_for_the_end_of_the_rows() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
     let admin = database.admin().await?;
     let sql = "select n, repeat('x', 1000) as filler from generate_series(1, 1000000) n where :tenant is not null";
@@ -159,7 +159,7 @@ async fn source_a_connection_that_is_ended_in_the_middle_is_no_end_of_rows() -> 
 }
 
 #[tokio::test]
-async fn source_refusals_hint_at_the_fix_and_tell_no_value() -> anyhow::Result<()> {
+async fn source_refusals_hint_at_the_fix_and_reveal_no_value() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
     let admin = database.admin().await?;
     admin.execute("CREATE TABLE owned (tenant_id uuid, note text)").await?;

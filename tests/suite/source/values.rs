@@ -1,4 +1,4 @@
-//! Each type's form, and what has none.
+//! How each column type is represented for plugins, and which values have no representation.
 
 use sqlx::Executor as _;
 use waybill_source::Value;

@@ -8,7 +8,8 @@ use waybill_store::{self as store, Cancellation, CancellationRequest, DeliveryOu
 use waybill_tests::SeededDatabase;
 
 #[tokio::test]
-async fn can_01_each_status_has_its_outcome_and_what_was_found_is_recorded() -> anyhow::Result<()> {
+async fn can_01_canceling_gives_the_right_outcome_for_each_status_and_records_the_state_that_it_found()
+-> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let rejected = db.queued().await?;
     store::reject(&db.worker, rejected, 1, json!({})).await?.written().context("rejected")?;
@@ -60,7 +61,7 @@ async fn can_01_each_status_has_its_outcome_and_what_was_found_is_recorded() -> 
 }
 
 #[tokio::test]
-async fn can_02_one_click_sent_twice_has_one_record_and_one_answer() -> anyhow::Result<()> {
+async fn can_02_the_same_cancellation_sent_twice_is_recorded_once_and_gets_the_same_response() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     let request = db.cancellation(job);
@@ -96,7 +97,7 @@ async fn can_02_a_request_id_is_bound_to_its_job_and_operator() -> anyhow::Resul
 }
 
 #[tokio::test]
-async fn can_02_an_id_used_at_the_same_moment_for_another_job_is_reused() -> anyhow::Result<()> {
+async fn can_02_a_request_id_used_concurrently_for_another_job_is_refused_as_reused() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let (one, other) = (db.queued().await?, db.queued().await?);
     let request = db.cancellation(one);
@@ -148,11 +149,11 @@ async fn can_04_lock_wait_is_busy() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn can_05_the_lock_is_real() -> anyhow::Result<()> {
+async fn can_05_a_cancellation_locks_the_job_so_that_a_claim_waits_for_it() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     let request = db.cancellation(job);
-    // An uncommitted request of the same id: the real one locks the row, then waits for the key.
+    // An uncommitted request with the same id pauses the cancellation: it locks the job's row, and then waits on the unique key.
     let held = db
         .hold(
             Role::Api,
@@ -193,7 +194,7 @@ async fn can_06_the_watcher_sees_a_stop_request_of_a_running_attempt() -> anyhow
 }
 
 #[tokio::test]
-async fn rcv_09_a_cancellation_after_a_requeue_finds_the_attempts() -> anyhow::Result<()> {
+async fn rcv_09_a_cancellation_after_a_requeue_reports_the_earlier_attempts() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
     db.expire(of).await?;

@@ -7,7 +7,7 @@ use waybill_tests::SeededDatabase;
 const CHECK: &str = "23514";
 
 #[tokio::test]
-async fn rec_03_failed_and_its_code_go_together_by_any_path() -> anyhow::Result<()> {
+async fn rec_03_constraints_require_a_failure_reason_exactly_when_the_status_is_failed() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let running = db.running().await?.job;
     for change in [
@@ -52,7 +52,7 @@ async fn rec_03_failed_and_its_code_go_together_by_any_path() -> anyhow::Result<
 }
 
 #[tokio::test]
-async fn rec_03_the_other_invariants_of_a_row_hold_by_any_path() -> anyhow::Result<()> {
+async fn rec_03_constraints_enforce_the_other_invariants_of_a_job_for_every_role() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let (queued, running, delivering) = (db.queued().await?, db.running().await?.job, db.delivering().await?.job);
     for (role, job, change) in [
@@ -114,7 +114,7 @@ async fn rpl_04_the_database_refuses_a_replacement_that_fits_no_original() -> an
 }
 
 #[tokio::test]
-async fn plg_01_what_is_decided_by_a_check_is_decided_by_one_that_looked() -> anyhow::Result<()> {
+async fn plg_01_a_server_check_cannot_store_a_proof_without_its_observations() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let asked = format!(
         "INSERT INTO destination_checks (id, tenant_id, destination_id, requested_by) VALUES ('{}', '{}', '{}', 'olga')",

@@ -8,7 +8,7 @@ use waybill_tests::SeededDatabase;
 const TABLES: [&str; 4] = ["export_jobs", "deliveries", "outbox", "outbox_claims"];
 
 #[tokio::test]
-async fn cre_01_job_key_and_wake_up_appear_together() -> anyhow::Result<()> {
+async fn cre_01_the_job_its_delivery_key_and_its_wake_up_are_created_together() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     for table in TABLES {
@@ -21,7 +21,7 @@ async fn cre_01_job_key_and_wake_up_appear_together() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn cre_01_if_one_insert_fails_none_happened() -> anyhow::Result<()> {
+async fn cre_01_if_one_insert_fails_nothing_is_created() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let admin = db.database.admin().await?;
     sqlx::raw_sql(
@@ -44,7 +44,7 @@ async fn cre_01_if_one_insert_fails_none_happened() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn cre_02_a_key_is_minted_once_a_tenant() -> anyhow::Result<()> {
+async fn cre_02_a_delivery_key_can_be_used_once_per_tenant() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let first = db.new_job();
     db.create(&first).await?;

@@ -7,7 +7,7 @@ use waybill_tests::seeded_database::digests;
 use waybill_tests::{Attempt, SeededDatabase};
 
 #[tokio::test]
-async fn clm_01_of_two_workers_one_claims() -> anyhow::Result<()> {
+async fn clm_01_only_one_of_two_workers_claims_a_job() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     let first = SeededDatabase::claim(job, 1);
@@ -39,7 +39,7 @@ async fn clm_02_a_claim_waits_for_a_cancellation_and_loses() -> anyhow::Result<(
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     let request = db.cancellation(job);
-    // The same request, uncommitted: the real one does all its work, then waits for the key.
+    // An uncommitted request with the same id pauses the cancellation: it does all its work, and then waits on the unique key.
     let held = db
         .hold(
             Role::Api,
@@ -134,7 +134,7 @@ async fn clm_04_the_event_names_worker_version_and_digests() -> anyhow::Result<(
     let event = events.first().context("the claim's event")?;
     assert_eq!((event.kind, event.attempt, event.version), (EventKind::Claimed, of.attempt, Some(1)));
     assert_eq!(event.worker.as_deref(), Some("worker-1"));
-    // Beside the digests stands the destination, by which starts are counted.
+    // The event also has the destination, because rate limits count starts by it.
     let mut expected = serde_json::to_value(digests())?;
     expected["destination_id"] = json!(store::find_job(&db.worker, of.job).await?.context("the job")?.destination);
     assert_eq!(event.detail, Some(expected));
@@ -142,7 +142,7 @@ async fn clm_04_the_event_names_worker_version_and_digests() -> anyhow::Result<(
 }
 
 #[tokio::test]
-async fn clm_06_nothing_is_claimed_for_a_destination_that_is_switched_off() -> anyhow::Result<()> {
+async fn clm_06_nothing_is_claimed_for_a_disabled_destination() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     db.run(Role::Api, "UPDATE destinations SET enabled = false").await?;
@@ -155,7 +155,7 @@ async fn clm_06_nothing_is_claimed_for_a_destination_that_is_switched_off() -> a
 }
 
 #[tokio::test]
-async fn clm_05_a_rejection_holds_for_the_evaluated_version_only() -> anyhow::Result<()> {
+async fn clm_05_a_rejection_applies_only_to_the_version_that_was_evaluated() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     assert!(matches!(store::reject(&db.worker, job, 2, json!({})).await?, Write::Refused(found) if found.version == 1));
@@ -167,7 +167,7 @@ async fn clm_05_a_rejection_holds_for_the_evaluated_version_only() -> anyhow::Re
 }
 
 #[tokio::test]
-async fn ops_04_a_job_known_from_another_history_is_claimed_only_after_a_person_said_what_was_lost()
+async fn ops_04_a_job_from_another_database_timeline_is_claimed_only_after_a_person_accepts_the_loss()
 -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = Uuid::new_v4();

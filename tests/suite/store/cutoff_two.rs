@@ -8,7 +8,7 @@ use waybill_tests::seeded_database::LEASE;
 use waybill_tests::{Attempt, SeededDatabase};
 
 #[tokio::test]
-async fn aut_01_a_stop_request_that_came_first_makes_it_refuse() -> anyhow::Result<()> {
+async fn aut_01_an_earlier_stop_request_makes_the_authorization_refuse() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
     db.cancel(of.job).await?;
@@ -21,7 +21,7 @@ async fn aut_01_a_stop_request_that_came_first_makes_it_refuse() -> anyhow::Resu
 }
 
 #[tokio::test]
-async fn aut_01_a_stop_request_under_way_is_waited_for() -> anyhow::Result<()> {
+async fn aut_01_the_authorization_waits_for_an_uncommitted_stop_request() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
     let request = Uuid::new_v4();
@@ -61,7 +61,7 @@ async fn aut_02_an_expired_lease_is_refused_until_it_is_renewed() -> anyhow::Res
 }
 
 #[tokio::test]
-async fn aut_03_after_a_takeover_every_write_of_the_old_attempt_matches_nothing() -> anyhow::Result<()> {
+async fn aut_03_after_a_takeover_every_write_of_the_old_attempt_is_refused() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let old = db.running().await?;
     db.expire(old).await?;
@@ -99,7 +99,7 @@ async fn aut_03_after_a_takeover_every_write_of_the_old_attempt_matches_nothing(
 }
 
 #[tokio::test]
-async fn aut_03_a_takeover_while_delivering_leaves_the_old_attempt_only_its_evidence() -> anyhow::Result<()> {
+async fn aut_03_after_a_takeover_while_delivering_the_old_attempt_can_only_append_evidence() -> anyhow::Result<()> {
     use waybill_rules::job::evidence::{Evidence, Receipt};
     let db = SeededDatabase::new().await?;
     let of = db.intended().await?;
@@ -119,7 +119,7 @@ async fn aut_03_a_takeover_while_delivering_leaves_the_old_attempt_only_its_evid
 }
 
 #[tokio::test]
-async fn aut_04_the_statement_records_name_size_and_digest() -> anyhow::Result<()> {
+async fn aut_04_the_authorization_records_the_files_name_size_and_digest() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.delivering().await?;
     let row = store::find_job(&db.worker, of.job).await?.context("the job")?;
@@ -154,7 +154,7 @@ async fn replaced(db: &SeededDatabase) -> anyhow::Result<(Attempt, Attempt)> {
     Ok((original, Attempt { job: replacement, attempt: claimed.attempt }))
 }
 
-/// What a replacement delivers: another file under its original's name.
+/// The file that a replacement delivers: different content under its original's name.
 fn same_name(original: Attempt, replacement: Attempt) -> FileToAuthorize {
     let under = SeededDatabase::delivery(original);
     FileToAuthorize {
@@ -190,7 +190,7 @@ async fn aut_05_a_replacement_of_a_completed_original_is_refused() -> anyhow::Re
 }
 
 #[tokio::test]
-async fn aut_06_authorization_waits_for_a_correction_and_looks_again() -> anyhow::Result<()> {
+async fn aut_06_the_authorization_waits_for_a_correction_and_then_sees_its_result() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let (original, replacement) = replaced(&db).await?;
     for (how, expected) in
@@ -205,7 +205,7 @@ async fn aut_06_authorization_waits_for_a_correction_and_looks_again() -> anyhow
         held.end(how).await?;
         assert_eq!(authorized.await??, expected, "{how}");
         if how == "COMMIT" {
-            // Back to where it was, so that the other order can be shown on the same rows.
+            // Undo the correction, so that the rollback case can run on the same rows.
             let back = format!(
                 "UPDATE export_jobs SET status = 'Failed', failure_reason = 'NotDelivered' WHERE id = '{}'",
                 original.job
@@ -298,7 +298,7 @@ async fn aut_07_two_keys_never_get_one_final_name() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn aut_07_of_two_at_once_one_waits_and_is_refused() -> anyhow::Result<()> {
+async fn aut_07_of_two_concurrent_authorizations_for_one_name_one_waits_and_is_refused() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let (first, second) = (db.running().await?, db.running().await?);
     let held = db
@@ -324,7 +324,7 @@ async fn aut_07_of_two_at_once_one_waits_and_is_refused() -> anyhow::Result<()> 
 }
 
 #[tokio::test]
-async fn aut_07_a_reused_name_is_handed_on_once_its_holder_is_settled() -> anyhow::Result<()> {
+async fn aut_07_a_reused_name_passes_to_the_next_job_once_the_outcome_of_its_holder_is_known() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let weekly = db.destination(db.tenant, json!({ "names_reused": true })).await?;
     let claimed = async || -> anyhow::Result<Attempt> {

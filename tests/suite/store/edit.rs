@@ -22,7 +22,7 @@ async fn edt_01_an_edit_raises_the_version_and_wakes_the_job() -> anyhow::Result
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     let elsewhere = db.destination(db.tenant, json!({})).await?;
-    // Long ago, by the sweeper's count.
+    // Make the last wake-up look old to the sweeper.
     db.run(Role::Recovery, "UPDATE export_jobs SET woken_at = created_at - interval '1 day'").await?;
     assert_eq!(store::edit_terms(&db.api, edit(&db, job, 1, elsewhere)).await?, Edit::Answered(Write::Written(2)));
     let after = store::find_job(&db.worker, job).await?.context("the job")?;

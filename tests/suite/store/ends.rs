@@ -36,7 +36,7 @@ async fn rec_03_a_build_that_failed_ends_with_its_code_and_cause() -> anyhow::Re
 }
 
 #[tokio::test]
-async fn rec_02_an_unknown_outcome_is_looked_at_again() -> anyhow::Result<()> {
+async fn rec_02_an_unknown_outcome_gets_a_later_check() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     for outcome in [
         DeliveryOutcome::Completed,
@@ -54,7 +54,7 @@ async fn rec_02_an_unknown_outcome_is_looked_at_again() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn rec_04_an_acknowledgment_is_looked_for_also_after_completed() -> anyhow::Result<()> {
+async fn rec_04_a_completed_job_still_gets_checks_for_its_acknowledgment() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.intended().await?;
     let finish = Finish {

@@ -6,7 +6,7 @@ use waybill_store::{self as store, DeliveryOutcome, Write};
 use waybill_tests::SeededDatabase;
 
 #[tokio::test]
-async fn fen_02_a_fence_commits_with_its_form_once() -> anyhow::Result<()> {
+async fn fen_02_the_publish_fence_commits_once_and_records_the_form_of_the_publish() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.delivering().await?;
     assert!(db.intend(of).await?.is_written());
@@ -51,7 +51,7 @@ async fn fen_01_fen_02_a_fence_waits_for_a_takeover_and_writes_nothing() -> anyh
 }
 
 #[tokio::test]
-async fn fen_02_a_takeover_waits_for_a_fence_and_has_it_in_view() -> anyhow::Result<()> {
+async fn fen_02_a_takeover_waits_for_a_fence_and_then_sees_it() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.delivering().await?;
     db.expire(of).await?;
@@ -82,7 +82,7 @@ async fn fen_02_a_takeover_waits_for_a_fence_and_has_it_in_view() -> anyhow::Res
 }
 
 #[tokio::test]
-async fn fen_03_completed_by_the_worker_demands_the_fence() -> anyhow::Result<()> {
+async fn fen_03_a_worker_cannot_complete_a_job_without_the_publish_fence() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.delivering().await?;
     assert!(
@@ -93,7 +93,7 @@ async fn fen_03_completed_by_the_worker_demands_the_fence() -> anyhow::Result<()
 }
 
 #[tokio::test]
-async fn fen_10_the_temporary_name_is_on_record_before_the_fence_and_no_attempt_id_is_used_twice() -> anyhow::Result<()>
+async fn fen_10_the_temporary_name_is_recorded_before_the_fence_and_no_attempt_id_is_used_twice() -> anyhow::Result<()>
 {
     let db = SeededDatabase::new().await?;
     let of = db.delivering().await?;

@@ -10,7 +10,7 @@ use waybill_tests::SeededDatabase;
 
 const TABLES: [&str; 5] = ["export_jobs", "deliveries", "outbox", "outbox_claims", "idempotency_keys"];
 
-/// A submission of the same request: other ids and another minted delivery key each time.
+/// One submission of the same request. Each call generates a new job id and delivery key.
 fn request(db: &SeededDatabase) -> KeyedCreation {
     KeyedCreation {
         idempotency_key: "order-4711".to_owned(),
@@ -38,7 +38,7 @@ async fn counts(db: &SeededDatabase) -> anyhow::Result<Vec<i64>> {
 }
 
 #[tokio::test]
-async fn cre_03_the_same_request_twice_makes_one_job_and_one_answer() -> anyhow::Result<()> {
+async fn cre_03_the_same_request_sent_twice_creates_one_job_and_gets_the_same_response() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let made = created(&db, request(&db)).await?;
     for _ in 0..2 {
@@ -50,7 +50,7 @@ async fn cre_03_the_same_request_twice_makes_one_job_and_one_answer() -> anyhow:
     assert_eq!(counts(&db).await?, [1; 5]);
     let row = store::find_tenant_job(&db.api, db.tenant, made.job).await?.context("the job")?;
     assert_eq!(row.delivery_key, made.delivery_key, "the answer names what was made");
-    // Also when the job has gone on meanwhile.
+    // The response stays the same after the job has been claimed.
     db.claimed(made.job).await?;
     assert_eq!(
         store::create_once(&db.api, request(&db), store::CreationDetails::default()).await?,
@@ -89,7 +89,7 @@ async fn cre_03_another_tenants_same_key_is_another_request() -> anyhow::Result<
 }
 
 #[tokio::test]
-async fn cre_03_one_in_flight_is_said_so_and_its_rollback_leaves_the_key_free() -> anyhow::Result<()> {
+async fn cre_03_a_request_in_flight_is_reported_and_its_rollback_leaves_the_key_free() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let begun = format!(
         "INSERT INTO idempotency_keys (tenant_id, key, operation, fingerprint, started_by)
@@ -101,7 +101,7 @@ async fn cre_03_one_in_flight_is_said_so_and_its_rollback_leaves_the_key_free() 
     assert_eq!(store::create_once(&db.api, hasty, store::CreationDetails::default()).await?, CreatedOnce::InFlight);
     assert_eq!(counts(&db).await?, [0; 5]);
 
-    // A patient one waits for exactly that transaction, and goes on when it has left nothing.
+    // A request with a longer lock timeout waits for that transaction, and proceeds after its rollback.
     let (pool, patient) = (db.api.clone(), request(&db));
     let waiting =
         tokio::spawn(async move { store::create_once(&pool, patient, store::CreationDetails::default()).await });
@@ -113,7 +113,7 @@ async fn cre_03_one_in_flight_is_said_so_and_its_rollback_leaves_the_key_free() 
 }
 
 #[tokio::test]
-async fn cre_03_of_requests_sent_at_once_one_makes_the_job() -> anyhow::Result<()> {
+async fn cre_03_only_one_of_several_concurrent_requests_creates_the_job() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let tasks: Vec<_> = (0..6)
         .map(|_| {
@@ -139,7 +139,7 @@ async fn cre_03_of_requests_sent_at_once_one_makes_the_job() -> anyhow::Result<(
 }
 
 #[tokio::test]
-async fn cre_03_a_refused_creation_leaves_nothing_and_its_key_free() -> anyhow::Result<()> {
+async fn cre_03_a_refused_creation_stores_nothing_and_leaves_its_key_free() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let nowhere = KeyedCreation { job: NewJob { destination: Uuid::new_v4(), ..db.new_job() }, ..request(&db) };
     assert_eq!(

@@ -1,17 +1,18 @@
-//! What a host asks all the time reads a few pages, however many jobs there are. Pages are counted, and not seconds.
+//! The statements that a host runs constantly read only a few pages, however many jobs there are. The tests count pages, not
+//! seconds.
 
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Executor, Row};
 use waybill_tests::{SeededDatabase, failover};
 
 #[tokio::test]
-async fn out_12_dead_letters_retries_and_old_jobs_cost_nothing() -> anyhow::Result<()> {
+async fn out_12_dead_letters_retries_and_old_jobs_do_not_slow_down_frequent_statements() -> anyhow::Result<()> {
     measure(&SeededDatabase::new().await?, 200_000).await
 }
 
 #[tokio::test]
 #[ignore = "make scale-check: it needs 10 GB of disk"]
-async fn nor_do_they_at_ten_million_jobs() -> anyhow::Result<()> {
+async fn frequent_statements_read_few_pages_even_with_ten_million_jobs() -> anyhow::Result<()> {
     let server = failover::Server::primary().await?;
     measure(&SeededDatabase::on(server.database()).await?, 10_000_000).await
 }
@@ -38,7 +39,7 @@ async fn measure(db: &SeededDatabase, jobs: u32) -> anyhow::Result<()> {
         ("wakeups/receive_wakeups", format!("'me', job(0), {served}, 8, 30"), 1, 70),
         ("wakeups/sweep", "1800, 500, true".to_owned(), 1, 90),
         ("looks/claim_look", format!("'me', job(0), 600, {served}, 600"), 1, 90),
-        // Itself, the latest hundred, and the old one with the same content.
+        // The rows are the job itself, the latest hundred jobs, and the old job with the same content.
         ("history/key_history", "job(2), job(2), NULL, NULL, NULL".to_owned(), 102, 2000),
         ("jobs/list_jobs", list("'{}', ARRAY[job(0)], NULL"), 0, 30),
         ("jobs/list_jobs", list("'{Failed,OutcomeUnknown}', '{}', NULL"), 1, 30),

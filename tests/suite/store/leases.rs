@@ -11,7 +11,7 @@ use waybill_tests::sftp_server::Gate;
 use waybill_tests::{Attempt, Proxy, SeededDatabase, wait};
 
 #[tokio::test]
-async fn lse_04_a_renewal_that_matches_nothing_says_so() -> anyhow::Result<()> {
+async fn lse_04_a_renewal_that_updates_no_row_reports_why() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
     assert!(store::renew(&db.worker, of.job, of.attempt, LEASE).await?.is_written());
@@ -23,7 +23,7 @@ async fn lse_04_a_renewal_that_matches_nothing_says_so() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn lse_04_a_renewal_without_a_database_is_an_error_and_no_loss() -> anyhow::Result<()> {
+async fn lse_04_a_renewal_without_a_database_is_an_error_and_not_a_lost_lease() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
     db.worker.close().await;
@@ -32,7 +32,7 @@ async fn lse_04_a_renewal_without_a_database_is_an_error_and_no_loss() -> anyhow
     Ok(())
 }
 
-/// The database's machine lost its power: its lines stay open, and no answer ever comes.
+/// This simulates a power loss at the database's machine: the connections stay open, and no reply ever comes.
 #[tokio::test]
 async fn lse_04_renewals_that_are_never_answered_are_errors_and_keep_no_connection() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
@@ -101,7 +101,7 @@ async fn lse_08_released_work_is_queued_with_its_event_and_a_later_wake_up() -> 
 }
 
 #[tokio::test]
-async fn lse_08_at_the_cap_a_release_ends_attempts_exhausted() -> anyhow::Result<()> {
+async fn lse_08_releasing_a_job_at_the_attempt_limit_ends_it_as_attempts_exhausted() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     for turn in 1..=MAX_ATTEMPTS {
@@ -120,7 +120,7 @@ async fn lse_08_at_the_cap_a_release_ends_attempts_exhausted() -> anyhow::Result
 }
 
 #[tokio::test]
-async fn lse_08_with_a_stop_request_a_release_ends_stopped() -> anyhow::Result<()> {
+async fn lse_08_releasing_a_job_with_a_stop_request_ends_it_as_stopped() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
     db.cancel(of.job).await?;
@@ -145,7 +145,7 @@ async fn lse_08_past_cutoff_two_nothing_is_released() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn lse_05_after_the_terminal_write_a_renewal_matches_nothing() -> anyhow::Result<()> {
+async fn lse_05_after_a_job_has_ended_a_renewal_is_refused() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.ended(DeliveryOutcome::Completed).await?;
     assert!(
@@ -155,7 +155,7 @@ async fn lse_05_after_the_terminal_write_a_renewal_matches_nothing() -> anyhow::
 }
 
 #[tokio::test]
-async fn lst_04_a_write_whose_line_is_cut_before_it_committed_is_settled_by_the_row() -> anyhow::Result<()> {
+async fn lst_04_if_the_connection_is_cut_before_a_write_commits_the_row_shows_that_it_failed() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     let claim = SeededDatabase::claim(job, 1);
@@ -174,7 +174,7 @@ async fn lst_04_a_write_whose_line_is_cut_before_it_committed_is_settled_by_the_
 }
 
 #[tokio::test]
-async fn ops_02_a_caller_that_gives_up_does_not_take_the_write_with_it() -> anyhow::Result<()> {
+async fn ops_02_a_write_continues_after_its_caller_is_canceled() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
     let held = db.hold_event(of, EventKind::ReleasedByWorker).await?;

@@ -1,4 +1,4 @@
-//! Limits of rate and sessions, which the claim itself holds.
+//! Rate and session limits, which the claim itself enforces.
 
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ async fn ruled(rules: serde_json::Value) -> anyhow::Result<SeededDatabase> {
 }
 
 #[tokio::test]
-async fn claims_at_the_same_moment_do_not_pass_a_limit_together() -> anyhow::Result<()> {
+async fn concurrent_claims_do_not_exceed_a_limit_together() -> anyhow::Result<()> {
     let rate = json!({ "jobs": 2, "seconds": 3600 });
-    // Eight jobs each of two destinations at one endpoint, of which only the first has the rule.
+    // Two destinations share an endpoint and have eight jobs each. Only the first destination has the rule.
     for (rules, admitted) in [
         (json!({ "rate": rate }), 10),
         (json!({ "sessions": 1 }), 9),
@@ -42,7 +42,7 @@ async fn claims_at_the_same_moment_do_not_pass_a_limit_together() -> anyhow::Res
 }
 
 #[tokio::test]
-async fn a_look_waits_for_the_slot_of_a_dead_worker_and_then_keeps_claims_out() -> anyhow::Result<()> {
+async fn a_check_waits_for_the_session_slot_of_a_dead_worker_and_then_blocks_claims() -> anyhow::Result<()> {
     let db = ruled(json!({ "sessions": 1 })).await?;
     let claim = async || {
         anyhow::Ok(
@@ -69,7 +69,7 @@ async fn slots(db: &SeededDatabase) -> anyhow::Result<i64> {
 }
 
 #[tokio::test]
-async fn an_idle_slot_serves_the_next_claim_of_its_host_until_a_look_waits() -> anyhow::Result<()> {
+async fn an_idle_slot_serves_the_next_claim_of_its_host_until_a_check_waits_for_it() -> anyhow::Result<()> {
     let (db, minute) = (ruled(json!({ "sessions": 1 })).await?, Duration::from_mins(1));
     let mut slot = SessionSlot::wait(&db.worker, db.destination, minute).await?.unwrap();
     assert!(slot.keep_idle(minute).await);

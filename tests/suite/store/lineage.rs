@@ -1,4 +1,5 @@
-//! A database that may have lost commits: what waits, and what a person's words set free.
+//! Recovery mode, after the database may have lost commits: which jobs wait, and which of them a person's acceptance of the
+//! loss lets continue.
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ fn words(of: LossOf, fences_intact: bool) -> LossAcceptance {
     LossAcceptance { of, fences_intact, statement: "the last minute".to_owned(), accepted_by: "ines".to_owned() }
 }
 
-/// As if the database had been promoted: everything so far was written on the timeline before. Only the superuser can do that to rows.
+/// Simulates a promotion, by marking everything so far as written on the previous timeline. Only the superuser can change
+/// rows like that.
 async fn forget(db: &SeededDatabase) -> anyhow::Result<()> {
     let mut admin = db.database.admin().await?.acquire().await?.detach();
     for statement in [
@@ -71,7 +73,8 @@ pub fn never_fenced(of: Attempt) -> store::Reconciliation {
 }
 
 #[tokio::test]
-async fn ops_04_words_about_one_job_free_that_one_and_words_about_all_the_rest() -> anyhow::Result<()> {
+async fn ops_04_accepting_the_loss_for_one_job_resumes_that_job_and_accepting_it_for_all_resumes_the_rest()
+-> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let (corrector, reader) = (db.pool(Role::Corrector).await?, db.pool(Role::Reader).await?);
     let (one, other) = (db.queued().await?, db.queued().await?);
@@ -93,7 +96,7 @@ async fn ops_04_words_about_one_job_free_that_one_and_words_about_all_the_rest()
 }
 
 #[tokio::test]
-async fn ops_04_words_about_a_job_that_lost_nothing_are_not_needed_beside_one_that_did() -> anyhow::Result<()> {
+async fn ops_04_an_acceptance_is_recorded_only_for_a_job_that_may_have_lost_commits() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let corrector = db.pool(Role::Corrector).await?;
     let lost = db.queued().await?;
@@ -116,7 +119,7 @@ async fn ops_04_words_about_a_job_that_lost_nothing_are_not_needed_beside_one_th
 }
 
 #[tokio::test]
-async fn ops_04_words_without_need_or_without_words_are_not_recorded() -> anyhow::Result<()> {
+async fn ops_04_an_acceptance_that_is_not_needed_or_has_no_statement_is_not_recorded() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let corrector = db.pool(Role::Corrector).await?;
     let job = db.queued().await?;
@@ -143,7 +146,8 @@ async fn ops_04_words_without_need_or_without_words_are_not_recorded() -> anyhow
 }
 
 #[tokio::test]
-async fn ops_04_a_silent_attempt_and_an_absent_fence_wait_for_the_words_that_fit_them() -> anyhow::Result<()> {
+async fn ops_04_a_takeover_needs_an_acceptance_and_a_missing_fence_is_proof_only_if_fences_are_declared_intact()
+-> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let (corrector, reader) = (db.pool(Role::Corrector).await?, db.pool(Role::Reader).await?);
     let (recovery, reconciler) = (db.pool(Role::Recovery).await?, db.pool(Role::Reconciler).await?);
@@ -170,7 +174,7 @@ async fn ops_04_a_silent_attempt_and_an_absent_fence_wait_for_the_words_that_fit
 }
 
 #[tokio::test]
-async fn ops_04_a_standing_acceptance_lets_jobs_move_after_the_next_failover() -> anyhow::Result<()> {
+async fn ops_04_an_acceptance_given_in_advance_lets_jobs_continue_after_the_next_failover() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let (corrector, reader) = (db.pool(Role::Corrector).await?, db.pool(Role::Reader).await?);
     let job = db.queued().await?;
@@ -183,7 +187,7 @@ async fn ops_04_a_standing_acceptance_lets_jobs_move_after_the_next_failover() -
 }
 
 #[tokio::test]
-async fn ops_04_a_fence_that_may_be_lost_stays_so_until_words_about_that_very_job() -> anyhow::Result<()> {
+async fn ops_04_a_fence_that_may_be_lost_stays_in_doubt_until_an_acceptance_names_that_job() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let corrector = db.pool(Role::Corrector).await?;
     let (recovery, reconciler) = (db.pool(Role::Recovery).await?, db.pool(Role::Reconciler).await?);
@@ -196,7 +200,7 @@ async fn ops_04_a_fence_that_may_be_lost_stays_so_until_words_about_that_very_jo
         Ok(())
     };
     says(LossOf::All { standing: false }, false).await?;
-    // The same failover once more in other words, and then the next one.
+    // A broader acceptance does not remove the doubt, neither after the same failover nor after the next one.
     for promoted in [false, true] {
         if promoted {
             forget(&db).await?;
@@ -205,7 +209,7 @@ async fn ops_04_a_fence_that_may_be_lost_stays_so_until_words_about_that_very_jo
         assert!(!store::reconcile(&reconciler, never_fenced(lost)).await?.is_written(), "promoted again: {promoted}");
         assert_eq!(store::open_attempts(&db.api, db.tenant, lost.job).await?.len(), 1);
     }
-    // What was written after the loss has lost nothing.
+    // A job that was written after the loss cannot have lost its fence.
     assert!(store::reconcile(&reconciler, never_fenced(later)).await?.is_written());
     says(LossOf::Job(lost.job), true).await?;
     assert!(store::reconcile(&reconciler, never_fenced(lost)).await?.is_written());
@@ -213,7 +217,7 @@ async fn ops_04_a_fence_that_may_be_lost_stays_so_until_words_about_that_very_jo
 }
 
 #[tokio::test]
-async fn can_01_ops_04_nothing_is_canceled_whose_claim_the_database_may_have_lost() -> anyhow::Result<()> {
+async fn can_01_ops_04_a_job_whose_claim_the_database_may_have_lost_cannot_be_canceled() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let corrector = db.pool(Role::Corrector).await?;
     let job = db.queued().await?;

@@ -1,4 +1,4 @@
-//! The statement committed, and its answer was lost on the way: the row tells.
+//! A statement commits, but the database's reply is lost. The store then reads the row to learn what happened.
 
 use serde_json::json;
 use waybill_rules::job::evidence::{Evidence, PublishForm, Receipt};
@@ -10,7 +10,7 @@ use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::{Attempt, Proxy, SeededDatabase};
 
 #[tokio::test]
-async fn lst_01_an_attempt_finds_itself_after_every_lost_answer() -> anyhow::Result<()> {
+async fn lst_01_each_write_of_an_attempt_is_recognized_as_committed_after_its_reply_is_lost() -> anyhow::Result<()> {
     use EventKind::{Claimed, DeliveryAuthorized, Finished, PublishIntended};
     let db = SeededDatabase::new().await?;
     let line = Proxy::before(&db.database)?;
@@ -53,7 +53,7 @@ async fn lst_01_an_attempt_finds_itself_after_every_lost_answer() -> anyhow::Res
 }
 
 #[tokio::test]
-async fn lst_01_a_release_finds_its_event_after_a_lost_answer() -> anyhow::Result<()> {
+async fn lst_01_a_release_is_recognized_by_its_event_after_its_reply_is_lost() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let line = Proxy::before(&db.database)?;
     let worker = line.store(&db.database, Role::Worker).await?;
@@ -71,7 +71,7 @@ async fn lst_01_a_release_finds_its_event_after_a_lost_answer() -> anyhow::Resul
 }
 
 #[tokio::test]
-async fn lst_03_if_the_row_cannot_be_read_either_nobody_guesses() -> anyhow::Result<()> {
+async fn lst_03_if_the_row_cannot_be_read_either_the_write_is_reported_as_maybe_committed() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let line = Proxy::before(&db.database)?;
     let worker = line.store(&db.database, Role::Worker).await?;
@@ -96,7 +96,7 @@ async fn lst_04_a_fence_is_never_granted_twice() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn lst_01_creation_and_cancellation_find_their_record() -> anyhow::Result<()> {
+async fn lst_01_creation_and_cancellation_report_the_true_result_after_a_lost_reply() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let line = Proxy::before(&db.database)?;
     let api = line.store(&db.database, Role::Api).await?;
@@ -106,8 +106,8 @@ async fn lst_01_creation_and_cancellation_find_their_record() -> anyhow::Result<
     assert!(struck.has_happened());
     assert_eq!(db.wakeups(job.id).await?, 1);
 
-    // Inside a transaction the lost answer is that of a statement that was not committed: nothing is recorded, and the
-    // operator is told to try again with the same id.
+    // Here the lost reply is to a statement inside an uncommitted transaction. Nothing is recorded, and the operator is told
+    // to try again with the same id.
     let request = db.cancellation(job.id);
     let struck = line.at("request_cancellation", Fault::cut(Moment::After));
     assert_eq!(store::request_cancellation(&api, request.clone()).await?, Cancellation::Busy);
@@ -121,7 +121,7 @@ async fn lst_01_creation_and_cancellation_find_their_record() -> anyhow::Result<
 }
 
 #[tokio::test]
-async fn lst_05_evidence_whose_answer_was_lost_stays_unknown() -> anyhow::Result<()> {
+async fn lst_05_appending_evidence_is_reported_as_maybe_committed_after_a_lost_reply() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.delivering().await?;
     let line = Proxy::before(&db.database)?;

@@ -19,7 +19,7 @@ fn admin_url(db: &SeededDatabase, name: &str) -> String {
 }
 
 #[tokio::test]
-async fn ops_01_migrating_twice_and_at_once_does_it_once_and_tells_what_was_done() -> anyhow::Result<()> {
+async fn ops_01_two_concurrent_migrations_apply_each_step_once_and_report_what_they_did() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let name = empty(&db).await?;
     let url = admin_url(&db, &name);
@@ -91,7 +91,7 @@ async fn ops_03_every_table_and_column_has_a_comment_for_operators() -> anyhow::
 }
 
 #[tokio::test]
-async fn ops_05_a_pools_session_is_set_as_promised() -> anyhow::Result<()> {
+async fn ops_05_each_pool_shows_its_application_name_and_role_in_the_database() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let admin = db.database.admin().await?;
     let seen: i64 = sqlx::query_scalar(

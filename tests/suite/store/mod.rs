@@ -1,5 +1,5 @@
-//! The store's statements, each under its own role, against a real PostgreSQL. Races are made with two connections, and
-//! that one waits for the other is read from the database.
+//! Tests of the store's statements, each under its own database role, against a real PostgreSQL. A race uses two connections,
+//! and the test asks the database whether one is waiting for the other.
 
 mod cancellation;
 mod constraints;

@@ -1,4 +1,4 @@
-//! What the console asks for reads as many database pages as it shows things, however much else the database has.
+//! The database pages that the console's queries read depend on how much they show, not on what else the database contains.
 
 use anyhow::Result;
 use serde_json::Value;
@@ -36,7 +36,7 @@ async fn stored_sums_equal_those_of_the_single_rows() -> Result<()> {
 }
 
 #[tokio::test]
-async fn describing_a_large_file_costs_as_much_as_its_refusals() -> Result<()> {
+async fn the_cost_of_describing_a_large_file_depends_on_its_refusals_and_not_on_its_rows() -> Result<()> {
     const DESCRIBE: &str = "SELECT describe_rows_of($1)";
     const REFUSE: &str = "INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code)
                           SELECT 1, n, false, id(n * 997), 'refused', 'AC04' FROM generate_series(1, 50) AS n";

@@ -1,4 +1,5 @@
-//! A copy of the database that was really promoted, after its primary had gone on: what waits there for a person's words.
+//! A copy of the database is really promoted after its primary has committed more. Jobs there wait until a person accepts the
+//! loss.
 
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ async fn says(db: &SeededDatabase, of: LossOf, fences_intact: bool) -> anyhow::R
 }
 
 #[tokio::test]
-async fn ops_04_on_a_promoted_copy_nothing_moves_until_a_person_said_what_was_lost() -> anyhow::Result<()> {
+async fn ops_04_on_a_promoted_copy_no_job_continues_until_a_person_accepts_the_loss() -> anyhow::Result<()> {
     let primary = Server::primary().await?;
     let before = SeededDatabase::on(primary.database()).await?;
     let queued = before.queued().await?;
@@ -41,8 +42,8 @@ async fn ops_04_on_a_promoted_copy_nothing_moves_until_a_person_said_what_was_lo
     assert!(take_over::resolve(&recovery, resolve(unfenced)).await?.is_written());
     let copy = primary.copy().await?;
 
-    // The primary goes on: what the copy shows as queued is claimed and delivered, and what it shows without a fence is
-    // fenced and delivered too.
+    // The primary continues. It claims and delivers the job that the copy has as queued, and publishes the job that the copy
+    // has without a publish fence.
     let claimed = before.claimed(queued).await?;
     let delivered = Attempt { job: claimed.id, attempt: claimed.attempt };
     assert_eq!(before.authorize(delivered).await?, store::Authorization::Authorized);
@@ -71,7 +72,7 @@ async fn ops_04_on_a_promoted_copy_nothing_moves_until_a_person_said_what_was_lo
     assert!(!take_over::resolve(&recovery, resolve(delivering)).await?.is_written());
     assert!(!store::reconcile(&reconciler, never_fenced(unfenced)).await?.is_written());
     assert_eq!(store::database_state(&reader).await?.held_back, there.held_back);
-    // What is created there is held back too.
+    // A job that is created on the promoted copy waits too.
     assert!(!store::claim(&after.worker, SeededDatabase::claim(after.queued().await?, 1), None).await?.is_written());
 
     says(&after, LossOf::All { standing: false }, false).await?;
@@ -79,7 +80,7 @@ async fn ops_04_on_a_promoted_copy_nothing_moves_until_a_person_said_what_was_lo
     assert!(store::claim(&after.worker, SeededDatabase::claim(queued, 1), None).await?.is_written());
     assert!(take_over::requeue(&recovery, by(silent), 5).await?.is_written());
     assert!(take_over::resolve(&recovery, resolve(delivering)).await?.is_written());
-    // Its fence was among what was lost, so nothing may conclude from its absence.
+    // A publish fence may be among the lost commits, so its absence proves nothing.
     for of in [delivering, unfenced] {
         assert!(!store::reconcile(&reconciler, never_fenced(of)).await?.is_written());
     }

@@ -48,7 +48,7 @@ async fn cre_04_a_job_for_later_is_neither_claimed_nor_woken_nor_swept_before_it
     assert_eq!(dispatched(&db, PAGE).await?, Vec::<Uuid>::new());
     assert_eq!(store::sweep(&recovery, Duration::from_secs(1), 500, false).await?, []);
 
-    // Its time, not its age, keeps the sweeper away: woken long ago, it is still left alone.
+    // The sweeper goes by the job's start time: it leaves the job alone even if its last wake-up was long ago.
     db.run(
         Role::Api,
         &format!("UPDATE export_jobs SET woken_at = clock_timestamp() - interval '1 day' WHERE id = '{job}'"),
@@ -60,7 +60,7 @@ async fn cre_04_a_job_for_later_is_neither_claimed_nor_woken_nor_swept_before_it
 }
 
 #[tokio::test]
-async fn cre_04_the_time_is_a_term_and_brought_forward_the_job_is_woken_and_claimed() -> anyhow::Result<()> {
+async fn cre_04_moving_the_start_time_earlier_raises_the_version_and_wakes_the_job() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let start = now(&db).await?;
     let job = db.create(&NewJob { not_before: Some(start + Duration::from_secs(3_600)), ..db.new_job() }).await?;
@@ -76,7 +76,7 @@ async fn cre_04_the_time_is_a_term_and_brought_forward_the_job_is_woken_and_clai
 }
 
 #[tokio::test]
-async fn cre_04_put_off_the_job_is_woken_again_at_the_new_time() -> anyhow::Result<()> {
+async fn cre_04_a_postponed_job_is_woken_again_at_its_new_time() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     assert_eq!(dispatched(&db, PAGE).await?, [job]);
@@ -96,7 +96,7 @@ async fn cre_04_put_off_the_job_is_woken_again_at_the_new_time() -> anyhow::Resu
 }
 
 #[tokio::test]
-async fn cre_04_a_wake_up_comes_when_the_time_has_come_and_not_a_moment_before() -> anyhow::Result<()> {
+async fn cre_04_a_wake_up_is_dispatched_at_the_start_time_and_not_before() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let soon = now(&db).await? + Duration::from_millis(700);
     let job = db.create(&NewJob { not_before: Some(soon), ..db.new_job() }).await?;
@@ -132,7 +132,7 @@ async fn cre_04_priority_orders_wake_ups() -> anyhow::Result<()> {
         order.extend(page.into_iter().map(|entry| (entry.job, entry.message)));
     }
     assert_eq!(order.iter().map(|(job, _)| *job).collect::<Vec<_>>(), expected, "out of the outbox");
-    // Published the other way round, they still come to a worker in that order.
+    // Even if they are published in reverse, a worker receives them in order of priority.
     for (job, message) in order.into_iter().rev() {
         let _ = store::publish_wakeups(&pool, &[(message, job)]).await?[0];
     }

@@ -1,4 +1,4 @@
-//! What Cargo cannot hold of the imports: the rules stay pure, and no files of a crate import each other in a circle.
+//! Rules about imports that Cargo cannot enforce: `host/rules` stays pure, and the files of a crate have no import cycles.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! Released versions of the contract never change, not by a comment: compiled plugins and other repositories stand on them.
+//! Released versions of the plugin interface never change, not even in a comment, because compiled plugins and other
+//! repositories depend on them.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -60,7 +61,7 @@ fn broken(released: &str, folders: &BTreeMap<String, BTreeMap<String, String>>) 
 }
 
 #[test]
-fn a_released_version_of_the_contract_does_not_change() -> anyhow::Result<()> {
+fn a_released_version_of_the_plugin_interface_does_not_change() -> anyhow::Result<()> {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let released = std::fs::read_to_string(repository.join(RELEASED))?;
     assert!(released.lines().count() > 0);

@@ -1,5 +1,5 @@
-//! Rules for the repository that no compiler checks: which clock is read, where NOTIFY may stand, how long a file may
-//! be, and that the paths in `ARCHITECTURE.md` exist.
+//! Rules for the repository that no compiler checks: which clock is read, where NOTIFY may be used, how long a file may be,
+//! and that the paths in `ARCHITECTURE.md` exist.
 
 use std::process::Command;
 
@@ -10,7 +10,7 @@ use syn::visit::{self, Visit};
 use super::sources::{self, loose_paths, only_for_tests};
 use super::statements;
 
-/// A file past this length holds a second thing.
+/// A longer file probably covers more than one subject, and should be split.
 const LONGEST_FILE_LINES: usize = 500;
 
 #[test]
@@ -177,7 +177,7 @@ impl<'ast> Visit<'ast> for Clock {
 #[test]
 fn nothing_that_was_built_or_packed_is_tracked() -> anyhow::Result<()> {
     if !sources::repository().join(".git").exists() {
-        // Unpacked from an archive: what it holds is what was tracked.
+        // This tree was unpacked from an archive, so it contains exactly what was tracked.
         return Ok(());
     }
     let listed = Command::new("git").args(["ls-files", "-z"]).current_dir(sources::repository()).output();
@@ -197,7 +197,7 @@ fn nothing_that_was_built_or_packed_is_tracked() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Texts in any encoding that is used here have no zero byte; compilers and packers do not get far without one.
+/// No text encoding that is used here has zero bytes, whereas almost every compiled or packed file has some.
 fn is_no_text(bytes: &[u8]) -> bool {
     bytes.contains(&0)
 }

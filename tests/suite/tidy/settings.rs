@@ -1,5 +1,5 @@
-//! The settings of the plugins stand in their sources and in `docs/reference/settings.md`, the conclusions in theirs and in
-//! `docs/reference/conclusions.md`: word for word, so that neither is forgotten.
+//! The plugins' settings are described in their sources and in `docs/reference/settings.md`, and the conclusions in their
+//! sources and in `docs/reference/conclusions.md`. The texts must be identical, so that neither copy is forgotten.
 
 use std::path::Path;
 
@@ -79,7 +79,7 @@ fn every_conclusion_is_in_its_page() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_changed_setting_is_missed() {
+fn a_setting_that_differs_from_the_document_is_found() {
     let source =
         "//! The settings.\n//!\n//! | setting | default |\n//! | `a` | 1 |\n\nfn code() {}\n//! | `not` | this |\n";
     assert_eq!(missing("| setting | default |\n| `a` | 2 |\n", source), ["| `a` | 1 |"]);

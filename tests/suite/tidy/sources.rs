@@ -73,7 +73,7 @@ pub fn files(below: &str, extension: &str) -> anyhow::Result<Vec<Source>> {
     Ok(found)
 }
 
-/// `#[cfg(test)]`: what only tests see is held by other rules.
+/// True for `#[cfg(test)]`. Other rules apply to code that only tests see.
 pub fn only_for_tests(attributes: &[syn::Attribute]) -> bool {
     attributes.iter().any(|attribute| {
         attribute.path().is_ident("cfg")

@@ -61,7 +61,7 @@ fn writes_a_term_silently(statement: &str) -> bool {
         if next == flat {
             break flat;
         }
-        // An update may stand inside a WITH's parentheses: look at what is taken out, too.
+        // An update may be inside the parentheses of a WITH, so the removed parts are checked too.
         for inner in expressions.find_iter(&flat) {
             if silently(inner.as_str().trim_matches(['(', ')']), TARGET) {
                 return true;

@@ -10,17 +10,17 @@ use waybill_tests::proxy::Moment;
 use waybill_tests::{InProcessHost, ObjectStore, Plan};
 
 use super::directory::{Directory, mode};
-use super::place::{Before, DELIVERED, Fresh, Held, OCCUPIED, UNKNOWN, stands};
+use super::place::{Before, DELIVERED, Fresh, Held, OCCUPIED, UNKNOWN, outcome};
 use crate::delivery::{LONG, kinds};
 
-/// Delivers one file, and hands the place and the final name to whoever knows more of it.
+/// Delivers one file, and passes the place and the final name to `more` for further checks.
 async fn delivered<P: Fresh>(more: impl FnOnce(&P, &str) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let at = Before::<P>::new(Plan::default()).await?;
     let (_worker, _dispatcher) = (at.host.worker().await?, at.host.dispatcher().await?);
     let id = at.host.create().await?;
     let job = at.host.until_ended(id).await?;
     let events = at.host.events(id).await?;
-    assert_eq!(stands(&job), DELIVERED, "{events:?}");
+    assert_eq!(outcome(&job), DELIVERED, "{events:?}");
     assert_eq!(
         kinds(&events),
         [EventKind::Claimed, EventKind::DeliveryAuthorized, EventKind::PublishIntended, EventKind::Finished]
@@ -71,7 +71,7 @@ async fn occupied<P: Fresh>() -> anyhow::Result<P> {
     let name = InProcessHost::final_name(id);
     at.place.write(&name, b"somebody else's")?;
     let (_worker, _dispatcher) = (at.host.worker().await?, at.host.dispatcher().await?);
-    assert_eq!(stands(&at.host.until_ended(id).await?), OCCUPIED);
+    assert_eq!(outcome(&at.host.until_ended(id).await?), OCCUPIED);
     assert_eq!(kinds(&at.host.events(id).await?), [EventKind::Claimed, EventKind::Failed]);
     assert_eq!(at.place.read(&name)?.as_deref(), Some(&b"somebody else's"[..]));
     assert_eq!(at.place.names()?, [name]);
@@ -91,7 +91,7 @@ async fn appears_late<P: Fresh>() -> anyhow::Result<()> {
     assert_eq!(held.at.place.read(&name)?, None, "the final name is there before the fence was answered");
     held.at.place.write(&name, b"a paused upload that landed late")?;
     held.gate.open();
-    assert_eq!(stands(&held.at.host.until_ended(held.job).await?), UNKNOWN);
+    assert_eq!(outcome(&held.at.host.until_ended(held.job).await?), UNKNOWN);
     let published = held.at.published(held.job).await?;
     assert!(
         matches!(&published, Some((form, Answer::Refused { code: Some(11), .. })) if *form == P::FORM),
@@ -125,7 +125,7 @@ async fn lost_before_the_fence<P: Fresh>() -> anyhow::Result<()> {
     assert_eq!(taken, Write::Written(()));
     held.gate.open();
     assert!(held.worker.stop().await?);
-    assert_eq!(stands(&host.job(held.job).await?), UNKNOWN);
+    assert_eq!(outcome(&host.job(held.job).await?), UNKNOWN);
     let events = host.events(held.job).await?;
     assert!(!kinds(&events).contains(&EventKind::PublishIntended), "{events:?}");
     assert_eq!(held.at.published(held.job).await?, None);

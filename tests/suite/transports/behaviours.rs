@@ -1,4 +1,4 @@
-//! What every transport promises about single requests. The place's own view of its files is the judge.
+//! What every transport promises about single requests. The tests check the place's own view of its files.
 //!
 //! A behaviour asks the session's capabilities, and never which transport it has.
 

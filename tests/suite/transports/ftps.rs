@@ -80,7 +80,7 @@ async fn a_login_that_fails_says_what_to_fix() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_server_without_tls_hears_neither_user_nor_password() -> anyhow::Result<()> {
+async fn a_server_without_tls_is_sent_neither_user_nor_password() -> anyhow::Result<()> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let password = tempfile::NamedTempFile::new()?;
     std::fs::write(&password, "secret")?;
@@ -140,7 +140,7 @@ async fn fen_09_a_failure_has_its_true_class_and_a_rename_is_sent_once() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_cut_listing_is_no_listing_and_pasv_follows_any_failure_of_epsv() -> anyhow::Result<()> {
+async fn a_truncated_listing_is_an_error_and_pasv_follows_any_failure_of_epsv() -> anyhow::Result<()> {
     for name in ["pure-ftpd short", "pyftpdlib no-EPSV", "pyftpdlib closed-EPSV"]
         .into_iter()
         .filter(|name| FtpsServer::can_start(name))

@@ -17,7 +17,7 @@ pub use crate::settling::{COMPLETED as DELIVERED, NOT_DELIVERED, UNKNOWN};
 
 pub const OCCUPIED: (Status, Option<FailureReason>) = (Status::Failed, Some(FailureReason::FinalNameOccupied));
 
-pub fn stands(job: &Job) -> (Status, Option<FailureReason>) {
+pub fn outcome(job: &Job) -> (Status, Option<FailureReason>) {
     (job.status, job.failure_reason)
 }
 
@@ -38,7 +38,7 @@ pub trait Fresh: Place + Sized {
     const FORM: PublishForm;
 
     async fn fresh() -> anyhow::Result<Self>;
-    /// How the list of given names calls it: server and directory.
+    /// How the table of used final names identifies this place: its endpoint and directory.
     fn on_record(&self) -> anyhow::Result<(String, String)>;
 }
 
@@ -184,7 +184,7 @@ impl<P> Before<P> {
     }
 }
 
-/// An attempt that is held at the publish fence.
+/// An attempt that is blocked at the publish fence.
 pub struct Held<P> {
     pub at: Before<P>,
     pub job: Uuid,
@@ -208,8 +208,8 @@ impl<P: Fresh> Held<P> {
     }
 }
 
-/// Gives a job to a destination that these lines name and that cannot be reached so: the job is handed back with a sentence,
-/// which is returned, and the destination waits for a person or for better times.
+/// Creates a job for the unreachable destination that `lines` describe. The job is requeued with a message, which this
+/// returns, and the destination needs attention or is paused, as `wants_a_person` says.
 pub async fn handed_back(lines: &str, wants_a_person: bool) -> anyhow::Result<String> {
     let host = InProcessHost::at(lines, Plan::default()).await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);

@@ -1,4 +1,4 @@
-//! Deliveries that only a directory knows: replacements, a full disk, a share that is not there.
+//! Deliveries that are specific to a directory: replacements, a full disk, a share that is not mounted.
 
 use waybill_rules::job::evidence::{Answer, PublishForm};
 use waybill_tests::in_process_host::TENANT;
@@ -6,7 +6,7 @@ use waybill_tests::{InProcessHost, Plan, SmallDisk, wait};
 
 use super::{Outbox, names};
 use crate::transports::Place as _;
-use crate::transports::place::{DELIVERED, NOT_DELIVERED, handed_back, stands};
+use crate::transports::place::{DELIVERED, NOT_DELIVERED, handed_back, outcome};
 
 #[tokio::test]
 async fn rpl_07_the_file_of_last_week_in_a_directory_is_replaced_in_one_step_by_agreement() -> anyhow::Result<()> {
@@ -19,7 +19,7 @@ async fn rpl_07_the_file_of_last_week_in_a_directory_is_replaced_in_one_step_by_
         let outbox = Outbox::new(plan).await?;
         let (_worker, _dispatcher) = (outbox.host.worker().await?, outbox.host.dispatcher().await?);
         let first = outbox.host.until_ended(outbox.host.create().await?).await?;
-        assert_eq!(stands(&first), DELIVERED);
+        assert_eq!(outcome(&first), DELIVERED);
         let before = std::fs::read(outbox.place.file("weekly.csv"))?;
         sqlx::query("INSERT INTO crm.contacts VALUES ($1, 1000, 'New', 'new@example.com')")
             .bind(TENANT)
@@ -29,7 +29,7 @@ async fn rpl_07_the_file_of_last_week_in_a_directory_is_replaced_in_one_step_by_
         if replaced {
             let second = outbox.host.until_ended(second).await?;
             let now = std::fs::read(outbox.place.file("weekly.csv"))?;
-            assert_eq!(stands(&second), DELIVERED);
+            assert_eq!(outcome(&second), DELIVERED);
             assert_eq!(
                 outbox.published(second.id).await?,
                 Some((PublishForm::PosixRename, Answer::Acknowledged)),
@@ -54,17 +54,17 @@ async fn a_full_disk_is_not_delivered_to_and_left_clean() -> anyhow::Result<()> 
     let host = InProcessHost::at(&format!("path = '{}'", path.display()), plan).await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let id = host.create().await?;
-    assert_eq!(stands(&host.until_ended(id).await?), NOT_DELIVERED);
+    assert_eq!(outcome(&host.until_ended(id).await?), NOT_DELIVERED);
     let evidence = serde_json::to_string(&crate::delivery::evidence(&host.events(id).await?)?)?;
     assert!(evidence.contains("No space left on device"), "{evidence}");
-    // The temporary file is removed once the end is on record.
+    // The temporary file is removed after the attempt's end is recorded.
     wait::until("nothing to stay there", async || Ok(names(&path)?.is_empty().then_some(()))).await?;
     drop(disk);
     Ok(())
 }
 
 #[tokio::test]
-async fn del_08_a_directory_that_is_missing_or_not_mounted_is_told_and_nothing_is_written() -> anyhow::Result<()> {
+async fn del_08_a_directory_that_is_missing_or_not_mounted_is_reported_and_nothing_is_written() -> anyhow::Result<()> {
     let around = tempfile::tempdir()?;
     let path = around.path().join("outbox");
     for (lines, sentence, attention) in [

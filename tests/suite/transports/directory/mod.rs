@@ -1,4 +1,4 @@
-//! A directory of this machine as the partner's place, judged by what lies in it.
+//! A directory of this machine as the partner's place. The tests check its contents.
 
 mod delivered;
 mod interrupted;
@@ -53,7 +53,8 @@ impl Fresh for Directory {
         Ok(Self { path, _around: around })
     }
 
-    /// As one place, whatever path led to it; names are compared without case.
+    /// The path is canonical and in lower case, because all paths to a directory are one place, and names are compared
+    /// without case.
     fn on_record(&self) -> anyhow::Result<(String, String)> {
         Ok(("file://".to_owned(), std::fs::canonicalize(&self.path)?.to_string_lossy().to_lowercase()))
     }

@@ -1,4 +1,4 @@
-//! Single requests: what their types say must be what lies in the directory.
+//! Single requests: each result must agree with the directory's contents.
 
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::symlink;
@@ -28,7 +28,8 @@ async fn session(path: &Path) -> anyhow::Result<Session> {
 }
 
 #[tokio::test]
-async fn del_05_a_directory_shows_that_it_refuses_and_is_left_clean() -> anyhow::Result<()> {
+async fn del_05_the_server_check_shows_that_a_directory_refuses_to_overwrite_and_leaves_no_files() -> anyhow::Result<()>
+{
     let directory = tempfile::tempdir()?;
     let session = session(directory.path()).await?;
     let scratch = ScratchNames::mint(&NamePattern::parse(".{attempt}.part")?, "k.csv")?;
@@ -52,7 +53,7 @@ async fn del_05_a_directory_shows_that_it_refuses_and_is_left_clean() -> anyhow:
 }
 
 #[tokio::test]
-async fn plg_04_no_symbolic_link_leads_a_write_or_a_look_out_of_the_directory() -> anyhow::Result<()> {
+async fn plg_04_no_symbolic_link_leads_a_write_or_a_read_out_of_the_directory() -> anyhow::Result<()> {
     let around = tempfile::tempdir()?;
     let (inside, outside) = (around.path().join("inside"), around.path().join("outside"));
     std::fs::create_dir(&inside)?;
@@ -141,8 +142,8 @@ async fn a_directory_that_is_no_longer_there_proves_no_absence() -> anyhow::Resu
     Ok(())
 }
 
-/// One thread makes all calls of this runtime, and is kept busy when the fence is committed: so the link waits until after its
-/// bound, and takes effect then.
+/// The runtime has a single thread for blocking calls, which is kept busy when the fence is committed. The link therefore
+/// waits until after its timeout, and takes effect then.
 #[test]
 fn del_03_a_link_that_is_late_is_unanswered_and_may_still_take_effect() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).enable_all().build()?;

@@ -1,4 +1,5 @@
-//! Deliveries that only a bucket knows: many blocks in one request, or too many for the store; a store that replaces; keys and addresses that are wrong.
+//! Deliveries that are specific to a bucket: many blocks in one request, or too many for the store; a store that overwrites;
+//! wrong keys and addresses.
 
 use waybill_remote::SessionLimits;
 use waybill_rules::job::status::Status;
@@ -7,7 +8,7 @@ use waybill_tests::object_store::{ACCESS_KEY, Manners, SECRET_KEY};
 use waybill_tests::{InProcessHost, ObjectStore, Plan};
 
 use super::Bucket;
-use crate::transports::place::{DELIVERED, NOT_DELIVERED, handed_back, stands};
+use crate::transports::place::{DELIVERED, NOT_DELIVERED, handed_back, outcome};
 
 #[tokio::test]
 async fn a_file_of_many_blocks_arrives_as_it_was_built() -> anyhow::Result<()> {
@@ -15,7 +16,7 @@ async fn a_file_of_many_blocks_arrives_as_it_was_built() -> anyhow::Result<()> {
     let (_worker, _dispatcher) = (bucket.host.worker().await?, bucket.host.dispatcher().await?);
     let id = bucket.host.create().await?;
     let job = bucket.host.until_ended(id).await?;
-    assert_eq!(stands(&job), DELIVERED);
+    assert_eq!(outcome(&job), DELIVERED);
     let expected = job.expected.ok_or_else(|| anyhow::anyhow!("no expected file"))?;
     assert!(expected.bytes > 3 * 512 * 1024, "{expected:?}");
     assert_eq!(bucket.receipt(id).await?.conclusion.as_deref(), Some("checksum"));
@@ -32,7 +33,7 @@ async fn a_file_larger_than_the_store_takes_is_refused_before_the_fence_and_noth
     let (_worker, _dispatcher) = (bucket.host.worker().await?, bucket.host.dispatcher().await?);
     let id = bucket.host.create().await?;
     let job = bucket.host.until_ended(id).await?;
-    assert_eq!(stands(&job), NOT_DELIVERED);
+    assert_eq!(outcome(&job), NOT_DELIVERED);
     let bytes = job.expected.map_or(0, |expected| expected.bytes);
     let words = format!("the file has {bytes} bytes, but this store accepts at most 1000; split");
     let evidence = serde_json::to_string(&bucket.evidence(id).await?)?;
@@ -44,7 +45,7 @@ async fn a_file_larger_than_the_store_takes_is_refused_before_the_fence_and_noth
 }
 
 #[tokio::test]
-async fn del_05_a_store_that_replaces_all_the_same_is_never_delivered_to() -> anyhow::Result<()> {
+async fn del_05_a_store_that_overwrites_despite_the_condition_is_never_delivered_to() -> anyhow::Result<()> {
     let bucket = Bucket::new(Plan::default()).await?;
     bucket.place.set_manners(Manners { keeps_condition: false, ..Manners::default() });
     let (_worker, _dispatcher) = (bucket.host.worker().await?, bucket.host.dispatcher().await?);
@@ -59,7 +60,7 @@ async fn del_05_a_store_that_replaces_all_the_same_is_never_delivered_to() -> an
 }
 
 #[tokio::test]
-async fn del_08_a_bucket_or_key_that_is_wrong_is_told_without_a_secret_and_nothing_is_written() -> anyhow::Result<()> {
+async fn del_08_a_wrong_bucket_or_key_is_reported_without_a_secret_and_nothing_is_written() -> anyhow::Result<()> {
     let store = ObjectStore::start().await?;
     let unknown = Authority::new("somebody's authority")?.signed(&["localhost"])?;
     let untrusted = ObjectStore::start_secure(unknown.serving()?).await?;

@@ -12,7 +12,7 @@ use super::endpoint;
 
 /// What it would send if it were let.
 const MOST_SENT: usize = 256 * 1024 * 1024;
-/// What may lie in buffers on the way when it is cut off, with the answer that was taken.
+/// An upper bound for what the store can have sent when it is cut off: the part that was read, and the buffers in between.
 const MUCH: usize = 48 * 1024 * 1024;
 
 const NOTHING_LISTED: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?><ListBucketResult><Name>deliveries</Name><Prefix></Prefix>\

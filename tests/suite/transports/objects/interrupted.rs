@@ -1,4 +1,4 @@
-//! A create whose answer is missing, wrong, or comes from a line that repeats.
+//! A create whose reply is missing or wrong, or which a proxy has repeated.
 
 use uuid::Uuid;
 use waybill_rules::job::evidence::{Answer, PublishForm};
@@ -8,9 +8,9 @@ use waybill_tests::{InProcessHost, Plan};
 use waybill_upkeep::LookResult;
 
 use super::{Bucket, key};
-use crate::transports::place::{UNKNOWN, stands};
+use crate::transports::place::{UNKNOWN, outcome};
 
-/// A job whose one PUT of its final name breaks so, taken to its end. An earlier job has shown what the store keeps.
+/// Runs a job to its end, with this fault at the single PUT of its final name. An earlier job has already run the server check.
 async fn broken(fault: Fault) -> anyhow::Result<(Bucket, Uuid)> {
     let bucket = Bucket::new(Plan::default()).await?;
     let (_worker, dispatcher) = (bucket.host.worker().await?, bucket.host.dispatcher().await?);
@@ -20,7 +20,7 @@ async fn broken(fault: Fault) -> anyhow::Result<(Bucket, Uuid)> {
     bucket.place.once("PUT", &InProcessHost::final_name(id), fault);
     let _dispatcher = bucket.host.dispatcher().await?;
     let job = bucket.host.until_ended(id).await?;
-    assert_eq!(stands(&job), UNKNOWN, "{fault:?}");
+    assert_eq!(outcome(&job), UNKNOWN, "{fault:?}");
     let puts = bucket.place.asked("PUT", &InProcessHost::final_name(id));
     assert_eq!(puts.len(), 1, "a create was repeated: {puts:?}");
     Ok((bucket, id))
@@ -32,7 +32,7 @@ async fn looked(bucket: &Bucket, job: Uuid) -> anyhow::Result<Vec<LookResult>> {
 }
 
 #[tokio::test]
-async fn fen_09_a_create_that_was_done_and_not_answered_is_unknown_until_a_later_look() -> anyhow::Result<()> {
+async fn fen_09_a_create_that_was_done_and_not_answered_is_unknown_until_a_later_check() -> anyhow::Result<()> {
     for fault in [Fault::CutAfter, Fault::AnswerAfter(503)] {
         let (bucket, id) = broken(fault).await?;
         let published = bucket.published(id).await?;
@@ -59,7 +59,7 @@ async fn fen_09_a_create_that_was_not_done_and_not_answered_stays_unknown_and_is
 
 #[tokio::test]
 async fn del_03_a_create_that_took_effect_and_was_answered_exists_already_is_not_believed() -> anyhow::Result<()> {
-    // As a proxy that repeats requests makes of it.
+    // This is what a proxy that repeats requests would cause.
     let (bucket, id) = broken(Fault::AnswerAfter(412)).await?;
     let published = bucket.published(id).await?;
     assert!(matches!(&published, Some((_, Answer::Refused { code: Some(11), .. }))), "{published:?}");

@@ -1,4 +1,4 @@
-//! A bucket of an object store as the partner's place, judged by what lies in it and by what it was asked.
+//! A bucket of an object store as the partner's place. The tests check its contents and the requests that it received.
 
 mod delivered;
 mod hostile;

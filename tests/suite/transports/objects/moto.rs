@@ -83,8 +83,8 @@ async fn names_that_must_be_encoded_ranges_listings_and_removals_are_the_same_to
 }
 
 #[tokio::test]
-async fn del_08_keys_that_moto_does_not_know_are_told_and_a_bucket_without_rights_is_not_visible() -> anyhow::Result<()>
-{
+async fn del_08_keys_that_moto_does_not_know_are_reported_and_a_bucket_without_rights_is_not_visible()
+-> anyhow::Result<()> {
     let moto = Moto::start().await?;
     let changed = |change: &dyn Fn(&mut ObjectsEndpoint)| {
         let mut endpoint = of(&moto);

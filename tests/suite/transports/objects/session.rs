@@ -1,4 +1,4 @@
-//! Single requests: what their types say must be what lies in the bucket.
+//! Single requests: each result must agree with the bucket's contents.
 
 use std::sync::Arc;
 
@@ -26,7 +26,8 @@ async fn a_bucket_keeps_every_promise() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn del_05_a_store_shows_that_it_refuses_or_is_found_out_and_is_left_clean() -> anyhow::Result<()> {
+async fn del_05_the_server_check_shows_whether_a_store_refuses_to_overwrite_and_leaves_no_files() -> anyhow::Result<()>
+{
     let store = ObjectStore::start().await?;
     let contract = Contract::default();
     for keeps_condition in [true, false] {

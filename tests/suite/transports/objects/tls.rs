@@ -1,5 +1,5 @@
-//! Who may say that it is the store: the authorities of `ca_file` alone, for the name that is asked for, today. Before that is
-//! shown nothing is sent.
+//! The store's certificate must be signed by an authority in `ca_file`, match the requested name, and be currently valid.
+//! Nothing is sent before that is verified.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
@@ -39,7 +39,7 @@ async fn failed(endpoint: &Endpoint) -> ConnectError {
     }
 }
 
-/// A person must mend it; returns the sentence.
+/// Asserts that the error needs a person to fix it, and returns its message.
 async fn told(endpoint: &Endpoint) -> String {
     let error = failed(endpoint).await;
     assert!(matches!(error, ConnectError::Protocol { .. }) && error.needs_attention(), "{error:?}");
@@ -49,8 +49,7 @@ async fn told(endpoint: &Endpoint) -> String {
 }
 
 #[tokio::test]
-async fn del_08_a_certificate_that_is_not_to_be_trusted_is_told_with_what_to_do_and_nothing_is_sent()
--> anyhow::Result<()> {
+async fn del_08_an_untrusted_certificate_is_reported_with_what_to_do_and_nothing_is_sent() -> anyhow::Result<()> {
     let (authority, other) = (Authority::new("our authority")?, Authority::new("somebody else")?);
     let ca_file = CaFile::new(&authority.pem())?;
     let ours = Some(ca_file.path());
@@ -64,7 +63,7 @@ async fn del_08_a_certificate_that_is_not_to_be_trusted_is_told_with_what_to_do_
         (Identity::self_signed(&["localhost"])?, &ours, ["not signed by an authority", "ca.pem", "(`ca_file`)"]),
         (expired, &ours, ["expired at 2021-01-01T00:00:00Z", "renewed", "clock"]),
         (early, &ours, ["not valid before 2100-01-01T00:00:00Z", "clock", "replaced"]),
-        // Without a file of its own: whom this machine trusts.
+        // Without a `ca_file`, the machine's trusted authorities apply.
         (authority.signed(&["localhost"])?, &None, ["authority", "`ca_file`", "destinations.toml"]),
     ] {
         let store = ObjectStore::start_secure(identity.serving()?).await?;
@@ -76,7 +75,7 @@ async fn del_08_a_certificate_that_is_not_to_be_trusted_is_told_with_what_to_do_
 }
 
 #[tokio::test]
-async fn a_store_that_an_authority_of_the_file_vouches_for_is_delivered_to_whatever_it_speaks() -> anyhow::Result<()> {
+async fn a_store_that_the_ca_file_vouches_for_is_reached_with_tls_1_2_and_1_3() -> anyhow::Result<()> {
     let authority = Authority::new("our authority")?;
     let alone = Identity::self_signed(&["localhost"])?;
     let both = format!("{}\nfor people\n{}", Authority::new("the one before")?.pem(), authority.pem());
@@ -144,7 +143,7 @@ async fn answering(answer: &'static [u8]) -> anyhow::Result<(String, JoinHandle<
 }
 
 #[tokio::test]
-async fn del_08_what_answers_without_tls_is_told_and_hears_no_request() -> anyhow::Result<()> {
+async fn del_08_a_server_that_answers_without_tls_is_reported_and_is_sent_no_request() -> anyhow::Result<()> {
     const HANDSHAKE_RECORD: u8 = 22;
     let (keys, authority) = (KeyFiles::write()?, CaFile::new(&Authority::new("our authority")?.pem())?);
     let no_tls = "does not use TLS; correct `store` in destinations.toml";
