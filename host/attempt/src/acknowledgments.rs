@@ -1,7 +1,7 @@
 //! Lists and reads the partner's acknowledgments, and decides which of them are about an attempt.
 //!
-//! Doubt counts against the delivery. An acceptance counts only if it is shown to be new and all files could be read,
-//! while a refusal counts even if others are unreadable.
+//! When in doubt, the file is not treated as accepted. An acceptance counts only if it is shown to be new and all files
+//! could be read, while a refusal counts even if others are unreadable.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,7 +38,8 @@ pub struct AcknowledgmentQuery<'a> {
     pub then: &'a Contract,
     /// The current contract.
     pub now: &'a Contract,
-    /// The acknowledgments that the baseline showed, or `None` if it could not list them all.
+    /// The acknowledgments that already existed before the upload (at the baseline), or `None` if they could not all be
+    /// listed.
     pub there_before: Option<&'a [String]>,
     /// The auxiliary files that the attempt itself wrote.
     pub ours: &'a [AuxiliaryPut],
@@ -65,7 +66,7 @@ pub struct AcknowledgmentFindings {
 pub struct UncountedAcknowledgments {
     /// The files that were there before the attempt, and have not changed.
     old: Vec<String>,
-    /// The files that are not about this delivery.
+    /// The files that could not be matched to this delivery.
     untied: Vec<Untied>,
 }
 
@@ -75,11 +76,11 @@ impl UncountedAcknowledgments {
         self.untied.iter().flat_map(Untied::other_keys).map(ToOwned::to_owned).collect()
     }
 
-    /// Notes in the receipt each file that is about no delivery at all. `known_keys` holds those of
+    /// Notes in the receipt each acknowledgment that matches no delivery at all. `known_keys` holds those of
     /// [`Self::other_keys`] that exist.
-    pub fn show_untied(&self, known_keys: &BTreeSet<String>, receipt: &mut Receipt) {
+    pub fn note_unmatched(&self, known_keys: &BTreeSet<String>, receipt: &mut Receipt) {
         let mut untied: Vec<String> = self.untied.iter().filter_map(|one| one.sentence(known_keys)).collect();
-        // Servers list in any order, and two looks that find the same files must give equal receipts.
+        // Servers list in any order, and two checks that find the same files must give equal receipts.
         untied.sort();
         receipt.not_understood.extend(untied.into_iter().take(MOST_KEPT));
     }
@@ -221,7 +222,8 @@ async fn read_all(
         // Cutting at white space keeps a delivery key whole.
         let end = bytes.iter().take(MAX_BYTES).rposition(u8::is_ascii_whitespace).unwrap_or_default();
         let beginning = File { bytes: bytes.split_at(end).0, ..file };
-        // The words are looked up after the file was read, so that every delivery that it can be about is on record.
+        // The identifiers that the file quotes are looked up after it was read, so that every delivery that it can be
+        // about is already in the database.
         let quotes = expressions.quotes(if bytes.len() > MAX_BYTES { beginning } else { file }, parts);
         if !quotes.is_empty() {
             match query.lookup.fits(&quotes).await {

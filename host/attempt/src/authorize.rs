@@ -1,6 +1,8 @@
-//! The steps between the login and cutoff 2: name the file, see that the name is free, check the server, and authorize.
+//! The steps between the login and the authorization to send (cutoff 2): name the file, check that the name is free,
+//! check the server, and authorize.
 //!
-//! Nothing of the job is at the partner yet, so a stop request, a takeover or a shutdown can end these steps at once.
+//! None of the job's data has reached the partner yet, so a stop request, a takeover or a shutdown can end these steps
+//! at once.
 
 use std::sync::Arc;
 
@@ -28,7 +30,7 @@ pub(super) struct PreparedDelivery {
     /// All names that this attempt may touch.
     pub names: Arc<Names>,
     pub location: FinalNameLocation,
-    /// How the server was shown to publish.
+    /// The ways of publishing that the server check has shown to work on this server.
     pub proof: ServerProof,
 }
 
@@ -95,7 +97,7 @@ async fn check_and_authorize(
     }
     let prepared = PreparedDelivery { file, handed, expected, names, location, proof };
     let tried = try_plugin_baseline(context, session, &prepared, &name_check.observation.found).await;
-    // After cutoff 2 the job could no longer return to the queue.
+    // The server has asked us to wait. Requeue the job now, because that is impossible after cutoff 2.
     if context.destination.account().asked_wait().is_some() {
         return Err(AttemptEnd::Released(ReleaseReason::LookFailed {
             why: "The server has asked us to wait.".to_owned(),
@@ -132,7 +134,8 @@ async fn check_final_name(
             untaken_file::wait_for_previous(context, record, &name_check.observation, &history, Some(expected)).await?;
             let mut cause = name_check.cause();
             if location.reused {
-                // A person may adopt exactly this file, so its size and digest go on record.
+                // A person may later adopt exactly this file with `waybill job adopt`, so its size and digest are
+                // recorded.
                 let look =
                     Evidence::Observation(Receipt { look: Some(name_check.observation.clone()), ..Receipt::default() });
                 record.append(&look).await?;

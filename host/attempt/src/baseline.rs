@@ -1,4 +1,7 @@
-//! The baseline is the observation of the final name after cutoff 2. It is recorded before anything is sent.
+//! Takes the baseline: what is under the file's final name on the partner's server just before the upload.
+//!
+//! It is observed after the authorization to send (cutoff 2), and recorded before anything is sent. Later observations
+//! are compared with it to tell whether this attempt's file has arrived.
 
 use tokio_util::sync::CancellationToken;
 use waybill_remote::{Names, Session};
@@ -100,7 +103,7 @@ pub(super) async fn take(
         }
         SendDecision::FinalNameOccupied => match unread {
             None => Err(AttemptEnd::Delivered(DeliveryResult::Occupied { cause: seen.cause() })),
-            // It may be the file that we delivered there last.
+            // The history was unreadable, so the file may be our own previous delivery rather than somebody else's.
             Some(why) => Err(never_sent(record, format!("{} But {why}.", seen.cause())).await),
         },
         SendDecision::OriginalDelivered => {

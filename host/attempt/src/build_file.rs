@@ -1,4 +1,7 @@
-//! The first step: the job's file comes into the spool. The builder plugin writes it, unless the job sends a kept file.
+//! The first step of an attempt: puts the job's file into the spool, the host's temporary storage.
+//!
+//! The builder plugin writes the file, unless the job sends a kept file, which is one that was built and stored
+//! earlier.
 
 use std::sync::Arc;
 
@@ -17,7 +20,8 @@ pub(super) struct ReadyFile {
     pub file: SpoolFile,
     /// The final name, if the file has one already.
     pub name: Option<String>,
-    /// `None` for a finished file, and for a list of the files of a set.
+    /// The number of rows. It is `None` for a file that was uploaded with the job, and for a file that only lists the
+    /// members of a set.
     pub rows: Option<u64>,
     /// The values that the builder received, which must be redacted from what a plugin reports.
     pub handed: Arc<RedactionSet>,
@@ -44,7 +48,8 @@ pub(super) async fn prepare(
             admit_and_keep(&context, record, built, may_keep).await?
         }
     };
-    // A list has no rows, and its auxiliary files can say so. Nobody has counted those of a finished file.
+    // A file that only lists the members of a set has 0 rows, and its auxiliary files can state that. The row count of
+    // an uploaded file is unknown.
     if let Some(rows) = ready.rows.or((!context.bundle.manifest.members().is_empty()).then_some(0)) {
         context.destination = context.destination.for_file(rows).into();
     }
@@ -84,7 +89,10 @@ async fn build(
     Ok(built)
 }
 
-/// Only a single file comes out of this. The record returns a set or a run to the queue, from where its files leave one by one.
+/// Checks the size of the export, and stores its files if they must be kept.
+///
+/// It only ever returns a single file. For a larger set or a run of pieces, [`AttemptRecord::keep`] requeues the job,
+/// and the files are then sent one by one.
 async fn admit_and_keep(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
@@ -103,12 +111,12 @@ async fn admit_and_keep(
     }
     unless_stopped(context, record.note_references(&built)).await?;
     if may_keep || is_run || built.files.iter().any(|one| one.member.is_some()) {
-        // A name that cannot be used fails the job now, before a person approves it or the first file of a set leaves.
+        // A name that cannot be used fails the job now, before a person approves it or the first file of a set is sent.
         for one in &mut built.files {
             let name = file_names::final_name(context, record, one.name.take()).await?;
             one.name = Some(file_names::mint(context, &name)?.final_name);
         }
-        // A set of one file leaves in this attempt. A larger one is checked by the attempt that sends its first file.
+        // A set of one file is sent in this attempt. A larger one is checked by the attempt that sends its first file.
         if let [OutgoingFile { name: Some(name), member: Some(member), .. }] = &built.files[..] {
             let own = SetMember {
                 name: name.clone(),

@@ -1,7 +1,7 @@
 //! Removes the temporary file of an attempt that is proven not to have published.
 //!
-//! The removal comes after the attempt's last write. The file may be part of the proof, and a crash between its removal
-//! and that write would lose the proof.
+//! The removal comes after the attempt's last database write, which records its outcome. The file may be part of the
+//! proof, and a crash between its removal and that write would lose the proof.
 
 use waybill_remote::Session;
 use waybill_rules::job::evidence::{Answer, Evidence};
@@ -27,7 +27,8 @@ impl LeftoverTemporary {
         session: &Session,
         last_write: &LastWrite,
     ) {
-        // If the outcome is not recorded, the next look must find the file as it is.
+        // If the outcome is not recorded, the file must stay, because the next check of the server needs it as
+        // evidence.
         if !self.never_sent && !matches!(last_write, LastWrite::Written(_)) {
             tracing::info!(job = %context.job.id, attempt = %context.job.attempt, temporary = self.temporary, "the temporary file stays at the partner until a later check has settled the outcome");
             return;

@@ -1,4 +1,4 @@
-//! Reaches the verdict from what the attempt sent and observed, and records the receipt.
+//! Decides the outcome of a delivery (the verdict) from what the attempt sent and observed, and records the receipt.
 
 use std::time::Duration;
 
@@ -64,8 +64,8 @@ pub(super) async fn conclude(
         });
         conclude_own(&facts, receipt.call.is_some())
     };
-    // An unreadable history is the worst case. If the delivery is Completed even then, the real history need not be
-    // read.
+    // First assume the worst case, that the history of the delivery key is unreadable. If the delivery is Completed
+    // even then, the real history need not be read.
     let mut conclusion = verdict(KeyHistory::unreadable());
     if !(matches!(conclusion, Conclusion::Completed(_)) && receipt.acknowledgments.is_empty()) {
         conclusion = verdict(record.history(&prepared.location).await.unwrap_or_else(|_| KeyHistory::unreadable()));
@@ -137,7 +137,8 @@ pub(super) async fn conclude(
     let (receipt, completed) = (Evidence::Receipt(receipt), matches!(conclusion, Conclusion::Completed(_)));
     let recorded = if completed { record.append_before_end(&receipt) } else { record.append(&receipt) };
     if let Err(error) = recorded.await {
-        // Completed needs recorded evidence. Without it the job is left to recovery, which makes its own look.
+        // Completed needs recorded evidence. Without it the job is left to recovery, which checks the partner's server
+        // itself.
         tracing::error!(job = %context.job.id, attempt = %context.job.attempt, %error, "the receipt could not be recorded");
         if completed {
             return (error.into(), None);

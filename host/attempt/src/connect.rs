@@ -11,7 +11,7 @@ use super::record::{AttemptEnd, ReleaseReason};
 /// How long it may take to replace a broken session.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Takes a kept session or logs in. A stop signal ends the wait.
+/// Reuses a cached session or logs in. A stop signal ends the wait.
 pub(super) async fn connect(context: &AttemptContext, job_age: Duration) -> Result<Session, AttemptEnd> {
     let account = context.destination.account();
     tokio::select! {

@@ -1,4 +1,4 @@
-//! What an attempt works with.
+//! The inputs of one attempt, and the resources that all attempts of a host share.
 
 use std::sync::Arc;
 

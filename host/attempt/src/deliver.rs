@@ -1,8 +1,8 @@
-//! The steps after cutoff 2: record the baseline, choose the form of publish, let the plugin upload and publish,
-//! observe the result, and conclude.
+//! The steps after the authorization to send (cutoff 2): record the baseline, choose the form of publish, let the
+//! plugin upload and publish, observe the result, and conclude.
 //!
 //! A stop request no longer ends the attempt. An attempt that has lost its job is refused by the publish fence.
-//! Whatever happens, the journal records what was sent, and the verdict says what that means.
+//! Whatever happens, the requests that were sent are recorded, and the verdict derives the outcome from them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,8 @@ use super::{baseline, earlier_attempts};
 /// How long to wait for a request that is still under way when the plugin's call has ended. After that it counts as
 /// unanswered.
 const PENDING_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// The longest `settle` of a contract that an attempt waits for.
+/// The longest settle time that an attempt waits for. A contract's `settle` is how long the server may take to show a
+/// change.
 pub const LONGEST_SETTLE: Duration = Duration::from_secs(30);
 
 /// Delivers the authorized file and concludes. It also returns a temporary file that should be removed after the last
@@ -156,7 +157,7 @@ fn receipt(sending: &WriteOutcome) -> Receipt {
 }
 
 /// Waits for the contract's `settle` time, because an earlier observation proves neither that a file is absent nor that
-/// it is unchanged. If that time is long, the attempt does not wait and leaves the outcome to a later look.
+/// it is unchanged. If that time is long, the attempt does not wait and leaves the outcome to a later check.
 async fn wait_for_settle_time(context: &AttemptContext) {
     if let Some(settle) = context.bundle.manifest.contract.settle.filter(|settle| *settle <= LONGEST_SETTLE) {
         tokio::time::sleep(settle).await;

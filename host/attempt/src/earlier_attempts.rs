@@ -1,4 +1,5 @@
-//! Before a replacement sends anything, it closes the earlier attempts of its key that may still deliver their file.
+//! Before a replacement sends anything, it closes the earlier attempts of its delivery key that may still deliver their
+//! file. Otherwise the partner could get both files.
 //!
 //! An attempt is closed by removing its temporary file, by the reconciler's rules and under the reconciliation lease:
 //! only if the contract allows it, never after its publish may have taken effect, and with the planned removal recorded

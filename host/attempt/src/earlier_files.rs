@@ -1,5 +1,7 @@
-//! Before the first file of a new ledger, looks on the partner's server for files that are named like the bundle's own.
-//! They suggest that another installation has sent rows already, which this one would send again.
+//! Before a destination with a new ledger sends its first file, searches the partner's server for files that match the
+//! bundle's name patterns.
+//!
+//! Such files suggest that another installation has already sent rows, which this one would send again.
 
 use waybill_remote::Session;
 use waybill_rules::job::names::{NamePattern, Parts, fold_name};
@@ -9,7 +11,7 @@ use super::context::AttemptContext;
 use super::record::{AttemptEnd, AttemptRecord, ReleaseReason};
 
 const MOST_FILES: usize = 1000;
-/// A name with fewer fixed letters and digits, such as `{key}.csv`, fits anybody's files.
+/// A pattern with fewer fixed letters and digits, such as `{key}.csv`, would also match other people's files.
 const FEWEST_FIXED_CHARACTERS: usize = 3;
 
 /// Ends the attempt if a person must first say which rows the partner has.
@@ -48,7 +50,8 @@ async fn search(session: &Session, record: &dyn AttemptRecord, patterns: Vec<Nam
     Ok(())
 }
 
-/// The pattern of any job's name, if those names are in one folder and tell this bundle's files from others.
+/// Returns a pattern that matches the file name of any job. Returns `None` if those names are not all in one folder, or
+/// are too generic to tell this bundle's files from others.
 fn recognizable(pattern: &NamePattern) -> Option<NamePattern> {
     let mut text = pattern.to_string().replace("{key}", "*");
     while text.contains("**") {

@@ -9,8 +9,8 @@ use super::context::AttemptContext;
 use super::record::{AttemptEnd, AttemptRecord, DeliveryResult, ReleaseReason};
 use super::stop::StopReason;
 
-/// Ends the attempt after a plugin call failed before cutoff 2. A fault of the plugin or its input would happen again,
-/// so it fails the job. A fault of the host returns the job to the queue.
+/// Ends the attempt after a plugin call failed before cutoff 2. An error in the plugin or its input would happen again,
+/// so it fails the job. After a failure of the host, the job is requeued.
 pub(super) fn call_failed(context: &AttemptContext, during: &'static str, error: CallError) -> AttemptEnd {
     match error {
         CallError::Stopped => stopped(context, during),

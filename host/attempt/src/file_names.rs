@@ -1,4 +1,4 @@
-//! The final name of a file, and the other names that follow from it.
+//! Determines the final name of a file, under which the partner gets it, and the other names that are derived from it.
 
 use waybill_remote::{Names, Session};
 use waybill_rules::api::ApiTerms;
@@ -53,7 +53,8 @@ pub(super) fn mint(context: &AttemptContext, final_name: &str) -> Result<Names, 
 
 /// Splits the final name into its folder, as the server resolves it, and its last part.
 pub(super) fn locate(context: &AttemptContext, session: &Session, name: &str) -> Result<FinalNameLocation, AttemptEnd> {
-    // Two tenants can use one delivery key, and such an API would take the one's delivery for the other's.
+    // This API identifies a delivery by its key, so the key is reserved in place of the name. Two tenants can use the
+    // same key, and the API would mistake one tenant's delivery for the other's.
     let name = if is_known_by_key(context) { &context.job.delivery_key } else { name };
     let location = FinalNameLocation {
         endpoint: context.destination.name_space(),

@@ -1,4 +1,7 @@
 //! Records observations as soon as they are made during the delivery, and keeps them for the verdict.
+//!
+//! This implements the `Journal` trait of `waybill_remote`. It is not the host's journal that is used after a database
+//! restore.
 
 use std::sync::Arc;
 
@@ -15,8 +18,8 @@ use super::record::AttemptRecord;
 pub(super) struct AttemptJournal {
     record: Arc<dyn AttemptRecord>,
     spool: Spool,
-    /// The partner may take the file away before the final observation. If not, recording an earlier one wastes a
-    /// commit.
+    /// True if the partner may collect the file before the final observation. Otherwise an earlier observation is not
+    /// worth a database commit.
     file_may_vanish: bool,
     seen: Mutex<Vec<Evidence>>,
 }
@@ -64,7 +67,7 @@ impl Journal for AttemptJournal {
     fn saw(&self, seen: Receipt) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.record.saw(seen.clone()).await;
-            // An API gives its receipt only once.
+            // An acknowledgment is always recorded at once, because an API gives its receipt only once.
             if !self.file_may_vanish && seen.acknowledgments.is_empty() {
                 return;
             }

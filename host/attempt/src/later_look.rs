@@ -1,7 +1,8 @@
-//! The parts of a look: observing an attempt that has ended, deriving facts from that and from its record, and removing
-//! its temporary file.
+//! The steps of a later check of the partner's server, which the code calls a "look".
 //!
-//! Recovery, the reconciler and a replacement that closes earlier attempts all use them.
+//! A later check observes what an attempt that has ended left on the server, combines that with the attempt's stored
+//! evidence into facts for the verdict, and may remove its temporary file. Recovery, the reconciler and a replacement
+//! that closes earlier attempts all use these steps.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +29,7 @@ use super::quoted_words::QuoteLookup;
 pub struct OtherAttempts<'a> {
     /// The file that each other authorized attempt was to deliver, if it is known.
     pub expected: &'a [Option<FileFacts>],
-    /// How many attempts of the key passed the publish fence, including the one that is looked at.
+    /// How many attempts of the key passed the publish fence, including the one that is being checked.
     pub past_the_fence: u32,
 }
 
@@ -112,7 +113,7 @@ pub async fn observe_attempt(
     uncounted
 }
 
-/// What the status route has said of this attempt's import, if that has failed.
+/// Returns what the API's status route reports about this attempt's import, if that import has failed.
 pub fn failed_import(
     session: &Session,
     attempt: &AttemptOnRecord,
@@ -120,14 +121,16 @@ pub fn failed_import(
     observation: &Receipt,
 ) -> Option<ApiRefusal> {
     let refusal = ApiRefusal::seen_in(&observation.look.as_ref()?.found)?;
-    // Asked by the delivery key, the route may still speak of the original's import while a retry's commit is on its way.
+    // When the route is queried by delivery key, it may still describe the original job's import while a retry's commit
+    // is in flight.
     let is_about_this_attempt = !session.fields().is_empty() || attempt.job.replacement.is_none();
-    // After a refused commit the route tells nothing new, and an answer would cast doubt on that outcome.
+    // After a refused commit the route tells nothing new, and counting its reply as an answer would cast doubt on that
+    // outcome.
     let publish = compare::publish_on_record(attempt.publish_intended, &attempt.evidence, &recorded.contract)?;
     (is_about_this_attempt && !matches!(publish, Publish::Refused(_))).then_some(refusal)
 }
 
-/// The status route's reply, as the partner's answer to this attempt.
+/// Converts the status route's reply into the partner's answer to this attempt.
 pub fn by_status_route(attempt: &AttemptOnRecord, result: AnswerResult, reason: Option<String>) -> Acknowledged {
     Acknowledged { reason, ..Acknowledged::of_attempt(attempt, "from the status route".to_owned(), result) }
 }
@@ -143,8 +146,8 @@ pub fn add_plugin_report(observation: &mut Receipt, observed: Result<PluginRepor
     }
 }
 
-/// Combines an attempt's record and a new observation into facts for the verdict. Returns `None` if the attempt did not
-/// pass cutoff 2 and the publish fence. `looked_for` is the time since the record was read.
+/// Combines an attempt's stored evidence and a new observation into facts for the verdict. Returns `None` if the
+/// attempt did not pass cutoff 2 and the publish fence. `looked_for` is the time since that evidence was read.
 pub fn facts_after_look(
     attempt: &AttemptOnRecord,
     recorded: &Recorded,

@@ -1,6 +1,8 @@
-//! Under reused names, a file of the last set that this set lacks would be taken for a part of this one. The host never
-//! deletes a final name, so the set waits until that file is gone. Where nothing may be overwritten, it also waits for
-//! the files whose names it needs, so that the partner never has parts of both sets.
+//! Keeps the files of two sets from being mixed up on the partner's server, where a contract reuses file names.
+//!
+//! If the previous set had a file that the new set lacks, the partner would take it for a part of the new set. The host
+//! never deletes a file under its final name, so the new set waits until that file is gone. Where nothing may be
+//! overwritten, it also waits for the files whose names it needs, so that the partner never has parts of both sets.
 
 use waybill_remote::Session;
 use waybill_rules::job::facts::Found;
@@ -9,7 +11,7 @@ use super::context::AttemptContext;
 use super::record::{AttemptEnd, AttemptRecord, ReleaseReason, SetMember};
 use super::{connect, file_names, untaken_file};
 
-/// Runs before the first file of a set leaves. `own` has the files of that set.
+/// Runs before the first file of a set is sent. `own` lists the files of that set.
 pub(super) async fn check(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
@@ -20,7 +22,7 @@ pub(super) async fn check(
     }
     let earlier = record.last_set().await?;
     let unneeded: Vec<_> = earlier.iter().filter(|one| is_unneeded(one, &earlier, own)).collect();
-    // The name of the first file is checked as that of any delivery.
+    // The first file is skipped here, because its name is checked like that of any delivery.
     let is_needed_later = |one: &&SetMember| own.iter().skip(1).any(|later| later.name == one.name);
     let needed: Vec<_> =
         earlier.iter().filter(is_needed_later).filter(|_| untaken_file::applies(context, record)).collect();
@@ -49,7 +51,7 @@ pub(super) async fn check(
     checked
 }
 
-/// True if a file has this name. If the job can wait for the partner to take that file, the attempt ends instead.
+/// True if the server still has this file. If the job can wait for the partner to collect it, the attempt ends instead.
 async fn is_in_the_way(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
@@ -58,7 +60,7 @@ async fn is_in_the_way(
 ) -> Result<bool, AttemptEnd> {
     let look = session.observe(&file.name, 0).await;
     match &look.found {
-        // A partner who hides their folder has taken its files.
+        // If the partner's folder is hidden from us, its files are assumed to have been collected.
         Found::Absent | Found::NotVisible { .. } => Ok(false),
         Found::Unknown { why } => Err(AttemptEnd::Released(ReleaseReason::LookFailed { why: why.clone() })),
         Found::Present(_) => {
@@ -68,7 +70,8 @@ async fn is_in_the_way(
     }
 }
 
-/// True if the new set lacks this file. A member whose name changes with each delivery leaves nothing behind.
+/// True if `file`, of the earlier set, has no counterpart in the new set `own`. The old file of a member whose name
+/// changes with each delivery does not count.
 fn is_unneeded(file: &SetMember, earlier: &[SetMember], own: &[SetMember]) -> bool {
     let has_name = |name: &str| own.iter().any(|one| one.name == name);
     let has_member = own.iter().any(|one| one.member == file.member);

@@ -34,7 +34,7 @@ mod final_observation;
 
 mod conclude;
 
-// The step after the last write, and the looks that others make later.
+// The step after the last write, and the later checks of the partner's server ("looks") that other components make.
 mod cleanup;
 mod later_look;
 

@@ -1,4 +1,7 @@
-//! Observes the final name and decides whether the attempt may send. This happens before cutoff 2, and again after it.
+//! Checks what is under the file's final name on the partner's server, and decides whether the attempt may send.
+//!
+//! This happens before the authorization to send (cutoff 2), and again after it. For a replacement, it also checks
+//! whether the file of an earlier attempt has arrived.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,7 +62,8 @@ pub(super) async fn check(
 ) -> FinalNameCheck {
     let up_to = if compares_files(context) { context.bundle.manifest.limits.read_back_bytes() } else { 0 };
     let mut observation = session.observe(final_name, up_to).await;
-    // Asked by the delivery key, an API still reports the failed import that this job replaces. That is not in the way.
+    // An API that is queried by delivery key still reports the failed import that this job replaces. That report must
+    // not block the replacement.
     if context.job.replacement.is_some() && ApiRefusal::seen_in(&observation.found).is_some() {
         observation.found = Found::Absent;
     }
@@ -194,7 +198,8 @@ async fn acceptance_of(
     }
 }
 
-/// True for a mere receipt that a person knew of when they recorded that the partner does not have the file.
+/// True if a person has overruled this acknowledgment: it only confirms receipt, and they knew of it when they recorded
+/// that the partner does not have the file.
 fn is_overruled(earlier: &AttemptOnRecord, answer: &Acknowledged) -> bool {
     let mut weighed = earlier.evidence.iter().take(earlier.weighed).filter_map(Evidence::look);
     earlier.status == Status::Failed
@@ -202,7 +207,8 @@ fn is_overruled(earlier: &AttemptOnRecord, answer: &Acknowledged) -> bool {
         && weighed.any(|look| look.acknowledgments.contains(answer))
 }
 
-/// Returns the receipt of an earlier attempt whose trigger the partner has removed. It fails if that cannot be seen.
+/// Returns a receipt for an earlier attempt if the partner has removed its trigger file. It fails if the server does
+/// not show whether they have.
 async fn removed_trigger(
     session: &Session,
     earlier: &AttemptOnRecord,

@@ -1,5 +1,7 @@
-//! An acknowledgment that existed before the upload says nothing about the attempt, unless the partner has rewritten
-//! it.
+//! Detects acknowledgments that are left over from an earlier delivery.
+//!
+//! An acknowledgment that existed before the upload says nothing about this attempt, unless the partner has rewritten
+//! it since.
 
 use waybill_remote::{Names, Session};
 use waybill_rules::job::contract::Contract;

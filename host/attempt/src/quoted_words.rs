@@ -1,4 +1,6 @@
-//! How the steps ask the record which deliveries a partner's words fit.
+//! Looks up which deliveries match the identifiers that a partner quotes in an acknowledgment.
+//!
+//! A [`Quote`] is one such identifier, and [`Fits`] holds the result of the lookup for each.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +10,14 @@ use waybill_rules::job::quotes::{Fits, Quote};
 
 use super::record::{AttemptRecord, RecordError};
 
-/// Looks up words for one job. A look has no [`AttemptRecord`], so this is a trait of its own.
+/// Looks up identifiers for one job. It is a separate trait because a later check of the server has no
+/// [`AttemptRecord`].
 pub trait QuoteLookup: Sync {
     fn fits<'a>(&'a self, quotes: &'a BTreeSet<Quote>) -> BoxFuture<'a, Result<Fits, RecordError>>;
 }
 
-/// Asks an attempt's record about `job`, which is its own or an earlier one of its key.
+/// Looks up identifiers through an [`AttemptRecord`]. `job` is the attempt's own job, or an earlier one with the same
+/// delivery key.
 pub struct RecordLookup<'a> {
     pub record: &'a dyn AttemptRecord,
     pub job: Uuid,
@@ -25,7 +29,7 @@ impl QuoteLookup for RecordLookup<'_> {
     }
 }
 
-/// Knows no delivery, so that only a key, an attempt or a checksum ties an acknowledgment.
+/// A lookup that finds nothing, so that an acknowledgment can be matched only by delivery key, attempt id or checksum.
 pub struct NoLookup;
 
 impl QuoteLookup for NoLookup {

@@ -1,4 +1,7 @@
-//! The trait through which an attempt reads and writes its record, and the values that pass through it.
+//! The trait through which an attempt reads and writes its durable state, and the values that pass through it.
+//!
+//! The worker implements it with the database, and a rehearsal (`waybill plugin test`) in memory. "Record" here means
+//! that state, not the ledger of rows.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -32,7 +35,7 @@ pub trait AttemptRecord: Fence + Journal {
         Box::pin(async { Ok(FilePlan::Build { compares_content: false, may_keep: false }) })
     }
 
-    /// True if the destination has never sent a file, and nobody has skipped rows for it or vouched for its ledger.
+    /// True if the destination has never sent a file, and nobody has skipped rows for it or confirmed its ledger.
     fn has_new_ledger(&self) -> BoxFuture<'_, Result<bool, AttemptEnd>> {
         Box::pin(async { Ok(false) })
     }
@@ -47,7 +50,7 @@ pub trait AttemptRecord: Fence + Journal {
         Box::pin(async { Ok(()) })
     }
 
-    /// Returns the filter that withholds rows from the builder, if a query of the destination has a `row_key`.
+    /// Returns the filter that keeps already sent rows from the builder, if a query of the destination has a `row_key`.
     fn begin_rows<'a>(
         &'a self,
         _: &'a waybill_plugin::Destination,
@@ -76,7 +79,7 @@ pub trait AttemptRecord: Fence + Journal {
         Box::pin(async { Ok(()) })
     }
 
-    /// Says which deliveries these words fit, as seen from a job that has passed cutoff 2.
+    /// Looks up which deliveries these identifiers match, relative to a job that has passed cutoff 2.
     fn fits<'a>(&'a self, _job: Uuid, _: &'a BTreeSet<Quote>) -> BoxFuture<'a, Result<Fits, RecordError>> {
         Box::pin(async { Ok(Fits::new()) })
     }
@@ -96,7 +99,8 @@ pub trait AttemptRecord: Fence + Journal {
         Box::pin(async { Ok(()) })
     }
 
-    /// Returns what the answers that a reader has read add up to for an earlier attempt.
+    /// Returns the combined result of the partner's answers to an earlier attempt, as far as a reader plugin has read
+    /// them.
     fn answer_to<'a>(&'a self, _: &'a AttemptOnRecord) -> BoxFuture<'a, Result<Option<Acknowledged>, RecordError>> {
         Box::pin(async { Ok(None) })
     }
@@ -152,9 +156,10 @@ pub trait AttemptRecord: Fence + Journal {
     fn append_before_end<'a>(&'a self, receipt: &'a Evidence) -> BoxFuture<'a, Result<(), RecordError>> {
         self.append(receipt)
     }
-    /// Reads the record of the other attempts of this delivery key, or of the reused name at this location.
+    /// Reads the history of the other attempts of this delivery key, or of the reused name at this location.
     fn history<'a>(&'a self, location: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, RecordError>>;
-    /// Reads the record of a replacement's original. Returns `None` if there is none, or it was never authorized.
+    /// Reads the stored attempt of the job that this one replaces. Returns `None` if there is none, or it was never
+    /// authorized.
     fn original(&self) -> BoxFuture<'_, Result<Option<AttemptOnRecord>, RecordError>>;
     /// Lists the earlier attempts of a replacement's key that may still deliver their file. The list is empty if the
     /// replacement's creator has stated why they cannot.
@@ -176,7 +181,7 @@ pub trait AttemptRecord: Fence + Journal {
     ) -> BoxFuture<'a, Result<Option<NameHolder>, RecordError>> {
         Box::pin(async { Ok(None) })
     }
-    /// True if the job can wait in line for a reused name. Otherwise it fails where a file has that name.
+    /// True if the job can queue for a reused name. Otherwise it fails if a file already has that name.
     fn can_wait_for_name(&self) -> bool {
         false
     }
@@ -184,7 +189,7 @@ pub trait AttemptRecord: Fence + Journal {
     fn is_behind<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, Result<bool, RecordError>> {
         Box::pin(async { Ok(false) })
     }
-    /// Puts the job into the line for this name, with the file that the partner has to take first, if one was seen.
+    /// Queues the job for this name, and stores the file that the partner has to collect first, if one was seen.
     fn wait_for_name<'a>(
         &'a self,
         _name: &'a str,
@@ -241,12 +246,12 @@ pub enum FilePlan {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetMember {
     pub name: String,
-    /// Its name as `partner.toml` writes it, which the parts of a split member share.
+    /// The member's name as written in `partner.toml`. All parts of a split member have the same one.
     pub member: String,
     pub delivery_key: String,
 }
 
-/// The record could not be read or written.
+/// The attempt's durable state could not be read or written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the attempt could not be recorded: {why}")]
 pub struct RecordError {
@@ -257,7 +262,8 @@ pub struct RecordError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KnownServer {
     pub proof: ServerProof,
-    /// This is `None` in a rehearsal, which checks only how its server publishes.
+    /// What the server lets us see of its files. It is `None` in a rehearsal, which checks only how its server
+    /// publishes.
     pub seen: Option<ServerVisibility>,
 }
 
@@ -313,7 +319,7 @@ pub enum AttemptEnd {
     Stopped { during: &'static str },
     /// Running → Failed. The cause is for operators and holds no personal data.
     Failed { reason: FailureReason, cause: String },
-    /// Running → Queued.
+    /// Running → Queued: the job is requeued.
     Released(ReleaseReason),
     /// `Delivering` → `Completed`, `Failed` or `OutcomeUnknown`.
     Delivered(DeliveryResult),
@@ -330,7 +336,8 @@ impl From<RecordError> for AttemptEnd {
 /// Why a job returns to the queue before cutoff 2.
 #[derive(Debug)]
 pub enum ReleaseReason {
-    /// The file is too small or too late, is kept and waits, or waits in line for its name. Policy decides what follows.
+    /// The file must not be sent now: it is too small or too late, was stored and waits, or is queued for its name.
+    /// Policy decides what happens next.
     Withheld {
         why: String,
     },

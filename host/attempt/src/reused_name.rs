@@ -1,4 +1,6 @@
-//! A reused name has one holder at a time. While that delivery is not settled, the others wait in the queue.
+//! Lets deliveries share a file name that the contract reuses.
+//!
+//! Only one delivery holds the name at a time. Until that delivery is settled, the others wait in the queue.
 
 use waybill_rules::job::on_record::NameHolder;
 use waybill_rules::job::status::FailureReason;

@@ -1,4 +1,6 @@
-//! The signal that ends an attempt early. After cutoff 2 only a takeover still counts, and only until the publish
+//! The signal that ends an attempt early: a stop request, a takeover of its job, or a shutdown.
+//!
+//! After the authorization to send (cutoff 2), only a takeover still ends the attempt, and only until the publish
 //! fence.
 
 use std::sync::{Arc, OnceLock};
@@ -59,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lse_03_a_lost_job_is_told_also_after_a_stop_request_and_nothing_else_is() {
+    fn lse_03_only_a_takeover_signals_a_lost_job_even_after_a_stop_request() {
         let stop = StopSignal::new();
         stop.signal(StopReason::Requested);
         stop.signal(StopReason::ShuttingDown);

@@ -1,7 +1,9 @@
-//! Under a reused name that may not be overwritten, a job waits until the partner has taken our previous file.
+//! Makes a job wait until the partner has collected our previous file, where a file name is reused and may not be
+//! overwritten.
 //!
-//! Waiting sends nothing and replaces nothing. Its one danger is that the file in the way is this delivery's own: the
-//! job would send it a second time once the partner has taken it. Wherever that is possible, the job fails instead.
+//! Waiting sends nothing and replaces nothing. Its one danger is that the file on the server is this delivery's own:
+//! the job would send it a second time once the partner has collected it. Wherever that is possible, the job fails
+//! instead.
 
 use waybill_remote::{Names, Session};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
@@ -33,8 +35,8 @@ pub(super) async fn let_older_jobs_pass(
     Ok(())
 }
 
-/// Ends the attempt if `look` shows the file that we delivered last. `own` is the file that the attempt would send
-/// under that name, if it has one at hand.
+/// Ends the attempt if the observation `look` shows the file that we delivered last. `own` is the file that the attempt
+/// would send under that name, if it is known.
 pub(super) async fn wait_for_previous(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
@@ -52,7 +54,7 @@ pub(super) async fn wait_for_previous(
     if !could_be(last) || like_last == Likeness::NOTHING {
         return Ok(());
     }
-    // After a restore, an attempt of this very job may be missing from the record.
+    // After a database restore, an earlier attempt of this very job may be missing from the history.
     let is_history_lost = history.others.contains(&None);
     if is_history_lost && own.is_none_or(|own| like_last.checksum != Compared::Same || could_be(own)) {
         return Ok(());
@@ -71,7 +73,7 @@ pub(super) async fn wait_for_previous(
     wait(context, record, &look.at, look, why).await
 }
 
-/// Ends the attempt if the partner has taken our previous file, but not yet a trigger or checksum that followed it.
+/// Ends the attempt if the partner has collected our previous file, but not yet a trigger or checksum that followed it.
 pub(super) async fn wait_for_auxiliary_files(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
@@ -79,7 +81,7 @@ pub(super) async fn wait_for_auxiliary_files(
     names: &Names,
     history: &KeyHistory,
 ) -> Result<(), AttemptEnd> {
-    // A replacement could meet the files of its own key.
+    // A replacement does not wait, because the files that it finds could be those of its own delivery key.
     if !applies(context, record)
         || history.last.is_none()
         || context.job.replacement.is_some()
@@ -95,7 +97,7 @@ pub(super) async fn wait_for_auxiliary_files(
     Ok(())
 }
 
-/// Ends the attempt if `look` shows a file, and puts the job into the line for `name`.
+/// Ends the attempt if the observation `look` shows a file, and queues the job for `name`.
 async fn wait(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
