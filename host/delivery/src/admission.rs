@@ -1,4 +1,6 @@
-//! The whole decision before a claim. Every job passes it, however it was created and whatever changed since.
+//! Decides whether a queued job may be claimed, must wait or is rejected.
+//!
+//! Every job passes this decision, however it was created and whatever has changed since.
 
 use uuid::Uuid;
 use waybill_plugin::ServedDestination;
@@ -14,7 +16,8 @@ pub(super) async fn decide(
     facts: &PolicyInput<'_>,
     served: Option<&ServedDestination>,
 ) -> Result<Decision, StoreError> {
-    // A run that is complete needs no attempt. Its wake-up comes back at once, and is then settled.
+    // A run whose pieces have all arrived needs no attempt. Its wake-up is delivered again at once, and is then
+    // deleted.
     if let Some(pieces) = read.conditions.awaited_pieces().filter(|pieces| pieces.next == Some(RunStep::Complete))
         && store::pieces::complete_run(pool, job).await?
     {
@@ -40,7 +43,8 @@ fn refused_file(read: &PolicyFacts, served: &ServedDestination) -> Option<Reject
     terms.refusal(read.conditions.upload.as_ref()?.bytes)
 }
 
-/// A queued replacement is the latest job of its key, so the outlook is about it.
+/// Rejects an automatic retry of a canceled delivery, and a replacement that a newer file has superseded (stored code
+/// `overtaken`). `delivery_outlook` describes the latest job of a delivery key, which a queued replacement always is.
 async fn refused_replacement(pool: &Pool, job: Uuid) -> Result<Option<Rejection>, StoreError> {
     let outlook = store::delivery_outlook(pool, job).await?;
     Ok(if outlook.is_by_order && outlook.was_canceled {

@@ -1,4 +1,5 @@
-//! Shares a worker's slots fairly: no tenant, partner or destination gets all of them while another one is served.
+//! Shares a worker's slots, one for each concurrent attempt, among tenants, partners and destinations. None of them
+//! gets all slots while the host also serves another one.
 //!
 //! It also remembers for a moment which destinations are at a limit, so that the worker does not receive their wake-ups
 //! in vain.
@@ -50,7 +51,9 @@ impl FairShare {
         let (state, now) = (self.state(), Instant::now());
         let left = all().map(|(partner, one)| {
             let own_attempts = state.destinations.get(&one.id).map_or(0, |taken| Arc::strong_count(taken) - 1);
-            // A further claim would be refused. During a long attempt, other jobs are still judged now and then.
+            // While this worker uses all of the destination's sessions, a further claim would be refused. The
+            // destination is skipped for only `FULL_FOR`, so policy still evaluates its other jobs during a long
+            // attempt.
             let uses_all_sessions = one.rules.sessions.is_some_and(|most| own_attempts >= most.get() as usize)
                 && state.last_taken.get(&one.id).is_some_and(|taken| now < *taken + FULL_FOR);
             let by_limit = match state.full_until.get(&one.id) {

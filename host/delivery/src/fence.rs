@@ -1,4 +1,7 @@
-//! The publish fence of an attempt, implemented with the store.
+//! Commits an attempt's publish fence to the database.
+//!
+//! The fence records that the attempt is about to publish its file. It succeeds only while the attempt still owns the
+//! job, and nothing is published without it.
 
 use std::sync::atomic::Ordering;
 
@@ -10,7 +13,7 @@ use waybill_rules::job::status::Status;
 use waybill_store::{self as store, JobSnapshot, StoreError, Write};
 use waybill_telemetry::log::error_chain;
 
-use super::record::{HELD_AFTER_RESTORE, JobRecord};
+use super::record::{JobRecord, PAUSED_BY_RECOVERY_MODE};
 use super::retry::retry_while_unavailable;
 
 impl Fence for JobRecord {
@@ -88,7 +91,7 @@ impl JobRecord {
         } else if self.is_overtaken.load(Ordering::SeqCst) {
             Some("a newer delivery has used the same file name".to_owned())
         } else if !found.history_known {
-            Some(HELD_AFTER_RESTORE.to_owned())
+            Some(PAUSED_BY_RECOVERY_MODE.to_owned())
         } else if found.original == Some(Status::Completed) {
             Some("the original job has since been recorded as delivered".to_owned())
         } else {

@@ -1,5 +1,8 @@
-//! Keeps a worker from building a job that its bundle does not fit. It must have the `row_key`, the receiver and the
-//! protection that are in force, and for a scheduled job also the job's queries and its schedule.
+//! Leaves a job to another host if this host's copy of the bundle is not the right one for it.
+//!
+//! Hosts can serve different versions of a bundle. To build a job, a host needs the `row_key`, the receiver and the
+//! protection (encryption and signing) of the active version. For a scheduled job, it also needs the job's queries and
+//! its schedule.
 
 use std::time::Duration;
 
@@ -43,7 +46,7 @@ pub(crate) async fn choose_host(
         tracing::debug!(%job, "the job is left to a host that provides the required encryption or signature");
         return Ok(HostChoice::Elsewhere(soon()));
     }
-    // A kept file needs no query, and its scope was judged before it was built.
+    // A kept file needs no query, and the job's scope was checked before the file was built.
     if let Some(served) = served.filter(|_| facts.conditions.fixed_file().is_some()) {
         return Ok(HostChoice::Here(Some(Box::new(DestinationRules {
             scope: None,
@@ -82,8 +85,11 @@ pub(crate) async fn choose_host(
     Ok(HostChoice::Elsewhere(if bound.are_served { soon() } else { WAIT_FOR_A_HOST }))
 }
 
-/// Unlike the database, this also compares the encryption of single members.
-/// A numbered revision is exempt, because putting an older one back is a released way to deliver with it.
+/// True if this host's bundle lacks encryption or signing that the active version has. Unlike the database's check,
+/// this also compares the encryption of single members of a set.
+///
+/// A bundle with a revision number is exempt, because released versions allow going back to an older revision in order
+/// to deliver with it.
 fn lacks_protection(ServedDestination { bundle, destination }: &ServedDestination, facts: &PolicyFacts) -> bool {
     // The database enforces approvals for every host.
     let own = Protection { approval: true, ..destination.protection(&bundle.manifest) };

@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lse_05_an_asked_and_a_scheduled_renewal_do_not_run_at_once() {
+    async fn lse_05_a_requested_and_a_scheduled_renewal_do_not_overlap() {
         let script = Script::new(Vec::new());
         let keeper = LeaseKeeper::start(script.renew(), SOON);
         let lease = keeper.keep(Uuid::nil(), Uuid::nil(), StopSignal::new());
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_database_that_never_answers_makes_an_asked_renewal_give_up() {
+    async fn a_requested_renewal_gives_up_if_the_database_never_answers() {
         let script = Script::new(std::iter::repeat_with(failed).take(20).collect());
         let lease =
             LeaseKeeper::start(script.renew(), NEVER / 3_600_000).keep(Uuid::nil(), Uuid::nil(), StopSignal::new());

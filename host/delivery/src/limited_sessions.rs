@@ -1,7 +1,8 @@
-//! Keeps the session at a destination that limits its sessions for the next job, together with its slot.
+//! Keeps a session open for the next job at a destination that limits its sessions.
 //!
-//! A session never outlives its slot. Both end after a moment without a job, and as soon as a look, a check or a round of
-//! answers waits for its turn.
+//! Each session there needs a slot, which the database hands out among all hosts. A session never outlives its slot.
+//! Both end after a moment without a job, and as soon as a check of the partner's server or a fetch of answers waits
+//! for a slot.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,13 +17,13 @@ use waybill_store::SessionSlot;
 
 use crate::fair_share::FairShare;
 
-/// A job that another host has received waits for at most this long.
+/// How long an idle session is kept. A job that another host has received waits at most this long for its slot.
 const KEPT_FOR: Duration = Duration::from_secs(2);
 const ASK_EVERY: Duration = Duration::from_millis(250);
 /// If the host dies, an idle slot is free after this time.
 const IDLE_LEASE: Duration = Duration::from_secs(5);
 
-/// Clones share their state.
+/// This host's idle sessions at such destinations, with their slots. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct LimitedSessions {
     sessions: SessionCache,

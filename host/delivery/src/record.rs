@@ -1,4 +1,4 @@
-//! The record of one attempt, implemented with the store.
+//! Stores the state and the evidence of one attempt in the database, by implementing `waybill_attempt::AttemptRecord`.
 //!
 //! Every write names the job and the attempt. From cutoff 2 on, a statement is repeated for the length of one lease
 //! while the database is unavailable. If its result is still unknown then, the attempt writes nothing more to the job's
@@ -43,11 +43,11 @@ use super::retry::retry_while_unavailable;
 
 /// The length of the reconciliation lease under which an earlier attempt's temporary file is removed.
 const RECONCILIATION_LEASE: Duration = Duration::from_secs(120);
-/// The longest time between two checks whether the partner has taken our previous file.
+/// The longest time between two checks whether the partner has collected our previous file.
 const LONGEST_NAME_CHECK_DELAY: Duration = Duration::from_mins(5);
 
-/// Why the database refuses an attempt's writes during a hold.
-pub(crate) const HELD_AFTER_RESTORE: &str = "the job is paused by recovery mode after a restore or failover";
+/// Why the database refuses an attempt's writes in recovery mode.
+pub(crate) const PAUSED_BY_RECOVERY_MODE: &str = "the job is paused by recovery mode after a restore or failover";
 
 /// How often and how soon a job is tried again.
 #[derive(Debug, Clone)]
@@ -57,7 +57,7 @@ pub struct RetrySettings {
     /// How long a job waits after it returns to the queue. The wait doubles with each attempt.
     pub first_backoff: Duration,
     pub longest_backoff: Duration,
-    /// How long after an unknown outcome the first look is due.
+    /// How long after an unknown outcome the first check of the partner's server is due.
     pub look_after: Duration,
 }
 
@@ -96,7 +96,7 @@ pub struct JobRecord {
     pub key: String,
     /// The fence was refused, because the job's `not_after` has passed.
     pub is_late: AtomicBool,
-    /// The fence refused this replacement, because a newer delivery has used its file name.
+    /// The publish fence refused this replacement as superseded: a newer delivery has used its file name.
     pub is_overtaken: AtomicBool,
     /// The job's conditions as they were read before the claim.
     pub conditions: waybill_rules::policy::Conditions,
@@ -105,12 +105,14 @@ pub struct JobRecord {
     pub keeping: KeepingRules,
     /// The destination encrypts the files that are built now.
     pub encrypts: bool,
-    /// Why the export is too small to leave without an approval, where its file is kept for that.
+    /// Why the export is too small to be sent without an approval. It is set only if the file is kept to await that
+    /// approval.
     pub too_small: std::sync::OnceLock<String>,
-    /// The store for kept files or the partner was unavailable, or a replica lags. A later try may succeed.
+    /// The job must back off before its next try: file storage or the partner was unavailable, or a replica lags.
     pub needs_delay: AtomicBool,
     pub rows: std::sync::OnceLock<Option<u64>>,
-    /// It is set once the build has begun, if a query has a `row_key`.
+    /// The rows of this build, as entered in the ledger. It is set once the build has begun, if a query has a
+    /// `row_key`.
     pub taken_rows: std::sync::OnceLock<waybill_rows::TakenRows>,
     pub fence_asked: AtomicBool,
     /// The receipt shows that the temporary file may still be there.
@@ -246,7 +248,7 @@ impl AttemptRecord for JobRecord {
                 Ok(store::Authorization::StopRecorded) => Authorization::StopRecorded,
                 Ok(store::Authorization::LeaseLapsed) => Authorization::LeaseLapsed,
                 Ok(store::Authorization::NotOwner(found)) if !found.history_known => {
-                    Authorization::Unknown { why: HELD_AFTER_RESTORE.to_owned() }
+                    Authorization::Unknown { why: PAUSED_BY_RECOVERY_MODE.to_owned() }
                 }
                 Ok(store::Authorization::NotOwner(_) | store::Authorization::Absent) => Authorization::NotOwner,
                 Ok(store::Authorization::OriginalCompleted) => Authorization::OriginalCompleted,
@@ -348,7 +350,7 @@ impl AttemptRecord for JobRecord {
         Box::pin(async move { self.with_retries(read).await.map_err(record_error) })
     }
 
-    /// A resend cannot wait, because its name also becomes free when the partner takes the file that it repeats.
+    /// A resend cannot wait, because its name also becomes free when the partner collects the file that it repeats.
     fn can_wait_for_name(&self) -> bool {
         self.conditions.resends.is_none()
     }

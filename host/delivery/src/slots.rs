@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_worker_that_was_full_gathers_places_but_does_not_wait_for_a_slow_attempt() {
+    async fn a_full_worker_batches_free_slots_but_does_not_wait_for_a_slow_attempt() {
         for slow in [0, 1] {
             let slots = WorkerSlots::new(3);
             let mut running = slots.gather().now_or_never().unwrap();

@@ -1,7 +1,8 @@
 //! A worker receives wake-ups, asks policy, claims jobs, and runs several attempts at once.
 //!
-//! A wake-up is settled, which deletes it, once its job is claimed or no longer queued. It is handed back with a delay
-//! if policy defers the job. If the database fails, it is left alone and comes again.
+//! A wake-up is the broker's message that a job may be ready. It is deleted (the broker's `settle`) once its job is
+//! claimed or no longer queued. It is handed back with a delay if policy defers the job. If the database fails, it is
+//! left alone and the broker delivers it again.
 
 mod claim;
 mod taken_name;
@@ -41,7 +42,7 @@ use super::slots::WorkerSlots;
 use super::stop_watcher::StopWatcher;
 use crate::polls::{renewals, stop_requests};
 
-/// What a worker is made of.
+/// The dependencies and settings of a worker.
 pub struct WorkerParts {
     /// The name that is recorded with each lease. It must be unique to the process.
     pub name: String,
@@ -92,9 +93,9 @@ struct WakeupHandler {
     shutdown: CancellationToken,
 }
 
-/// How long a job waits that stayed queued although policy allowed it.
+/// How long to defer a job whose claim was refused although policy allowed it.
 const RETRY_CLAIM_AFTER: Duration = Duration::from_mins(1);
-/// A job is judged again after this at the latest, since the rules may have changed.
+/// Policy evaluates a deferred job again after this time at the latest, since the rules may have changed.
 const LONGEST_DEFERRAL: Duration = Duration::from_mins(30);
 /// How long a job waits if its destination is still unreachable, another job is probing it, or the spool is unusable.
 const RETRY_PROBE_AFTER: Duration = Duration::from_secs(15);
@@ -289,7 +290,7 @@ impl WakeupHandler {
                 let document = serde_json::to_value(&rejection).unwrap_or_default();
                 match store::reject(&self.pool, wakeup.job, read.version, document).await {
                     Ok(Write::Refused(found)) if found.status == Status::Queued && !found.history_known => {
-                        defer_held_job(wakeup)
+                        defer_in_recovery_mode(wakeup)
                     }
                     Ok(written) => {
                         if written.is_written() {
@@ -434,8 +435,9 @@ impl WakeupHandler {
     }
 }
 
-/// Defers a held job. Accepting the loss wakes it, so this wake-up is only a fallback.
-fn defer_held_job(wakeup: &Wakeup) -> WakeupAction {
+/// Defers a job that recovery mode has paused. Accepting the loss from the restore wakes the job, so this wake-up is
+/// only a fallback.
+fn defer_in_recovery_mode(wakeup: &Wakeup) -> WakeupAction {
     tracing::info!(job = %wakeup.job, history_known = false,
         "the job is paused by recovery mode after a restore or failover (waybill database show)");
     WakeupAction::HandBack(LONGEST_DEFERRAL)

@@ -1,5 +1,7 @@
-//! Applies a job's conditions during its attempt: serial number and uploaded file before the build, size and time after
-//! it.
+//! Applies a job's conditions during its attempt.
+//!
+//! Before the build, it supplies the serial number and any uploaded file. After the build, it checks the size of the
+//! export and the job's deadline (`not_after`).
 
 use tokio::time::Instant;
 use waybill_attempt::{AttemptEnd, ReleaseReason};

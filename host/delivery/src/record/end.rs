@@ -1,4 +1,4 @@
-//! The last write of an attempt: its outcome, or its return to the queue.
+//! The last database write of an attempt, which records its outcome or requeues its job.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use waybill_rules::policy::growing_delay;
 use waybill_store::{self as store, DeliveryOutcome, Released, StoreError, Write};
 use waybill_telemetry::log::error_chain;
 
-use super::{HELD_AFTER_RESTORE, JobRecord};
+use super::{JobRecord, PAUSED_BY_RECOVERY_MODE};
 use crate::retry::retry_while_unavailable;
 
 impl JobRecord {
@@ -27,7 +27,7 @@ impl JobRecord {
             LastWrite::NotOwner => {
                 tracing::warn!(job = %self.job, attempt = %self.attempt, why = %describe_end(end), "the job was taken over; its row was left unchanged");
             }
-            LastWrite::Unwritten { why } if why == HELD_AFTER_RESTORE => {
+            LastWrite::Unwritten { why } if why == PAUSED_BY_RECOVERY_MODE => {
                 tracing::warn!(job = %self.job, attempt = %self.attempt, key = self.key, why, saw = %describe_end(end), "attempt ended; its outcome will be recorded when the job leaves recovery mode");
             }
             LastWrite::Unwritten { why } => {
@@ -135,7 +135,8 @@ impl JobRecord {
                 (DeliveryOutcome::Failed(FailureReason::OriginalDelivered), serde_json::json!({ "because": cause }))
             }
         };
-        // If such a piece proves not to have arrived, its run sends the rows again without asking anybody.
+        // Mark a piece whose API was unavailable. If it proves not to have arrived, its run sends the rows again
+        // without a person's decision.
         let was_unavailable = self.needs_delay.load(Ordering::SeqCst) && self.account.facts().routes.is_some();
         if was_unavailable
             && self.conditions.piece_of.is_some()
@@ -145,7 +146,7 @@ impl JobRecord {
             proof.insert("was_unavailable".to_owned(), true.into());
         }
         let acknowledgment_within = self.contract.acknowledgment_period();
-        // A period of zero schedules one look, which removes the temporary file if this worker cannot.
+        // A period of zero schedules one later check, which removes the temporary file if this worker cannot.
         let clean_up = self.contract.may_remove_temporaries
             && self.leftover.load(Ordering::SeqCst)
             && outcome != DeliveryOutcome::OutcomeUnknown;
@@ -180,7 +181,7 @@ fn last_write<T>(attempt: Uuid, written: Result<Write<T>, StoreError>, status: i
     match written {
         Ok(Write::Written(value)) => LastWrite::Written(status(value)),
         Ok(Write::Refused(found)) if found.attempt == Some(attempt) && !found.history_known => {
-            LastWrite::Unwritten { why: HELD_AFTER_RESTORE.to_owned() }
+            LastWrite::Unwritten { why: PAUSED_BY_RECOVERY_MODE.to_owned() }
         }
         // The connection broke before the commit. The attempt still owns the job, and recovery will find it.
         Ok(Write::Refused(found)) if found.attempt == Some(attempt) && !found.status.is_terminal() => {

@@ -1,4 +1,5 @@
-//! Stores what an attempt has built, and fetches the kept file of a job that must send exactly that.
+//! Stores the files that an attempt has built, and fetches a stored ("kept") file for a job that must send exactly
+//! those bytes.
 
 use std::sync::atomic::Ordering;
 
@@ -26,7 +27,8 @@ impl JobRecord {
             return Err(AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause });
         }
         let Some(kept) = self.conditions.fixed_file() else {
-            // If an approver refuses the file, the next one is told whether the content has changed.
+            // If an approver refuses the file, the next file is compared with it to show whether the content has
+            // changed.
             let compares_content =
                 self.keeping.same_content_waits || self.keeping.approval || self.conditions.refusal().is_some();
             return Ok(FilePlan::Build {
@@ -51,7 +53,8 @@ impl JobRecord {
         Ok(FilePlan::SendKept { file, name: kept.name.clone(), rows: kept.rows })
     }
 
-    /// A set that was built with encryption can have single files without it, such as its list.
+    /// True if the kept file was built without encryption. A set counts only if none of its files is encrypted, because
+    /// an encrypted set can have single files in clear text, such as its list of members.
     fn was_built_in_clear(&self, kept: &KeptFile) -> bool {
         let is_list = kept.member.is_some() && kept.rows.is_none();
         match &self.conditions.set {
@@ -113,7 +116,8 @@ impl JobRecord {
         for file in &built.files {
             files.push(self.store_file(file, begun).await?);
         }
-        // The rows are clear text, so they are kept only for an approver, and only where the file's own may be kept.
+        // The rows are clear text, so they are kept only for an approver, and only if the file's clear text may be kept
+        // too.
         let may_keep_rows = (self.keeping.approval || waits_because.is_some())
             && (self.keeping.keep_clear_text || files.iter().all(|file| !file.is_encrypted));
         if let Some((last, tables)) = files.last_mut().zip(built.row_tables.as_ref()).filter(|_| may_keep_rows) {
@@ -155,7 +159,7 @@ impl JobRecord {
     }
 
     async fn store(&self, file: &SpoolFile, begun: &mut Vec<Uuid>) -> Result<Uuid, UploadError> {
-        // A finished file that leaves unchanged is stored already.
+        // An uploaded file that is sent unchanged is already stored.
         if let Some(upload) = self.conditions.upload.as_ref().filter(|upload| upload.sha256 == file.sha256()) {
             return Ok(upload.id);
         }
@@ -164,7 +168,8 @@ impl JobRecord {
         self.uploads.store(&self.pool, id, file).await.map(|()| id)
     }
 
-    /// A store that is full or absent is no fault of the job, so the job waits without using up its attempts.
+    /// Requeues the job after file storage has failed, such as when it is full or missing. The job is not to blame, so
+    /// this does not use up its attempts.
     pub(super) fn wait_for_store(&self, done: &str, error: &UploadError) -> AttemptEnd {
         self.needs_delay.store(true, Ordering::SeqCst);
         let why = format!("The file could not be {done}, because file storage failed: {}", error_chain(error));

@@ -1,4 +1,6 @@
 //! Stores the pieces that a run has built, and creates their jobs a few at a time.
+//!
+//! A run is a job whose rows are split into several deliveries, the pieces. Each piece gets a job of its own.
 
 use uuid::Uuid;
 use waybill_attempt::{AttemptEnd, ReleaseReason};

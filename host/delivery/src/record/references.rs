@@ -9,7 +9,8 @@ use waybill_telemetry::log::error_chain;
 use super::JobRecord;
 
 impl JobRecord {
-    /// A reference belongs to the bytes that leave, so it also holds for a later job that sends the kept file.
+    /// A reference is stored by the checksum of the file that is sent, so it also applies to a later job that sends the
+    /// kept file.
     pub(super) async fn record_references(&self, built: &BuiltDelivery) -> Result<(), AttemptEnd> {
         for one in &built.files {
             let Some(reference) = one.reference() else { continue };

@@ -1,4 +1,5 @@
-//! Takes the rows of an attempt's build into the record of rows.
+//! Records in the ledger which rows an attempt's build has taken, and what the build has noticed about its source
+//! databases.
 
 use std::sync::atomic::Ordering;
 

@@ -1,4 +1,4 @@
-//! The claim of a job that policy allows, and what becomes of its wake-up.
+//! Claims a job that policy allows, and decides what happens to its wake-up.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use waybill_plugin::ServedDestination;
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, Claim, PolicyFacts, SessionSlot, Write};
 
-use super::{RETRY_CLAIM_AFTER, WakeupAction, WakeupHandler, defer_held_job};
+use super::{RETRY_CLAIM_AFTER, WakeupAction, WakeupHandler, defer_in_recovery_mode};
 
 impl WakeupHandler {
     /// Claims the job, which is cutoff 1.
@@ -45,7 +45,7 @@ impl WakeupHandler {
             // lost.
             Ok(Write::Refused(found)) if found.status == Status::Queued && found.version == version => {
                 if !found.history_known {
-                    return defer_held_job(wakeup);
+                    return defer_in_recovery_mode(wakeup);
                 }
                 if found.due && found.destination_enabled {
                     self.fair_share.mark_full(facts.destination);

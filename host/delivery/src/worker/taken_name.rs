@@ -1,5 +1,7 @@
-//! Asks the partner's server whether it still has the file for which a job waits. This comes before the claim, so that a
-//! long wait builds no file, reads none back, and adds nothing to the job's history.
+//! For a job that waits for a reused file name, checks whether the partner has collected our previous file.
+//!
+//! This comes before the claim, so that a long wait builds no file, reads none back, and adds nothing to the job's
+//! history.
 
 use std::time::Duration;
 
@@ -12,7 +14,8 @@ use waybill_telemetry::log::error_chain;
 
 use super::{RETRY_PROBE_AFTER, WakeupHandler};
 
-/// The host that has delivered the previous file gives up its idle slot once it sees somebody wait.
+/// How long to wait for a session slot. The host that delivered the previous file frees its idle slot once it sees that
+/// somebody is waiting.
 const IDLE_SLOT_WITHIN: Duration = Duration::from_secs(1);
 
 impl WakeupHandler {
