@@ -1,4 +1,4 @@
-//! Decides whether a look contradicts an outcome that is already recorded.
+//! Decides whether a later check of the partner's server contradicts an outcome that is already recorded.
 //!
 //! If a person recorded the outcome, the evidence that they had at the time does not count against it. Nor does a
 //! refusal, if they recorded that the partner does not have the file. But a refusal does contradict the host's own
@@ -16,7 +16,7 @@ use waybill_rules::job::verdict::{Acceptance, GONE_EARLY, contradiction};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Contradiction {
     pub why: &'static str,
-    /// The partner refused a Completed job's file. A second reading of their answer can take that back.
+    /// The partner refused a Completed job's file. Reading their answer again can withdraw that refusal.
     pub is_refusal: bool,
 }
 
@@ -58,7 +58,8 @@ pub(super) fn against_record(
     (against(weighed, Receipt::default()) != Some(now)).then_some(now)
 }
 
-/// True if a look has found an answer against the file that the previous look did not find.
+/// True if this check has found an answer that does not confirm the file's arrival, and that the previous check did not
+/// find.
 pub(super) fn has_new_objection(attempt: &AttemptOnRecord, observation: &Receipt) -> bool {
     let previous = attempt.evidence.iter().rev().find_map(Evidence::look);
     let is_new = |said| !previous.is_some_and(|look| look.acknowledgments.contains(said));

@@ -1,4 +1,6 @@
-//! Leaves out a scheduled run whose file could not be sent, because its name or key belongs to a neighbouring run.
+//! Skips a scheduled run that would get the same file name or delivery key as a neighbouring run.
+//!
+//! Its file could not be sent. The next run covers the skipped run's period.
 
 use time::OffsetDateTime;
 use waybill_bundle::{Manifest, asks_for_zip};
@@ -23,7 +25,7 @@ pub fn naming_of<'a>(manifest: &'a Manifest, destination: &'a Destination) -> Op
     is_known.then_some(Naming { setting, zone: destination.rules.time_zone.as_ref() })
 }
 
-/// Why the schedule's next run, which is at `run`, must be left out.
+/// Returns why the schedule's next run, which is due at `run`, must be skipped, if it must.
 pub async fn clash_of(
     pool: &Pool,
     state: &ScheduleState,
@@ -31,13 +33,15 @@ pub async fn clash_of(
     run: OffsetDateTime,
 ) -> Result<Option<Clash>, StoreError> {
     let uses = |parameter| state.parameters.iter().any(|name| name == parameter);
-    // Such a query selects by the run's own date, so the next run would not have its rows.
+    // Such a query selects by the run's own date, so the next run would not pick up the skipped rows. The run is
+    // therefore never skipped.
     if uses("period_end") && !uses("period_start") && served.destination.version().rows.queries.is_empty() {
         return Ok(None);
     }
     let (schedule, naming) = (&state.schedule, naming_of(&served.bundle.manifest, &served.destination));
     let Some(clash) = Clash::of(schedule, &state.position(), state.destination, naming, run) else { return Ok(None) };
-    // The last run may have had other rules or no file. Without a job on record, its period is open or a restore has lost it.
+    // Confirm the clash against the last run's actual job, which may have had other rules or no file. If that job is
+    // not in the database, its period is open or it was lost in a restore, and the clash is assumed to be real.
     let is_real = schedules::last_delivery(pool, state).await?.is_none_or(|last| match (&clash, last.file) {
         (Clash::KeyOfLast(key), _) => last.key == *key,
         (Clash::NameOfLast(name), Some(file)) => file.contains(name.as_str()),
@@ -47,7 +51,7 @@ pub async fn clash_of(
     Ok(is_real.then_some(clash))
 }
 
-/// Leaves out the schedule's next run if it clashes, and returns true then. `state` follows the database.
+/// Skips the schedule's next run if it clashes, and returns true if it did. `state` is updated to match the database.
 pub(crate) async fn leave_out(
     pool: &Pool,
     state: &mut ScheduleState,

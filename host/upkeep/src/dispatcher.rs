@@ -1,4 +1,5 @@
-//! The dispatcher hands the wake-ups in the outbox to the broker, each at least once.
+//! The dispatcher publishes the wake-ups in the outbox to the broker, each at least once. A wake-up tells workers that
+//! a job may be ready.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use waybill_store::{self as store, BROKER_CHANNEL, Pool, StoreError};
 pub struct Dispatcher(Drain);
 
 impl Dispatcher {
-    /// Creates a dispatcher with the default policy. `pool` must use the dispatcher's login. After `stop`, a run ends
-    /// with its current page.
+    /// Creates a dispatcher with the default policy. `pool` must use the dispatcher's database role. After `stop`, a
+    /// run ends with its current page.
     pub fn new(
         pool: Pool,
         publisher: Publisher,

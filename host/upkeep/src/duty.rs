@@ -1,4 +1,4 @@
-//! Runs a host's periodic duties, each in a task of its own.
+//! Runs a host's periodic background tasks ("duties"), each in a task of its own.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn plg_01_a_run_that_hangs_is_left_at_the_end_of_the_grace() {
+    async fn plg_01_a_hanging_run_is_abandoned_after_the_grace_period() {
         let stop = CancellationToken::new();
         let woken = Notify::new();
         let hung = run_periodically("test", LONGER_THAN_ANY_TEST, &stop, &woken, || async {
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn told_to_stop_it_does_not_begin() {
+    async fn a_duty_does_not_start_after_the_stop() {
         let stop = CancellationToken::new();
         stop.cancel();
         run_periodically(

@@ -1,4 +1,7 @@
-//! Classifies the evidence on which recovery or the reconciler records Completed, as the store's statement needs it.
+//! Classifies the evidence on which recovery or the reconciler completes a job.
+//!
+//! The store's statement needs to know whether the evidence identifies this attempt, or only the file's content or
+//! listing, which another attempt of the same delivery key could also explain.
 
 use waybill_rules::job::verdict::{Proof, Publish};
 use waybill_store::EvidenceKind;

@@ -1,13 +1,13 @@
-//! Carries out one look: it reads an attempt's record, observes the partner's server, and derives the facts. Recovery
-//! and the reconciler draw the conclusions.
+//! Makes one later check of the partner's server (a "look" in the code). It reads an attempt's stored evidence,
+//! observes the server, and derives the facts. Recovery and the reconciler draw the conclusions.
 //!
 //! Nothing is written at the partner. The host observes in a session that no delivery has used, and keeps the
 //! destination plugin's report beside its observation. If the server is unreachable or too slow, the observation says
-//! that nothing is known, which is no evidence either way. Answers that a reader has read are on record already, and
-//! count in any case.
+//! that nothing is known, which is no evidence either way. Answers that a reader plugin has read are already in the
+//! database, and count in any case.
 //!
-//! Looks at recorded outcomes, such as those that wait for an acknowledgment, pass their session on to each other. A
-//! look that may settle an outcome logs in anew, so that nothing which a server caches for a session becomes a proof.
+//! Checks of jobs whose outcome is recorded, such as those that wait for an acknowledgment, reuse one session. A check
+//! that may settle an outcome logs in anew, so that nothing which a server caches for a session becomes a proof.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,10 +39,10 @@ use super::against_record::{Contradiction, against_record};
 
 /// How long the login may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a session waits for the next look.
-const BETWEEN_LOOKS: Duration = Duration::from_secs(3);
+/// How long an idle session is kept for the next check.
+const BETWEEN_CHECKS: Duration = Duration::from_secs(3);
 
-/// Makes looks at the destinations that this host serves.
+/// Makes later checks at the destinations that this host serves.
 #[derive(Clone)]
 pub struct Inspector {
     registry: Registry,
@@ -52,7 +52,7 @@ pub struct Inspector {
     sessions: SessionCache,
 }
 
-/// What is known of an attempt after a look.
+/// What is known of an attempt after a check.
 pub(super) struct Inspection {
     pub attempt: AttemptOnRecord,
     pub expected: FileFacts,
@@ -62,23 +62,23 @@ pub(super) struct Inspection {
     pub acknowledgment_period: Option<Duration>,
     /// This is `None` if the attempt did not pass the publish fence.
     pub facts: Option<VerdictFacts>,
-    /// What the API says about the attempt's upload, if it has an id to be asked by and was never committed.
+    /// What the API says about the attempt's upload, if that upload has an id to query and was never committed.
     pub uncommitted_upload: Option<UncommittedUpload>,
-    /// How this look contradicts the recorded outcome, if it does.
+    /// How this check contradicts the recorded outcome, if it does.
     pub against_record: Option<Contradiction>,
     pub removal: Removal,
-    /// What this look found.
+    /// What this check found.
     pub observation: Receipt,
     /// The temporary name that the baseline recorded.
     pub temporary: Option<String>,
-    /// The session of this look, which is still open. It is `None` if no usable session could be opened.
+    /// The session of this check, which is still open. It is `None` if no usable session could be opened.
     pub session: Option<Session>,
-    /// Whether the next look may have the session.
+    /// Whether the next check may reuse the session.
     shares_session: bool,
     _slot: Option<store::SessionSlot>,
 }
 
-/// Why a look could not be made.
+/// Why a check could not be made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NoInspection {
     /// There is no such attempt, or it was never authorized.
@@ -92,19 +92,19 @@ pub(super) enum NoInspection {
 impl Inspector {
     pub fn new(registry: Registry, limits: SessionLimits) -> Self {
         let logins = LoginLimiter::default();
-        let sessions = SessionCache::with_logins(limits, BETWEEN_LOOKS, logins.clone());
+        let sessions = SessionCache::with_logins(limits, BETWEEN_CHECKS, logins.clone());
         Self { registry, limits, session_idle: Duration::ZERO, logins, sessions }
     }
 
-    /// Takes turns with the workers to log in. A server may refuse a login because a worker still keeps an unused session,
-    /// which it does for `session_idle`.
+    /// Shares the workers' login limiter, so that only one login to an account is tried at a time. `session_idle` is
+    /// how long a worker keeps an unused session, during which a server may refuse a further login.
     #[must_use]
     pub fn beside_workers(self, session_idle: Duration, logins: LoginLimiter) -> Self {
-        let sessions = SessionCache::with_logins(self.limits, BETWEEN_LOOKS, logins.clone());
+        let sessions = SessionCache::with_logins(self.limits, BETWEEN_CHECKS, logins.clone());
         Self { session_idle, logins, sessions, ..self }
     }
 
-    /// Ends a look. Its session is closed, or kept for the next one.
+    /// Ends a check. Its session is closed, or kept for the next one.
     pub(super) async fn finish(&self, inspection: Inspection) {
         match inspection.session {
             Some(session) if inspection.shares_session => {
@@ -115,7 +115,8 @@ impl Inspector {
         }
     }
 
-    /// Closes the sessions that wait for a look, when none is due. They may be in the way of a delivery.
+    /// Closes the sessions that are kept for further checks. Call it when none is due, because they may block a
+    /// delivery.
     pub(super) async fn close_sessions(&self) {
         self.sessions.close().await;
     }
@@ -130,7 +131,7 @@ impl Inspector {
         bundles.iter().flat_map(|bundle| of(bundle)).collect()
     }
 
-    /// Looks at an attempt, or says why that is not possible. `within` limits the whole look. The host observes before
+    /// Checks an attempt, or says why that is not possible. `within` limits the whole check. The host observes before
     /// the plugin does, so a slow plugin loses only its own report.
     pub(super) async fn inspect(
         &self,
@@ -139,8 +140,8 @@ impl Inspector {
         attempt: Uuid,
         within: Duration,
     ) -> Result<Result<Inspection, NoInspection>, StoreError> {
-        // The clock starts before the record is read, so that the look never seems earlier within the contract's
-        // `keeps` than it is.
+        // The clock starts before the attempt is read, so that the elapsed time is never underestimated. Otherwise a
+        // late check could seem to fall within the time for which the partner keeps files (`keeps`).
         let began = Instant::now();
         let Some(attempt) = store::attempt_on_record(pool, job, attempt).await? else {
             return Ok(Err(NoInspection::NeverAuthorized));
@@ -148,7 +149,7 @@ impl Inspector {
         let Some(expected) = attempt.expected.clone() else { return Ok(Err(NoInspection::NeverAuthorized)) };
         let Some(served) = self.registry.find(attempt.job.destination) else { return Ok(Err(NoInspection::NotServed)) };
         let slot = store::SessionSlot::wait(pool, attempt.job.destination, within / 3).await?;
-        // Without a session, a look is worth making only for an answer that it has not recorded yet.
+        // Without a session, a check is worth making only if there is an answer that no check has recorded yet.
         if slot.is_none() && store::answer_to(pool, &attempt).await?.is_none_or(|answer| is_recorded(&attempt, &answer))
         {
             return Ok(Err(NoInspection::NoFreeSession));
@@ -189,7 +190,7 @@ impl Inspector {
                     uncounted.count_reported_refusal(&names, &mut observation);
                 }
                 let destination = served.destination.id;
-                uncounted.show_untied(
+                uncounted.note_unmatched(
                     &store::known_keys(pool, destination, uncounted.other_keys()).await?,
                     &mut observation,
                 );
@@ -198,25 +199,26 @@ impl Inspector {
                     tracing::error!(%destination, why, "the destination needs attention; its jobs and checks wait");
                     store::mark_attention(pool, destination, &why).await?;
                 }
-                note_half_an_import(pool, &session, &attempt, &recorded, &mut observation).await?;
+                note_partial_import(pool, &session, &attempt, &recorded, &mut observation).await?;
                 (Some(session), observation)
             }
             Err(why) => (None, nothing_known(&names, &why)),
         };
-        // A person may have given the delivery up and cleared its files away since the record was read.
+        // Since the attempt was read, a person may have given the delivery up and removed its files. A missing trigger
+        // is then not the partner's receipt.
         if observation.acknowledgments.iter().any(trigger_receipt::is_receipt) {
             let now = store::attempt_on_record(pool, job, attempt.job.attempt).await?;
             if now.is_none_or(|now| now.status == Status::Failed) {
                 observation.acknowledgments.retain(|answer| !trigger_receipt::is_receipt(answer));
             }
         }
-        // This is read last, so that an answer which came during the look counts too.
+        // This is read last, so that an answer which came during the check counts too.
         if let Some(answer) = store::answer_to(pool, &attempt).await? {
             observation.count_answer(answer);
         }
         let uncommitted_upload =
             observation.look.as_ref().filter(|_| has_uncommitted_upload).map(UncommittedUpload::of);
-        // By this conclusion the database knows that the file may have arrived, although it has no publish fence.
+        // This conclusion tells the database that the file may have arrived, although the attempt has no publish fence.
         if uncommitted_upload == Some(UncommittedUpload::Taken) {
             observation.conclusion = Some(WhyUnknown::TemporaryTaken.as_str().to_owned());
         }
@@ -291,7 +293,7 @@ impl Inspector {
     }
 }
 
-/// Returns the size of the largest file that this look reads back. It is 0 if reading would show nothing new, or could
+/// Returns the size of the largest file that this check reads back. It is 0 if reading would show nothing new, or could
 /// make the server remove the file.
 async fn read_back_bytes(
     pool: &Pool,
@@ -388,15 +390,15 @@ impl Inspection {
         !matches!(found, Some(Found::Unknown { .. }) | None)
     }
 
-    /// Returns the observation without the plugin's report, for comparison with the previous look.
+    /// Returns the observation without the plugin's report, for comparison with the previous check.
     pub fn host_observation(&self) -> Option<serde_json::Value> {
         serde_json::to_value(Receipt { reported: None, call: None, ..self.observation.clone() }).ok()
     }
 }
 
-/// An import that has failed halfway shows that the file has arrived, and a person must say which of its rows were kept. That
-/// question is recorded first, so that the job never looks like an ordinary delivery.
-async fn note_half_an_import(
+/// Handles an API import that has failed halfway. It shows that the file has arrived, and a person must say which of
+/// its rows were kept. That question is recorded first, so that the job never looks like an ordinary delivery.
+async fn note_partial_import(
     pool: &Pool,
     session: &Session,
     attempt: &AttemptOnRecord,

@@ -1,12 +1,15 @@
-//! The reconciler looks at deliveries with an unknown outcome until evidence settles them, and watches for late
-//! acknowledgments.
+//! The reconciler checks the partner's server until evidence settles a delivery with an unknown outcome. It also
+//! watches for late acknowledgments.
 //!
-//! A due look is a row of `looks`. Its reconciliation lease lets only one reconciler at a time work on an attempt. The
-//! reconciler settles an outcome once, and only by the verdict's rules. An attempt that lost its job before the publish
-//! fence is settled by that fact alone, once an API that has given its upload an id has been asked about that. If a publish got no reply, the reconciler may remove the temporary file,
-//! provided that the contract and the rules allow it. An observation is recorded only if it differs from the last one.
+//! The code calls such a check a "look", and each due one is a row of `looks`. Its reconciliation lease lets only one
+//! reconciler at a time work on an attempt. An observation is recorded only if it differs from the last one.
 //!
-//! Looks at a Completed or Failed job go on for the contract's acknowledgment period. A contradiction is recorded and
+//! The reconciler settles an outcome once, and only by the verdict's rules. An attempt that lost its job before the
+//! publish fence cannot have published, which is enough to settle it. But if an API has given its upload an id, that
+//! API is asked about the upload first. If a publish got no reply, the reconciler may remove the temporary file,
+//! provided that the contract and the rules allow it.
+//!
+//! Checks of a Completed or Failed job go on for the contract's acknowledgment period. A contradiction is recorded and
 //! raises an alert, but only a person can correct the outcome.
 
 use std::error::Error as _;
@@ -32,29 +35,29 @@ use super::against_record::has_new_objection;
 use super::ground::ground;
 use super::inspection::{Inspection, Inspector, NoInspection};
 
-/// How many looks run at once.
+/// How many checks run at once.
 const AT_ONCE: usize = 4;
-/// How many of those looks may be at one partner, so that a slow partner does not delay the others.
+/// How many of those checks may be at one partner, so that a slow partner does not delay the others.
 const AT_ONE_PARTNER: usize = 2;
 
-/// How often the database is polled for due looks while others are under way.
-const POLL_DURING_LOOKS: Duration = Duration::from_secs(5);
+/// How often the database is polled for due checks while others are under way.
+const POLL_DURING_CHECKS: Duration = Duration::from_secs(5);
 
-/// The shortest wait for the next look after a removal, even if the contract has no `settle` time.
+/// The shortest wait for the next check after a removal, even if the contract has no `settle` time.
 const AFTER_REMOVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReconcilerSettings {
-    /// The host's name, which is recorded with each look.
+    /// The host's name, which is recorded with each check.
     pub owner: String,
     /// The length of the reconciliation lease.
     pub lease: Duration,
-    /// The wait after the first look. It doubles with each further one.
+    /// The wait after the first check. It doubles with each further one.
     pub first_wait: Duration,
     pub longest_wait: Duration,
 }
 
-/// The reconciler duty. Its pool must use the reconciler's login.
+/// The reconciler duty. Its pool must use the reconciler's database role.
 pub struct Reconciler {
     pool: Pool,
     inspector: Inspector,
@@ -62,22 +65,23 @@ pub struct Reconciler {
     stop: CancellationToken,
 }
 
-/// The result of one look.
+/// The result of one check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum LookResult {
-    /// The outcome was settled by this look.
+    /// The outcome was settled by this check.
     Reconciled(Status),
     /// The outcome is still unknown.
     Open,
-    /// The reconciler tried to remove the temporary file. The next look draws the conclusion.
+    /// The reconciler tried to remove the temporary file. The next check draws the conclusion.
     Removed,
-    /// The look contradicts the recorded outcome.
+    /// The check contradicts the recorded outcome.
     Contradicted,
-    /// The look found nothing against the recorded outcome.
+    /// The check found nothing against the recorded outcome.
     Quiet,
-    /// This host could not make the look, or there is nothing left to look for.
+    /// This host could not make the check, or there is nothing left to check.
     NotOurs,
-    /// The database refused a statement, or the record was unreadable. The look is tried again when its lease expires.
+    /// The database refused a statement, or the stored attempt was unreadable. The check is tried again when its lease
+    /// expires.
     Failed,
 }
 
@@ -86,18 +90,18 @@ impl Reconciler {
         Self { pool, inspector, settings, stop: CancellationToken::new() }
     }
 
-    /// Begins no further look once `stop` is canceled.
+    /// Begins no further check once `stop` is canceled.
     #[must_use]
     pub fn until(self, stop: CancellationToken) -> Self {
         Self { stop, ..self }
     }
 
-    /// Makes looks until none is due and none is under way.
+    /// Makes checks until none is due and none is under way.
     pub async fn run_once(&self) -> Result<Vec<LookResult>, StoreError> {
         let (mut results, mut failed) = (Vec::new(), None);
         let (mut under_way, mut partners) = (FuturesUnordered::new(), Vec::new());
         loop {
-            // After a failure of the database, the looks under way are finished, but no new one begins.
+            // After a failure of the database, the checks under way are finished, but no new one begins.
             while failed.is_none() && !self.stop.is_cancelled() && under_way.len() < AT_ONCE {
                 match self.claim(&partners).await {
                     Ok(Some((look, partner))) => {
@@ -115,7 +119,7 @@ impl Reconciler {
                     Err(error) => failed = Some(error),
                 }
             }
-            let (look, partner, result) = match tokio::time::timeout(POLL_DURING_LOOKS, under_way.next()).await {
+            let (look, partner, result) = match tokio::time::timeout(POLL_DURING_CHECKS, under_way.next()).await {
                 Ok(Some(done)) => done,
                 Ok(None) => {
                     self.inspector.close_sessions().await;
@@ -129,7 +133,7 @@ impl Reconciler {
             match result {
                 Ok(result) => results.push(result),
                 Err(error @ (StoreError::NeverSent { .. } | StoreError::MaybeCommitted { .. })) => failed = Some(error),
-                // One unreadable record must not prevent the other looks.
+                // One unreadable attempt must not prevent the other checks.
                 Err(error @ (StoreError::Answered { .. } | StoreError::Unreadable { .. })) => {
                     tracing::error!(job = %look.job, attempt = %look.attempt, %error, source = error.source().map(tracing::field::display),
                         "a check of the partner's server failed; trying again");
@@ -139,8 +143,8 @@ impl Reconciler {
         }
     }
 
-    /// Claims the next due look. It comes with its partner's name, or with `None` if this host cannot visit that
-    /// partner now. `under_way` holds the partner of each running look.
+    /// Claims the next due check. It comes with its partner's name, or with `None` if this host cannot connect to that
+    /// partner now. `under_way` holds the partner of each running check.
     async fn claim(&self, under_way: &[String]) -> Result<Option<(DueLook, Option<String>)>, StoreError> {
         // The destinations are read anew each time, because bundles can change during a long run.
         let mut free = self.inspector.destinations();
@@ -159,11 +163,11 @@ impl Reconciler {
     async fn look(&self, look: &DueLook) -> Result<LookResult, StoreError> {
         let masks = store::piece_content::Masks::read(&self.pool, &[look.job]).await?;
         let _log_mask = waybill_telemetry::masking::LogMask::new(move |entry| masks.apply(entry));
-        // The look must end before its reconciliation lease does.
+        // The check must end before its reconciliation lease does.
         let within = self.settings.lease / 4 * 3;
         let inspection = match self.inspector.inspect(&self.pool, look.job, look.attempt, within).await? {
             Ok(inspection) => inspection,
-            // The bundle was removed after the look was claimed, or deliveries use all of the server's sessions.
+            // The bundle was removed after the check was claimed, or deliveries use all of the server's sessions.
             Err(NoInspection::NotServed | NoInspection::NoFreeSession) => return self.settle_from_row(look).await,
             Err(NoInspection::NeverAuthorized) => {
                 store::finish_look(&self.pool, look, None, NextLook::Never).await?;
@@ -187,9 +191,9 @@ impl Reconciler {
         result
     }
 
-    /// Handles a due look without visiting the partner. An attempt that never passed the publish fence is settled by
-    /// its row alone, unless an API has to be asked about its upload. Any other look is postponed, because the bundle may
-    /// return or another host may have it.
+    /// Handles a due check without connecting to the partner. An attempt that never passed the publish fence is settled
+    /// by its row alone, unless an API has to be asked about its upload. Any other check is postponed, because the
+    /// bundle may return or another host may have it.
     async fn settle_from_row(&self, look: &DueLook) -> Result<LookResult, StoreError> {
         if store::answers::api_results::ids_of(&self.pool, look.job).await?.is_empty()
             && let Some(status) =
@@ -325,14 +329,15 @@ impl Reconciler {
         }
     }
 
-    /// Handles a look at a Completed or Failed job. A contradiction is recorded and raises an alert.
+    /// Handles a check of a Completed or Failed job. A contradiction is recorded and raises an alert.
     async fn check_recorded_outcome(&self, look: &DueLook, inspection: &Inspection) -> Result<LookResult, StoreError> {
         let against = inspection.against_record.map(|found| found.why);
         let new = self.append_if_new(look, inspection, &self.unique_run_name(), against).await?;
-        // A partner who tidies up changes what a look finds. That must not reopen a dispute that a person has dealt with.
+        // When a partner cleans up their folder, a check finds something different. That must not reopen a dispute that
+        // a person has already resolved.
         let is_news = has_new_objection(&inspection.attempt, &inspection.observation);
         let judged = (look.job, inspection.attempt.status);
-        // The alert comes before the look is finished, so that a crash in between repeats it rather than losing it.
+        // The alert comes before the check is finished, so that a crash in between repeats it rather than losing it.
         if let Some(found) = inspection.against_record.filter(|_| new)
             && store::events::announce_contradiction(&self.pool, judged, found.why, found.is_refusal, is_news).await?
         {
@@ -344,7 +349,7 @@ impl Reconciler {
         if against.is_none() && (inspection.attempt.status == Status::Failed || inspection.has_leftover_link()) {
             self.remove_leftover(look, inspection, &self.unique_run_name()).await;
         }
-        // The wait for an acknowledgment ends only with a look that could read the acknowledgments.
+        // The wait for an acknowledgment ends only with a check that could read the acknowledgments.
         let unread = inspection.observation.unread.is_some();
         let awaited = inspection.awaits_acknowledgment();
         let next =
@@ -353,7 +358,7 @@ impl Reconciler {
         Ok(if against.is_some() { LookResult::Contradicted } else { LookResult::Quiet })
     }
 
-    /// Records the observation if it differs from that of the previous look. Returns true if it was recorded.
+    /// Records the observation if it differs from that of the previous check. Returns true if it was recorded.
     async fn append_if_new(
         &self,
         look: &DueLook,
@@ -390,7 +395,7 @@ impl Reconciler {
         growing_delay(look.looks.saturating_add(1), first_wait, longest_wait)
     }
 
-    /// Returns a name that is unique to one look. If the database's reply is lost, the name shows whether a write took
+    /// Returns a name that is unique to one check. If the database's reply is lost, the name shows whether a write took
     /// effect.
     fn unique_run_name(&self) -> String {
         format!("reconciler {} {}", self.settings.owner, Uuid::new_v4().simple())

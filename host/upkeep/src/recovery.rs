@@ -1,10 +1,11 @@
-//! Recovery takes over the jobs of attempts whose lease has expired.
+//! Crash recovery takes over the jobs of attempts whose lease has expired. It is unrelated to recovery mode, which
+//! follows a database restore.
 //!
-//! Each takeover is one statement that checks all its conditions again, so a late renewal prevents it. Before cutoff 2
-//! the job returns to the queue, or ends if it was asked to stop or has no attempts left. After the publish fence
-//! recovery first looks at the partner's server, without writing. After cutoff 2 it records Completed on evidence and
-//! `OutcomeUnknown` otherwise, never Failed. Takeovers that need no look do not wait for those that do, so a slow
-//! partner delays no other partner's jobs.
+//! Each takeover is one statement that checks all its conditions again, so a late renewal prevents it. Before the
+//! authorization to send (cutoff 2), the job returns to the queue, or ends if it was asked to stop or has no attempts
+//! left. After the publish fence recovery first checks the partner's server (a "look" in the code), without writing.
+//! After cutoff 2 it records Completed on evidence and `OutcomeUnknown` otherwise, never Failed. Takeovers that need no
+//! check do not wait for those that do, so a slow partner delays no other partner's jobs.
 //!
 //! No worker can renew while the database is unavailable, so after an outage recovery waits for one lease before it
 //! takes anything over. A takeover does not promise that the attempt has stopped running, only that it has lost its
@@ -32,11 +33,11 @@ const PAGE: u16 = 100;
 /// How many takeovers run at once.
 const AT_ONCE: usize = 4;
 
-/// How long one look may take. The reconciler allows more time for its own.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long one check of the partner's server may take. The reconciler allows more time for its own.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often the takeovers that need no look are repeated while looks are under way.
-const POLL_DURING_LOOKS: Duration = Duration::from_secs(5);
+/// How often the takeovers that need no check are repeated while checks are under way.
+const POLL_DURING_CHECKS: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoverySettings {
@@ -46,11 +47,11 @@ pub struct RecoverySettings {
     pub max_attempts: i32,
     /// The length of the workers' lease, which is also the wait after an outage of the database.
     pub lease: Duration,
-    /// How long after an unknown outcome the reconciler's first look is due.
+    /// How long after an unknown outcome the reconciler's first check is due.
     pub look_after: Duration,
 }
 
-/// The recovery duty. Its pool must use recovery's login.
+/// The recovery duty. Its pool must use recovery's database role.
 pub struct Recovery {
     pool: Pool,
     inspector: Inspector,
@@ -58,7 +59,7 @@ pub struct Recovery {
     available_since: Mutex<Option<Instant>>,
 }
 
-/// The destinations whose server did not reply in this run. Looks at their other attempts are left to the reconciler,
+/// The destinations whose server did not reply in this run. Checks of their other attempts are left to the reconciler,
 /// so that they delay no other takeover.
 type UnresponsiveDestinations = Mutex<HashSet<Uuid>>;
 
@@ -67,8 +68,8 @@ type UnresponsiveDestinations = Mutex<HashSet<Uuid>>;
 pub struct RecoverySummary {
     /// How many jobs were taken over, by what became of them.
     pub taken_over: BTreeMap<&'static str, u32>,
-    /// How many expired attempts were not taken over, because they renewed or ended meanwhile, another host was faster
-    /// or can look at them, or their job is held.
+    /// How many expired attempts were not taken over. They renewed or ended meanwhile, another host was faster or is
+    /// able to check their server, or recovery mode has paused their job.
     pub left: u32,
     /// How many takeovers failed because the database refused them or a row was unreadable. Each is logged, and the run
     /// goes on.
@@ -102,7 +103,8 @@ impl Recovery {
         result
     }
 
-    /// Does the takeovers that need no look first, and repeats them for as long as the others take.
+    /// Does the takeovers that need no check of the partner's server first, and repeats them for as long as the others
+    /// take.
     async fn take_over_expired(&self) -> Result<RecoverySummary, StoreError> {
         let unresponsive = UnresponsiveDestinations::default();
         let mut recovered = self.take_over_pages(false, &unresponsive).await?;
@@ -111,7 +113,7 @@ impl Recovery {
         }
         let mut looks = std::pin::pin!(self.take_over_pages(true, &unresponsive));
         loop {
-            let Ok(looked) = tokio::time::timeout(POLL_DURING_LOOKS, &mut looks).await else {
+            let Ok(looked) = tokio::time::timeout(POLL_DURING_CHECKS, &mut looks).await else {
                 recovered.add(self.take_over_pages(false, &unresponsive).await?);
                 continue;
             };
@@ -120,7 +122,7 @@ impl Recovery {
         }
     }
 
-    /// Takes over either the expired attempts that need a look, or those that need none.
+    /// Takes over either the expired attempts that need a check of the partner's server, or those that need none.
     async fn take_over_pages(
         &self,
         with_look: bool,
@@ -239,7 +241,7 @@ impl Recovery {
         let inspection =
             match why_no_look {
                 Some(why) => Err(why),
-                None => self.inspector.inspect(&self.pool, expired.job, expired.attempt, LOOK_TIMEOUT).await?.map_err(
+                None => self.inspector.inspect(&self.pool, expired.job, expired.attempt, CHECK_TIMEOUT).await?.map_err(
                     |why| match why {
                         NoInspection::NotServed => {
                             "this host does not serve its destination, and no running host reports that it does"
@@ -277,7 +279,8 @@ impl Recovery {
                 Resolution::OutcomeUnknown
             }
         };
-        // Recovery only reads at the partner. A period of zero schedules one look, which removes the leftover link.
+        // Recovery only reads at the partner. A period of zero schedules one later check, which removes the leftover
+        // link.
         let clean_up = matches!(resolution, Resolution::Completed(_)) && inspection.has_leftover_link();
         let within = inspection.acknowledgment_period.or(clean_up.then_some(Duration::ZERO));
         self.inspector.finish(inspection).await;

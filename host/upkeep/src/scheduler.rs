@@ -68,7 +68,8 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Judges the first run after a change of the times before it is due, so that people see the true next run.
+    /// After a schedule's times have changed, checks its first run for a clash before that run is due. People then see
+    /// the run that will really come next.
     async fn look_ahead(&self, state: &mut ScheduleState) -> Result<(), StoreError> {
         if state.last.is_none_or(|last| last >= state.since) || state.since > state.now {
             return Ok(());

@@ -22,7 +22,7 @@ pub enum StreamError {
 }
 
 impl StreamKeeper {
-    /// `pool` must use recovery's login.
+    /// `pool` must use recovery's database role.
     pub fn new(nats: Nats, pool: Pool) -> Self {
         Self { nats, pool, jobs_need_waking: AtomicBool::new(false) }
     }

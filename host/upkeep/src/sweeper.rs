@@ -20,7 +20,8 @@ pub struct Sweeper {
 }
 
 impl Sweeper {
-    /// `pool` must use recovery's login. `older_than` must exceed the longest wait that a job may have in the queue.
+    /// `pool` must use recovery's database role. `older_than` must exceed the longest wait that a job may have in the
+    /// queue.
     pub fn new(pool: Pool, older_than: Duration) -> Self {
         Self { pool, older_than, database_is_broker: false }
     }
@@ -31,7 +32,7 @@ impl Sweeper {
         Self { database_is_broker, ..self }
     }
 
-    /// Wakes every overdue job, and then carries out standing orders. Returns how many jobs it woke.
+    /// Wakes every overdue job, and then creates the automatic retries that are due. Returns how many jobs it woke.
     pub async fn run_once(&self) -> Result<usize, StoreError> {
         let mut woken = 0;
         loop {

@@ -1,7 +1,8 @@
-//! Serves loaded bundles in place of their previous versions, as far as the database and the other bundles allow.
+//! Decides which newly loaded bundles replace their previous versions, as far as the database and the other bundles
+//! allow.
 //!
-//! A fault of one destination refuses only that one. Its last good version stays in service, together with the manifest
-//! and the plugins that it was loaded with. A bundle that has no destination left is refused as a whole.
+//! An error in one destination refuses only that destination. Its last good version stays in service, together with the
+//! manifest and the plugins that it was loaded with. A bundle that has no destination left is refused as a whole.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, HashSet};
@@ -80,7 +81,8 @@ impl Registrar {
         any
     }
 
-    /// When a bundle is tried again for the sake of one destination, the others need not be written again.
+    /// Returns the bundle with only the destinations that are not served yet. When a bundle is retried because of one
+    /// destination, the others need not be written again.
     fn unserved_part(&self, bundle: &Arc<Bundle>) -> Option<Arc<Bundle>> {
         with_only(bundle, |one| self.registry.find(one.id).is_none_or(|served| !Arc::ptr_eq(&served.destination, one)))
     }
@@ -97,7 +99,8 @@ impl Registrar {
             return Ok(Err(vec![Refusal { index, destination, fault }]));
         }
         let bundles: Vec<_> = candidates.iter().map(|candidate| Arc::clone(&candidate.bundle)).collect();
-        // Otherwise a destination that is served and disabled would give its name to the one that is tried again.
+        // Before a blocked bundle is retried, find the conflicts that are certain. Otherwise a destination that is
+        // served but disabled would lose its name to the one that is retried.
         if candidates.iter().any(|one| state.known.get(&one.directory).is_some_and(|known| known.blocked.is_some())) {
             let certain = self.certain_refusals(&bundles).await?;
             if !certain.is_empty() {
@@ -245,7 +248,7 @@ fn has_conflict(bundle: &Bundle) -> bool {
     bundle.refused.iter().any(|refused| is_conflict(&refused.fault))
 }
 
-/// True of a fault that can end without a change to this bundle.
+/// True for a refusal that can end without a change to this bundle.
 const fn is_conflict(fault: &BundleFault) -> bool {
     matches!(
         fault,

@@ -1,8 +1,8 @@
-//! Compares the versions that this host serves with those in force, after every scan.
+//! Compares the versions that this host serves with the active versions in the database, after every scan.
 //!
 //! The two can differ although no file here has changed: another host has a different bundle, or the database has lost
-//! a change in a failover. If the database allows it, this host's version is put in force. Otherwise the difference is
-//! logged once.
+//! a change in a failover. If the database allows it, this host's version becomes the active one. Otherwise the
+//! difference is logged once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
@@ -126,12 +126,12 @@ impl Registrar {
         Ok(difference)
     }
 
-    /// Says why this host presents a newly loaded destination to the database. `suspended` is its previous version, if that
-    /// is out of service.
+    /// Returns why this host registers a newly loaded destination: the host is starting, the destination was edited, or
+    /// it is unchanged. `suspended` is its previous version, if that is out of service.
     pub(super) fn occasion(&self, destination: &Destination, suspended: Option<&Arc<Destination>>) -> Occasion {
         let served = self.registry.find(destination.id).map(|served| served.destination);
         match served.as_ref().or(suspended) {
-            // A plan shows what a running host would do.
+            // A dry run (`waybill config plan`) shows what a running host would do.
             None if self.pool.is_dry_run() => Occasion::Edit,
             None => Occasion::Start,
             Some(old) if old.version().digest == destination.version().digest => Occasion::Reconnected,

@@ -1,4 +1,6 @@
-//! Has bundles loaded for the database's environment, which can be named while a host runs.
+//! Follows the environment that the database is assigned to, which decides which destinations of a bundle are served.
+//!
+//! The environment can be set while a host runs. All bundles are then loaded again.
 
 use std::sync::Arc;
 
@@ -45,7 +47,7 @@ impl Registrar {
         for known in state.known.values_mut() {
             known.served = known.served.as_ref().and_then(taken);
             known.kept = known.kept.iter().filter_map(taken).collect();
-            // No directory has this digest.
+            // No directory has this digest, so the next scan sees a change and loads the bundle again.
             (known.contents, known.blocked) = (Sha256([0; 32]), None);
         }
         self.update_registry(state);

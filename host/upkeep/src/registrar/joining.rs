@@ -1,4 +1,4 @@
-//! Writes a bundle's destinations to the database, and explains why the database refuses one.
+//! Registers ("joins") a bundle's destinations in the database, and explains why the database refuses one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ pub(super) fn with_only(bundle: &Arc<Bundle>, is_wanted: impl Fn(&Arc<Destinatio
 /// Converts a destination into the values of its row.
 pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> serde_json::Result<JoinedDestination> {
     let mut manifest = serde_json::to_value(&bundle.manifest)?;
-    // With the digits on record, the database and a host without the bundle know which numbers fit.
+    // The number of digits is stored too, so that the database and a host without the bundle know which serial numbers
+    // fit.
     if let Some((members, digits)) = manifest.as_object_mut().zip(destination.version().serial_digits) {
         members.insert("serial_digits".to_owned(), digits.into());
     }
@@ -106,7 +107,7 @@ pub(super) async fn join(
     Ok(all.iter().map(|new| (new.id, compare(new))).collect())
 }
 
-/// Returns the bundle's fault if the database refused this destination.
+/// Returns the bundle's error if the database refused this destination.
 pub(super) fn refusal(bundle: &Bundle, id: Uuid, joining: &JoinOutcome) -> Option<BundleFault> {
     let what = registration_problem(&bundle.manifest, bundle.destination(id)?, joining)?;
     Some(match joining {

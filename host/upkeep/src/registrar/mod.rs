@@ -7,14 +7,14 @@
 //! - Bundles that need compiling come last, one at a time, while the scans go on.
 //! - A bundle that is refused because another one has its partner name, or a destination's id or name, is tried again
 //!   at each scan.
-//! - A fault in one bundle or destination affects only that one. Any other error fails the run, and the next run tries
+//! - An error in one bundle or destination affects only that one. Any other error fails the run, and the next run tries
 //!   again. An unreadable partners directory changes nothing.
 //!
 //! Hosts that share a database do not switch versions together: each follows its own directory.
 //!
 //! `environment` follows the database's environment, and `admission` decides what is served of a loaded bundle.
-//! `joining` writes a bundle's destinations to the database, `comparison` compares the served versions with those in
-//! force, `outdated` finds older signed copies, and `rivals` chooses between bundles with the same partner name.
+//! `joining` writes a bundle's destinations to the database, `comparison` compares the served versions with the active
+//! ones, `outdated` finds older signed copies, and `rivals` chooses between bundles with the same partner name.
 
 mod admission;
 mod changes;
@@ -49,7 +49,8 @@ use self::state::{BundleState, Candidate, Compilation, State, unprotected};
 /// The most transactions in which one scan registers new bundles. With fewer bundles than this, each gets its own.
 const BATCHES: usize = 32;
 
-/// The registrar duty. With the worker's login it writes the destinations, and with recovery's it only compares them.
+/// The registrar duty. With the worker's database role it writes the destinations, and with recovery's it only compares
+/// them.
 pub struct Registrar {
     /// The id of its host.
     host: String,
@@ -69,7 +70,7 @@ pub struct Registrar {
 #[derive(Default)]
 struct RunReport {
     changes: Vec<BundleChange>,
-    /// The first error that was not the fault of a bundle.
+    /// The first error that no bundle has caused.
     failed: Option<RegistrarError>,
 }
 
@@ -142,7 +143,7 @@ impl Registrar {
         self.refusals.subscribe()
     }
 
-    /// Watches the protection that the refused files ask for.
+    /// Watches the protection (encryption, signing or approval) that the refused bundles ask for.
     pub fn refused_protection(&self) -> watch::Receiver<RefusedProtection> {
         self.refused_protection.subscribe()
     }

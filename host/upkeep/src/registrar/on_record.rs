@@ -1,7 +1,7 @@
-//! Finds the destinations whose id or name the database has given to another.
+//! Predicts which destinations the database will refuse, because another destination already has their id or name.
 //!
-//! The database has the last word, but it names only one conflict for each transaction. Nor does it say which of two
-//! destinations that are written together had their name first.
+//! The database makes the final decision, but it reports only one conflict for each transaction. Nor does it say which
+//! of two destinations that are written together had their name first.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -14,7 +14,7 @@ use waybill_store::{DestinationState, JoinOutcome};
 
 use super::joining::refusal;
 
-/// Returns the index of the bundle, the id and the fault of each destination that is certain to be refused if these
+/// Returns the index of the bundle, the id and the error of each destination that is certain to be refused if these
 /// bundles are written together.
 pub fn conflicts_on_record(bundles: &[Arc<Bundle>], known: &[DestinationState]) -> Vec<(usize, Uuid, BundleFault)> {
     let all = bundles.iter().flat_map(|bundle| &bundle.destinations);

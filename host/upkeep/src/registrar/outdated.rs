@@ -13,7 +13,7 @@ fn signed(bundle: &Bundle) -> Option<&Signed> {
     bundle.destinations.first()?.version().signed.as_ref()
 }
 
-/// Returns the position and the fault of the first such bundle.
+/// Returns the index and the error of the first outdated bundle.
 pub(super) async fn first_of(pool: &Pool, bundles: &[Arc<Bundle>]) -> Result<Option<(usize, BundleFault)>, StoreError> {
     let partners: Vec<_> = bundles.iter().filter(|one| signed(one).is_some()).map(|one| one.partner.clone()).collect();
     if partners.is_empty() {
@@ -22,7 +22,8 @@ pub(super) async fn first_of(pool: &Pool, bundles: &[Arc<Bundle>]) -> Result<Opt
     let all = versions::last_signed(pool, &partners).await?;
     Ok(bundles.iter().enumerate().find_map(|(index, bundle)| {
         let (own, last) = (signed(bundle)?, all.iter().find(|last| last.partner == bundle.partner)?);
-        // Another list of the same time is not newer. If it were accepted, the two could replace each other for ever.
+        // A different signed list with the same timestamp does not count as newer. If it were accepted, the two could
+        // replace each other for ever.
         (own.at <= last.at.0 && own.list != last.list).then(|| {
             let what = format!(
                 "it is dated {}, so it is not newer than the signed copy of {} that has been active; restore that copy, \

@@ -1,4 +1,5 @@
-//! A partners directory that no host serves yet. A registrar admits it in a dry run, as it would admit an edit.
+//! Loads a partners directory that no host serves yet, for `waybill config plan`. A registrar applies it in a dry run,
+//! as it would apply an edit.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

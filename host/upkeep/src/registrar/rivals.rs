@@ -1,5 +1,6 @@
-//! If two bundles have the same partner name, the one that is closest to the database's is served, whichever is read
-//! first.
+//! Chooses between bundles that have the same partner name.
+//!
+//! The one that is most similar to the bundle registered in the database is served, whichever is read first.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -22,7 +23,8 @@ pub fn distance(bundle: &ExaminedBundle, known: &[DestinationState]) -> Distance
         let manifest = bundle.manifest.as_ref().filter(|_| bundle.problems.is_empty())?;
         let state = known.get(&destination.id)?;
         let digests = serde_json::to_value(destination.revision_digests(manifest)).ok()?;
-        // Without numbers, the directory with the partner's name is taken for the original, and any other for a copy.
+        // Without revision numbers, the directory that is named after the partner is assumed to be the original, and
+        // any other a copy.
         let is_newer =
             manifest.compare_revision(state.revision).map_or(bundle.bundle == manifest.partner, Ordering::is_gt);
         Some(if digests == state.digests {

@@ -16,7 +16,7 @@ use super::joining::with_only;
 #[derive(Default)]
 pub(super) struct State {
     pub scanner: Scanner,
-    /// As it was when bundles were last loaded.
+    /// The database's environment and related facts when bundles were last loaded.
     pub database: Arc<DatabaseFacts>,
     pub comparison: super::comparison::Comparison,
     /// What the previous scan found, if there was one.
@@ -50,7 +50,8 @@ impl State {
             && self.known.values().flat_map(BundleState::accepted).all(|bundle| bundle.destination(id).is_none())
     }
 
-    /// The protection that the refused files ask for, for those of the destinations that have any.
+    /// Returns the protection (encryption, signing or approval) that the refused bundle asks for, for each of these
+    /// destinations that has any.
     pub fn asked_by(&self, refused: &UncheckedBundle, destinations: &[Uuid]) -> RefusedProtection {
         let asked = |id: &Uuid| (*id, refused.asks_beyond(*id, self.database.environment, &Protection::default()));
         destinations.iter().map(asked).filter(|(_, kinds)| !kinds.is_empty()).collect()
@@ -97,8 +98,8 @@ impl BundleState {
     }
 }
 
-/// The destinations of these earlier versions that lack a protection which the refused files ask for. The text completes
-/// the reason for the refusal, and is empty if there are none.
+/// Returns the destinations of these earlier versions that lack a protection which the refused bundle asks for. The
+/// text is appended to the reason for the refusal, and is empty if there are none.
 pub(super) fn unprotected(refused: &UncheckedBundle, earlier: &[Arc<Bundle>]) -> (HashSet<Uuid>, String) {
     let (mut destinations, mut asked) = (HashSet::new(), BTreeSet::new());
     for bundle in earlier {
@@ -123,7 +124,7 @@ pub(super) struct Candidate {
     pub directory: PathBuf,
     pub contents: Sha256,
     pub loaded: Arc<Bundle>,
-    /// What the conflicts found so far have left of it.
+    /// The bundle without the destinations that have been refused so far.
     pub bundle: Arc<Bundle>,
 }
 
