@@ -20,7 +20,7 @@ pub enum RemoteError {
     #[error("nothing was sent: {why}")]
     NotSent { why: String },
     /// The partner's server refused. `code` is the number of a [`Refusal`], or another status of an SFTP server. It is
-    /// `None` if the host itself found a fault in the server's work, such as a wrong size.
+    /// `None` if the host itself found an error in the server's work, such as a wrong size.
     #[error("the partner's server refused{}: {text}", status_suffix(*.code))]
     Refused { code: Option<u32>, text: String },
     /// The request may have taken effect, now or later.
@@ -62,7 +62,7 @@ impl Refusal {
 }
 
 impl RemoteError {
-    /// A reply which guarantees that nothing was done. `text` has the server's own words.
+    /// A reply which guarantees that nothing was done. `text` has the server's own message.
     pub(crate) fn refused(kind: Refusal, text: impl Into<String>) -> Self {
         Self::Refused { code: Some(kind.code()), text: text.into() }
     }

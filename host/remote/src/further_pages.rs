@@ -1,11 +1,11 @@
-//! The signs by which APIs usually say that a result has another page.
+//! Detects that an API's response has another page, by the headers and fields that APIs commonly use for that.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-/// Names are compared by their letters, in lower case.
+/// The usual names of a cursor or a link to the next page. Names are compared by their letters only, in lower case.
 const POINTERS: &str = "next nextpage nextcursor nexttoken nextpagetoken nexturl nexturi nextlink nexthref nextpageurl nextpageuri \
                         nextoffset nextmarker odatanextlink nextrecordsurl continuationtoken nextcontinuationtoken \
                         sforcelocator xnextpage xnextcursor xmscontinuation";
@@ -17,7 +17,8 @@ const MOST_LEVELS: usize = 8;
 #[derive(Clone, Copy)]
 pub(crate) struct PagesSoFar {
     pub pages: u64,
-    /// A total or an empty page shows the end. Some APIs still give a cursor then, so only a flag speaks against that.
+    /// A total or an empty page has shown that all entries were read. Some APIs still return a cursor then, so only an
+    /// explicit flag counts as a sign of more.
     pub has_all_entries: bool,
 }
 

@@ -1,7 +1,9 @@
-//! The gate: is this call of a plugin allowed for this attempt, now, on this name?
+//! The gate decides whether a plugin may make a call that writes to the partner's server, given the name and the
+//! attempt's progress.
 //!
-//! A pure state machine that the [`crate::Writer`] asks before it does anything, and tells what came of it. It keeps
-//! five rules, whatever a plugin does:
+//! It is a pure state machine. The [`crate::Writer`] asks it before each call, and reports the result afterwards. "The
+//! fence" is the publish fence, the database write that permits the publish. It keeps five rules, whatever a plugin
+//! does:
 //! - a plugin can use only names that the manifest declares or that the host chose for this attempt;
 //! - nothing that the partner could act on is created before the publish fence is committed;
 //! - after the fence no temporary file is created or written, and only a completely uploaded file is published;
@@ -87,7 +89,7 @@ pub enum GateStep {
     Published,
     Refused,
     Unanswered,
-    /// The fence was committed, and the publish request provably never left.
+    /// The fence was committed, and the publish request was provably never sent.
     Withheld,
     /// The fence refused: the attempt lost the job.
     Lost,
@@ -194,7 +196,7 @@ impl Gate {
         self.busy = false;
     }
 
-    /// Reports the end of the publish, with `None` if its request provably never left.
+    /// Reports the end of the publish, with `None` if its request was provably never sent.
     pub fn published(&mut self, answer: Option<&Answer>) {
         self.step = match answer {
             Some(Answer::Acknowledged) => GateStep::Published,
@@ -423,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn del_10_what_comes_before_the_data_lies_there_or_the_data_is_not_published() {
+    fn del_10_data_is_published_only_after_the_auxiliary_files_that_precede_it() {
         for call in [GateCall::Publish, GateCall::PublishOver] {
             let form = if call == GateCall::Publish { PublishForm::Link } else { PublishForm::PosixRename };
             let mut gate = Gate { step: GateStep::Sent, ..gate(form) };

@@ -1,7 +1,8 @@
-//! The two writes to the attempt's durable record that a [`crate::Writer`] needs.
+//! The two traits through which a [`crate::Writer`] records an attempt's progress durably: the publish fence, and the
+//! server's replies.
 //!
 //! A worker implements both with the database, and a rehearsal in memory. They are traits because this crate must not
-//! depend on the store.
+//! depend on the store. [`Journal`] is not the host's journal that is used after a database restore.
 
 use futures::future::BoxFuture;
 use waybill_rules::api::KeptFields;
@@ -30,7 +31,7 @@ pub struct FenceRefused {
 /// The durable record of the server's replies during a publish.
 pub trait Journal: Send + Sync {
     /// Called once, with the reply to the publish. The attempt concludes from its own copy of the reply. If this write
-    /// fails, every later look treats the publish as unanswered.
+    /// fails, every later check treats the publish as unanswered.
     fn published(&self, form: PublishForm, answer: &Answer) -> BoxFuture<'_, ()>;
 
     /// Called immediately with evidence that the partner may remove: the file under its final name, a trigger that

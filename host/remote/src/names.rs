@@ -1,7 +1,7 @@
 //! All names at the partner's server that one attempt may write or observe.
 //!
 //! They are fixed before the plugin gets a session: the final name that the plugin derived from the job, the temporary
-//! name that the host minted, and the other names that the contract declares. Names are compared byte by byte.
+//! name that the host generated, and the other names that the contract declares. Names are compared byte by byte.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ pub struct AuxiliaryName {
 }
 
 impl Names {
-    /// Mints the names of an attempt. Fails if two of them collide, or if one could be taken for an acknowledgment.
+    /// Generates the names of an attempt. Fails if two of them collide, or if one could be taken for an acknowledgment.
     pub fn mint(
         contract: &Contract,
         temporary: Option<&NamePattern>,
@@ -57,9 +57,9 @@ impl Names {
         Ok(names)
     }
 
-    /// The names of a past attempt, for a look. They include the temporary name that the attempt recorded, which
-    /// today's manifest might mint differently, and the acknowledgments of both `agreed` contracts. Nothing is written
-    /// under them, so collisions are allowed.
+    /// The names of a past attempt, for a later check of the server. They include the temporary name that the attempt
+    /// recorded, which today's manifest might generate differently, and the acknowledgments of both `agreed` contracts.
+    /// Nothing is written under them, so collisions are allowed.
     pub fn on_record(
         recorded: &Contract,
         agreed: [&Contract; 2],
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn plg_04_what_is_declared_or_minted_is_all_there_is() {
+    fn plg_04_only_declared_or_generated_names_are_allowed() {
         let names = mint(&contract(
             "auxiliary = [{ name = '{final}.done', trigger = true }]\n\
              [acknowledgment]\nname = 'out/{key}/*.ack'\naccept = 'ok'\nperiod_seconds = 60",
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn del_10_answers_are_looked_for_where_they_lie() {
+    fn del_10_acknowledgments_are_searched_for_in_their_own_folders() {
         let lie = |pattern: &str| {
             let agreed = format!("[acknowledgment]\nname = '{pattern}'\naccept = 'ok'\nperiod_seconds = 60");
             let names = mint(&contract(&agreed)).unwrap();
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn del_10_names_that_would_stand_in_each_others_way_are_refused() {
+    fn del_10_colliding_names_are_refused() {
         assert!(mint(&contract("auxiliary = [{ name = 'IN/{key}.CSV' }]")).is_err());
         let forged = "auxiliary = [{ name = '{final}.ack' }]\n[acknowledgment]\nname = 'in/{key}*.ack'\naccept = 'ok'\nperiod_seconds = 60";
         assert!(mint(&contract(forged)).unwrap_err().to_string().contains("acknowledgment"));

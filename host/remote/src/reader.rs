@@ -78,7 +78,7 @@ impl Reader {
     }
 
     /// For the host: true if the last request was refused, failed or is still running. An error that the plugin then
-    /// returns is not the plugin's fault.
+    /// returns was caused by the server, not by the plugin.
     pub fn was_let_down(&self) -> bool {
         self.request_failed.load(Ordering::Relaxed)
     }

@@ -41,7 +41,7 @@ pub struct Session {
 impl Session {
     /// Opens a session at the account's directory. Nothing is written there.
     ///
-    /// This login is not rationed, so it is meant for a person's command. A host's own work goes through
+    /// This login bypasses the login limiter, so it is meant for a person's command. A host's own work goes through
     /// [`crate::LoginLimiter`].
     pub async fn open(account: &Account, limits: &SessionLimits) -> Result<Self, ConnectError> {
         let transport = account.connector.open(limits).await?;

@@ -1,9 +1,9 @@
-//! All writing at the partner's server, for one attempt after cutoff 2.
+//! All writing at the partner's server, for one attempt that is authorized to send (cutoff 2).
 //!
 //! A plugin makes the calls, and the gate allows or refuses each. The host does the work in tasks of its own, which
 //! finish and are journaled even if the plugin's call is dropped. The publish request is sent at most once, after the
-//! fence, in the form that was fixed before. Anything but a clear reply is recorded as unanswered. A lost session is
-//! never replaced, so nothing is sent again over another one.
+//! publish fence is committed to the database, in the form that was fixed before. Anything but a clear reply is
+//! recorded as unanswered. A lost session is never replaced, so nothing is sent again over another one.
 
 mod api;
 mod chunks;
@@ -42,7 +42,7 @@ const MAX_AUXILIARY_BYTES: usize = 64 * 1024;
 /// What [`Writer::send`] did.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SentFile {
-    /// The name that the host minted, or `None` for the forms that upload during the publish.
+    /// The name that the host generated, or `None` for the forms that upload during the publish.
     pub temporary: Option<String>,
     pub bytes: u64,
     /// The server showed the expected size after the upload. False if the contract says that the server hides our

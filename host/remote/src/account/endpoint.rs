@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::account::store_address::StoreAddress;
 
-/// The address of an SFTP server, a directory or a bucket, for callers that have no `destinations.toml`. Its shape is
-/// released, so a new transport gets no variant.
+/// The address of an SFTP server, a directory or a bucket, for callers that have no `destinations.toml`. It is part of
+/// the released library API, so a new transport gets no variant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Endpoint {

@@ -62,7 +62,8 @@ impl Account {
         self.connector.asked_wait()?.left()
     }
 
-    /// Waits for that time, and returns true, if there is one and an attempt can sit it out.
+    /// Waits for as long as the server has asked, and returns true. Returns false if it has not asked, or if the wait
+    /// is too long for an attempt.
     pub async fn sit_out_asked_wait(&self) -> bool {
         match self.connector.asked_wait() {
             Some(wait) if wait.left().is_some() => wait.obey(LONGEST_WAIT_IN_ATTEMPT).await.is_ok(),
@@ -70,7 +71,7 @@ impl Account {
         }
     }
 
-    /// When its login ends, if that is a token that says so.
+    /// When the account's credential expires, if that is a token with an expiry time.
     pub fn token_ends_at(&self) -> Option<time::OffsetDateTime> {
         self.connector.token_ends_at()
     }

@@ -24,7 +24,7 @@ impl SecretRef {
     }
 
     /// Reads an object store's key, without the white space that an editor may have added around it.
-    pub(crate) fn read_word(&self) -> Result<String, ConnectError> {
+    pub(crate) fn read_trimmed(&self) -> Result<String, ConnectError> {
         let text = self.read()?.trim().to_owned();
         if text.chars().all(|c| c.is_ascii_graphic()) {
             return Ok(text);

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_store_is_written_in_one_way() {
+    fn spellings_of_one_store_address_are_normalized() {
         for (text, address) in [
             ("https://Store.Example", "https://store.example"),
             ("https://store.example:443/", "https://store.example"),

@@ -9,7 +9,7 @@ use crate::account::store_address::StoreAddress;
 /// The default region of a store that is not Amazon's.
 const ONLY_REGION: &str = "us-east-1";
 
-/// What is wrong with the keys, and the key at whose line to say so.
+/// An error in the settings, and the key at whose line it is reported.
 #[derive(Debug)]
 pub struct SettingFault {
     /// A key within a table or a list is written with dots, as in `jump.host_keys.0`. It is empty if a key is missing.
@@ -22,7 +22,7 @@ impl SettingFault {
         Self { key: key.to_owned(), what: what.into() }
     }
 
-    /// The same fault, of a key below the key `table`.
+    /// The same error, with its key nested under the key `table`.
     pub(crate) fn within(self, table: &str) -> Self {
         Self { key: format!("{table}.{}", self.key), ..self }
     }

@@ -1,4 +1,4 @@
-//! The keys of a destination that is a container, and what the rest of the host may know about it.
+//! The settings of a destination that is an Azure container, and what the rest of the host may know about it.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_is_written_in_one_way() {
+    fn spellings_of_one_service_address_are_normalized() {
         for (store, url) in [
             (None, Some("https://acme.blob.core.windows.net")),
             (Some("https://Acme.blob.example:443/"), Some("https://acme.blob.example")),

@@ -114,7 +114,8 @@ impl StoreApi for AzureApi {
         self.client.send_for_tag(request).await.map(drop)
     }
 
-    /// All uploads to a name share its blocks. An id of our own in each block's keeps another writer's out of our file.
+    /// All uploads to one name share its blocks. Each block id therefore contains our own upload id, which keeps
+    /// another writer's blocks out of our file.
     async fn begin_upload(&self, _: &Path) -> Result<String, RemoteError> {
         Ok(Uuid::new_v4().simple().to_string())
     }

@@ -27,7 +27,7 @@ impl Credential {
 
     /// The library's errors are not quoted, because they can contain a part of the secret.
     pub(super) fn read(&self) -> Result<AzureCredential, ConnectError> {
-        let text = self.secret().read_word()?;
+        let text = self.secret().read_trimmed()?;
         let (credential, why) = match self {
             Self::AccountKey(_) => (
                 AzureAccessKey::try_new(&text).ok().map(AzureCredential::AccessKey),

@@ -48,7 +48,8 @@ pub struct FindingInputs<'a> {
     /// The server's identification string.
     pub banner: &'a str,
     pub proof: &'a ServerProof,
-    /// `None` if only the proof was made, as in a rehearsal.
+    /// What the server lets us see of its files. It is `None` if only the ways of publishing were tested, as in a
+    /// rehearsal.
     pub seen: Option<&'a ServerVisibility>,
     pub contract: &'a Contract,
     /// Temporary and final names lie in the same folder.

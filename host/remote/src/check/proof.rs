@@ -2,9 +2,9 @@
 //!
 //! Neither the specification nor a server's announced extensions can be relied on. RENAME refuses an existing name on
 //! some servers and replaces it on others, and some servers confirm a hard link without creating it. So each request is
-//! made on scratch files, and only what can be observed afterwards counts. The proof is stored with
-//! [`crate::ServerFacts::fingerprint`], and repeated when that changes. It shows what the server did once, not that the
-//! server is free of races.
+//! made on scratch files, and only what can be observed afterwards counts. The results, called the proof, are stored
+//! with [`crate::ServerFacts::fingerprint`], and the trials are repeated when that changes. The proof shows what the
+//! server did once, not that the server is free of races.
 
 use std::time::Duration;
 
@@ -141,12 +141,13 @@ pub struct ScratchNames {
 }
 
 impl ScratchNames {
-    /// Mints names with random ids. `final_name` is any name in the right folder, for patterns that contain `{final}`.
+    /// Generates names with random ids. `final_name` is any name in the right folder, for patterns that contain
+    /// `{final}`.
     pub fn mint(temporary: &NamePattern, final_name: &str) -> Result<Self, NameError> {
         Self::with_ids(temporary, final_name, std::array::from_fn(|_| Uuid::new_v4()))
     }
 
-    /// Mints names with the given ids, for a session that is recorded or replayed.
+    /// Generates names with the given ids, for a session that is recorded or replayed.
     pub fn with_ids(temporary: &NamePattern, final_name: &str, ids: [Uuid; 5]) -> Result<Self, NameError> {
         if !temporary.names_the_attempt() {
             let pattern = String::from(temporary.clone());

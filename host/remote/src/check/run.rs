@@ -1,4 +1,4 @@
-//! Runs the server check. A person's command and an attempt run the same one.
+//! Runs the server check. `waybill partner check` and an attempt run the same check.
 //!
 //! The check writes only scratch files, under temporary names with ids of their own, and removes them again.
 
@@ -215,9 +215,9 @@ async fn list_all(session: &Session, folders: &BTreeSet<String>) -> Result<Optio
 /// How much of a folder the server has to list.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Needed {
-    /// A delivery asks for its own names, so a listing that is cut must not stop it.
+    /// A delivery looks up only its own names, so a truncated listing must not stop it.
     Part,
-    /// An answer may be among the entries that are cut.
+    /// The listing must be complete, because an answer may be among the entries that are cut off.
     Whole,
 }
 

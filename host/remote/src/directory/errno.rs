@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_says_so_by_itself_had_no_effect() {
+    fn only_an_unambiguous_errno_counts_as_a_refusal() {
         assert!(classify(Errno::NOENT).says_absent());
         for errno in [Errno::ACCESS, Errno::EXIST, Errno::NOSPC, Errno::XDEV, Errno::INVAL, Errno::LOOP] {
             assert!(classify(errno).is_refusal() && !classify(errno).says_absent(), "{errno:?}");

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn bad_input_a_share_that_hangs_is_asked_no_more_than_so_often() {
+    async fn bad_input_calls_to_a_hanging_share_are_limited() {
         let (dead, alive) =
             (DirectoryLimiter::of(Path::new("/mnt/dead")), DirectoryLimiter::of(Path::new("/mnt/alive")));
         let within = Duration::ZERO;

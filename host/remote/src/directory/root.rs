@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn del_09_a_marker_below_the_directory_is_looked_at_each_time() {
+    fn del_09_a_marker_below_the_directory_is_checked_each_time() {
         let around = tempfile::tempdir().unwrap();
         let (path, marker) = (around.path(), "share/.mounted");
         std::fs::create_dir(path.join("share")).unwrap();

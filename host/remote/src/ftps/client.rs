@@ -79,7 +79,7 @@ impl Client {
         if reply.code == 530 && ["not logged", "login", "log in"].iter().any(|words| reply.mentions(words)) {
             let why = format!("the server has ended our login: {reply}");
             self.timer.state.fail(why.clone());
-            // The publish has left, so only an observation of the final name may show that it had no effect.
+            // The publish was sent, so only an observation of the final name may show that it had no effect.
             return if command == "RNTO" {
                 RemoteError::refused(Refusal::Other, why)
             } else {
@@ -131,7 +131,7 @@ impl Client {
     }
 }
 
-/// Turns the unknown effect of a command that only prepares a change into the knowledge that the change was not sent.
+/// Reclassifies the unknown effect of a command that only prepares a change: the change itself was certainly not sent.
 pub(super) fn before_the_change(error: RemoteError) -> RemoteError {
     match error {
         RemoteError::Unknown { why } => RemoteError::NotSent { why },

@@ -1,4 +1,4 @@
-//! Replies and listings that are put together at random.
+//! Fuzz tests of the parsers, with randomly generated replies and listings.
 
 use proptest::prelude::*;
 use waybill_fuzz::{fuzz, text};

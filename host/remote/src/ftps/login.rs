@@ -259,7 +259,7 @@ impl Steps<'_> {
         }
     }
 
-    /// Codes from 400 to 499 say that the fault is temporary.
+    /// Codes from 400 to 499 say that the failure is temporary.
     fn refused(&self, reply: &Reply, why: String) -> ConnectError {
         if (400..500).contains(&reply.code) {
             self.unreachable(format!("it answered {reply}"))

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn only_clear_words_prove_absence_and_only_some_codes_a_refusal() {
+    fn only_an_explicit_message_proves_absence_and_only_some_codes_a_refusal() {
         for (line, argument, kind) in [
             ("550 /in/a: No such file or directory", "/in/a", Some(Refusal::Absent)),
             ("550 The system cannot find the file specified.", "/in/a", Some(Refusal::Absent)),

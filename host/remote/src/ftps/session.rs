@@ -24,7 +24,8 @@ use crate::transport::new_file::NewFile;
 use crate::transport::open_session::{OpenSession, found};
 use crate::transport::requests::{NameFilter, Transport};
 
-/// A read that is satisfied takes this much more, because a transfer ends more gently by itself than by a cut.
+/// A read that has all its bytes goes on for this many more, because letting a transfer finish is gentler than aborting
+/// it.
 const READ_BEYOND: usize = 256 * 1024;
 
 /// A session at one destination's directory on an FTPS server.

@@ -1,5 +1,5 @@
-//! The gate before an API. Any number of requests may prepare the delivery, and those that carry the file are its `send`.
-//! The commit is its `publish`, and nothing follows that.
+//! The gate's rules for a destination that is an API. Any number of requests may prepare the delivery, and those that
+//! carry the file are its `send`. The commit is its `publish`, and nothing follows that.
 //!
 //! The chunks of the file are sent in order and once each. A file that is sent whole is one chunk. The commit is allowed
 //! only if the partner has accepted every chunk that the commit does not carry itself.
@@ -12,7 +12,7 @@ use super::{Gate, GateStep, Grant, quoted};
 use crate::error::RemoteError;
 use crate::transport::api::{ApiRequest, BodyPiece};
 
-/// What the requests of one attempt have settled so far.
+/// What the requests of one attempt have established so far.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Upload {
     accepted_chunks: u32,

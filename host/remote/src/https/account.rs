@@ -1,4 +1,4 @@
-//! An account at an API. It refers to its secrets, and holds none.
+//! An account at a partner's API. It holds references to its secrets, never the secrets themselves.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

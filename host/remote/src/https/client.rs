@@ -85,7 +85,7 @@ impl Client {
         }
         let (bytes, sent, over) =
             (call.body.iter().map(NewFile::bytes).sum(), Arc::<AtomicU64>::default(), CancellationToken::new());
-        // Once this function has returned, not one more block of the body leaves.
+        // Once this function has returned, no further block of the body is sent.
         let _ends_the_body = over.clone().drop_guard();
         let request = self.request(call, bytes, &sent, over)?;
         let response = http::await_response(sender.send_request(request), &sent, self.limits.stall).await;

@@ -87,7 +87,8 @@ enum Token {
 
 type SharedToken = Arc<Mutex<Token>>;
 
-/// `identity` has all that goes into the request, so that no client gets a token that other credentials have earned.
+/// Returns the token that clients with this `identity` share. `identity` covers everything that goes into the token
+/// request, so that no client gets a token that was issued for other credentials.
 fn shared_token(identity: &str) -> SharedToken {
     static TOKENS: std::sync::Mutex<BTreeMap<Vec<u8>, SharedToken>> = std::sync::Mutex::new(BTreeMap::new());
     let digest = Sha256::digest(identity).to_vec();
@@ -186,7 +187,7 @@ fn in_form(text: &str) -> String {
     form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
-/// The text as it stands between the quotes of a JSON string.
+/// The text as it is written between the quotes of a JSON string.
 fn in_json(text: &str) -> String {
     let quoted = Value::from(text).to_string();
     quoted.get(1..quoted.len() - 1).unwrap_or(text).to_owned()

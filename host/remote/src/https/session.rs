@@ -77,7 +77,7 @@ impl Session {
         };
         let probing = async {
             transport.probe().await?;
-            // A plugin that repeats its nonce gets only its second request refused.
+            // The diagnosis probes twice, because a plugin that repeats its nonce gets only its second request refused.
             if transport.signer.is_diagnosing() { transport.probe().await } else { Ok(()) }
         };
         probing.await.map_err(|failure| match failure {
@@ -157,7 +157,7 @@ impl HttpsTransport {
             self.send(status_call(route, &key, &key, &made_up_ids(&self.routes, &key)).map_err(unusable)?).await?;
         let answered = format!("it answered {} with {}", route.request, reply.status_in_words());
         let advice = match reply.status {
-            // A made-up id does not have the form of theirs, and is not ours to see.
+            // Some APIs reply like this to a made-up id, which has the wrong format or is not ours to see.
             403 | 500 if self.routes.asks_by_id() && self.client.wait.left().is_none() => return Ok(()),
             _ if reply.says_unavailable() || self.client.wait.left().is_some() => {
                 return Err(NoReply::Unreachable(answered));

@@ -1,4 +1,4 @@
-//! The keys of a destination that is an API, and what the rest of the host may know about it.
+//! The settings of a destination that is an API, and what the rest of the host may know about it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -129,7 +129,7 @@ impl SessionCache {
     /// Keeps the session only for as long as it would have been kept without this checkout. A new one is closed.
     ///
     /// When a server refuses a login, other hosts tell from the latest jobs whether a kept session may be the reason.
-    /// So work that is no job must not make a session last longer.
+    /// So any other work must not make a session last longer.
     pub async fn put_back(&self, destination: Uuid, session: Session) {
         let Some(since) = session.given_back.filter(|_| session.is_usable() && session.is_sole()) else {
             return session.close().await;

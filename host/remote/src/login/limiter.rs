@@ -1,4 +1,4 @@
-//! Rations logins, so that a wrong password does not get an account locked.
+//! Limits logins, so that a wrong password does not get an account locked.
 //!
 //! An account gets one login at a time, and everybody who waited for that login learns its result. After a refusal
 //! they give up without asking the server. After a success they log in side by side, because the password is known to
@@ -28,16 +28,16 @@ pub trait LoginTurns: Send + Sync {
     ) -> BoxFuture<'a, Result<Box<dyn LoginTurn>, ConnectError>>;
 }
 
-/// Permission to try one login. Dropping it releases the turn without a result.
+/// The lock (a "turn") that permits one login. Dropping it releases the lock without a result.
 pub trait LoginTurn: Send {
-    /// Releases the turn, and tells the other hosts why the login failed, if it did.
+    /// Releases the lock, and tells the other hosts why the login failed, if it did.
     fn end(self: Box<Self>, failure: Option<ConnectError>) -> BoxFuture<'static, ()>;
 }
 
 /// Opens sessions, one login at a time for each account. Clones share their state.
 #[derive(Clone, Default)]
 pub struct LoginLimiter {
-    /// Without it, logins are rationed within this process only.
+    /// The lock that is shared with other hosts. Without it, logins are limited within this process only.
     turns: Option<Arc<dyn LoginTurns>>,
     /// The latest login to each account, by user and server. Its lock is held during a login.
     latest: Arc<Mutex<HashMap<String, LatestLogin>>>,
@@ -91,7 +91,7 @@ impl LoginLimiter {
 
     /// Records that this destination waits for the same credential as the one whose login has just failed.
     async fn share(&self, destination: Uuid, account: &Account, failure: ConnectError) -> ConnectError {
-        // If the turn is refused, that has recorded it.
+        // If `take` fails with the stored refusal, it has already recorded this destination.
         if matches!(failure, ConnectError::Credential { .. } | ConnectError::SecretMissing { .. })
             && let Some(turns) = &self.turns
             && let Ok(turn) = turns.take(destination, account).await

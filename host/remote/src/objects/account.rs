@@ -1,4 +1,4 @@
-//! The keys of a destination that is a bucket, and what the rest of the host may know about it.
+//! The settings of a destination that is a bucket, and what the rest of the host may know about it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What differs between the kinds of object store.
+//! The trait for the requests that differ between the kinds of object store, S3 and Azure.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -24,7 +24,8 @@ pub(crate) trait StoreApi: Send + Sync {
     /// One page of the objects and folders whose keys begin with `prefix`.
     async fn list(&self, prefix: &str, options: PaginatedListOptions) -> object_store::Result<PaginatedListResult>;
 
-    /// What a person must do if a listing is refused so, or `None` if the credential only may not list.
+    /// Returns what a person must do if a listing is refused with this reply, or `None` if the credential merely lacks
+    /// the permission to list.
     fn remedy(&self, reply: &ErrorReply) -> Option<String>;
 
     /// Creates an object in one request, unless the name is taken.
@@ -45,7 +46,7 @@ pub(crate) trait StoreApi: Send + Sync {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StoreKind {
-    /// It begins the server's banner, which stored checks depend on.
+    /// The store's name. The server's banner begins with it, and stored server checks depend on that banner.
     pub in_words: &'static str,
     /// The most bytes that one request can create an object from.
     pub largest_put: u64,

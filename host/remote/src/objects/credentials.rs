@@ -61,8 +61,8 @@ impl Credentials {
 }
 
 fn keys(id: &SecretRef, secret: &SecretRef, token: Option<&SecretRef>) -> Result<AwsCredential, ConnectError> {
-    let token = token.map(SecretRef::read_word).transpose()?;
-    Ok(AwsCredential { key_id: id.read_word()?, secret_key: secret.read_word()?, token })
+    let token = token.map(SecretRef::read_trimmed).transpose()?;
+    Ok(AwsCredential { key_id: id.read_trimmed()?, secret_key: secret.read_trimmed()?, token })
 }
 
 /// Builds the provider for exactly this source. A missing variable is an error, because the library would otherwise

@@ -12,11 +12,11 @@ use crate::transport::readable::excerpt;
 /// Why a request failed. It passes through the library `object_store` inside that library's error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RequestFailure {
-    /// No byte of the request left.
+    /// No byte of the request was sent.
     #[error("{0}")]
     NotSent(String),
     /// A person must fix something, such as an untrusted certificate or a missing credential. No byte of the request
-    /// left.
+    /// was sent.
     #[error("{0}")]
     Misconfigured(String),
     /// The request had begun, and what came of it is not known.
@@ -59,7 +59,7 @@ impl ErrorReply {
         let of = |tag: &str| element(&text, tag).unwrap_or_default();
         // Azure ends each message with the request's id and time, which would make equal failures look different.
         let message = of("Message").split("\nRequestId:").next().unwrap_or_default();
-        // Azure's message is the same for every fault of a signature.
+        // Azure's message is the same for every kind of signature error.
         let message =
             element(&text, "AuthenticationErrorDetail").and_then(|detail| detail.lines().next()).unwrap_or(message);
         Self { status, code: excerpt(of("Code")), message: excerpt(message) }
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_answer_that_says_so_by_itself_had_no_effect() {
+    fn only_an_unambiguous_reply_counts_as_a_refusal() {
         assert!(classified(404, "NoSuchKey").says_absent());
         for (status, code) in [
             (404, "NoSuchBucket"),

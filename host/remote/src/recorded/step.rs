@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn plg_06_a_record_in_which_somebody_wrote_nonsense_is_found_out() {
+    fn plg_06_an_invalid_recording_is_detected() {
         let sent = r#"{"request":{"create":{"name":"t","content":"built"}},"answer":"done"}"#;
         let entry =
             r#"{"request":{"stat":{"name":"t"}},"answer":{"present":{"name":"t","kind":"file","size":"built"}}}"#;

@@ -28,7 +28,7 @@ async fn bytes(remote: &crate::Session, name: &str) -> Option<u64> {
 }
 
 #[tokio::test]
-async fn plg_06_of_the_built_file_a_record_keeps_that_it_was_that() {
+async fn plg_06_a_recording_keeps_only_a_marker_for_the_built_file() {
     let (directory, spools) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let spool = Spool::open(spools.path()).unwrap();
     let (first, lost) = (file(&spool, b"number;name\n1;Ada Lovelace\n").await, CancellationToken::new());
@@ -68,7 +68,7 @@ async fn plg_06_of_the_built_file_a_record_keeps_that_it_was_that() {
 }
 
 #[tokio::test]
-async fn plg_06_requests_that_overlap_or_are_given_up_make_no_record() {
+async fn plg_06_overlapping_or_abandoned_requests_invalidate_the_recording() {
     let directory = tempfile::tempdir().unwrap();
     let (session, remote) = recording(directory.path()).await;
     assert_eq!(remote.stat("a").await, Ok(Found::Absent));
@@ -84,7 +84,7 @@ async fn plg_06_requests_that_overlap_or_are_given_up_make_no_record() {
 }
 
 #[tokio::test]
-async fn plg_06_a_record_keeps_at_most_64_kib_of_a_file_that_is_not_ours() {
+async fn plg_06_a_recording_keeps_at_most_64_kib_of_a_file_that_is_not_ours() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("theirs"), "x".repeat(65_537)).unwrap();
     let (session, remote) = recording(directory.path()).await;

@@ -43,7 +43,7 @@ const ATTRS: u8 = 105;
 const EXTENDED: u8 = 200;
 const FSYNC: &[u8] = b"fsync@openssh.com";
 
-/// `SSH_FX_FAILURE`: all that protocol version 3 can say of most faults.
+/// `SSH_FX_FAILURE`, which is all that protocol version 3 can report for most errors.
 const FAILURE: u32 = 4;
 /// The highest status code of protocol version 3.
 const HIGHEST_CODE: u32 = 8;

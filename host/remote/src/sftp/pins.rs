@@ -186,7 +186,7 @@ mod tests {
     const KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAILM+rvN+ot98qgEN796jTiQfZfG1KaT0PtFDJ/XFSqti";
 
     #[test]
-    fn a_key_is_held_in_full_or_by_fingerprint() {
+    fn a_key_is_pinned_in_full_or_by_fingerprint() {
         let key = PublicKey::from_openssh(KEY).unwrap();
         for line in [
             format!("{KEY} partner@example"),
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_named() {
+    fn the_error_names_the_line_that_is_not_a_key() {
         assert!(host_key_fault(&format!("{KEY} a\n{KEY} b")).unwrap().contains("several lines"));
         assert!(HostKeyPins::parse(&[]).unwrap_err().contains("host_keys"));
         assert!(HostKeyPins::parse(&["SHA256:short".to_owned()]).unwrap_err().contains("SHA256:short"));
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_refused_for_what_it_is() {
+    fn a_refused_line_gets_a_specific_reason() {
         for (line, part) in [
             ("SHA256:replace this with the fingerprint that Acme confirmed".to_owned(), "placeholder"),
             ("SHA256:short".to_owned(), "43 characters"),

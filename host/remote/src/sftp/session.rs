@@ -1,7 +1,7 @@
 //! The single requests of an SFTP session.
 //!
 //! Failures are classified here. An error status of the server is [`RemoteError::Refused`] with the raw code. A request
-//! that never left is [`RemoteError::NotSent`]. Everything else is [`RemoteError::Unknown`], and ends the session.
+//! that was never sent is [`RemoteError::NotSent`]. Everything else is [`RemoteError::Unknown`], and ends the session.
 
 use std::future::Future;
 use std::time::Duration;
@@ -278,7 +278,8 @@ impl Inner {
         self.facts.banner.contains("OpenSSH") && self.facts.extensions.contains_key("lsetstat@openssh.com")
     }
 
-    /// Observes a path behind a request that is still unanswered. Without a file to show, the caller asks again by itself.
+    /// Sends a stat without waiting for the reply to the previous request. If it yields no file, the caller makes its
+    /// own stat.
     pub(super) async fn stat_behind(&self, path: Option<String>, limit: Duration) -> Option<FileAttributes> {
         Some(self.reply_within("STAT", limit, self.transport.raw.stat(path?)).await.ok()?.attrs)
     }

@@ -9,8 +9,8 @@ const TOTAL_BYTES: usize = 16 << 20;
 const MAX_BYTES: usize = 5 << 19;
 /// The limit until a connection has proven to be fast. Keepalives queue behind these bytes.
 const INITIAL_BYTES: usize = 1 << 20;
-/// A round trip, and the limit for servers nearer than that. More would only make their buffers outgrow the processor's
-/// cache.
+/// The round-trip time below which a server counts as near, and the limit for such servers. A larger window would only
+/// make their buffers outgrow the processor's cache.
 const NEAR: (Duration, usize) = (Duration::from_millis(2), 512 << 10);
 const MIN_BYTES: usize = 256 << 10;
 

@@ -1,4 +1,4 @@
-//! The requests and replies of a place that is an API and no folder.
+//! The requests and replies of a destination that is an API rather than a folder.
 //!
 //! A plugin gives the arguments and the body of a request. Its method, path and headers come from the manifest's route,
 //! so no argument leads to another route. The transport adds the address and the credentials.
@@ -19,7 +19,7 @@ pub(crate) const MAX_BODY_BYTES: usize = 1024 * 1024;
 pub(crate) const MAX_ARGUMENT_BYTES: usize = 1024;
 /// The most bytes of a result's reply in which the host itself looks for fields.
 pub(crate) const MAX_PARSED_BYTES: usize = 8 << 20;
-/// A shorter secret would also be found where it does not stand, and its removal would garble the reply.
+/// A shorter secret would also match unrelated text, and removing it would garble the reply.
 const SHORTEST_REMOVED_SECRET: usize = 6;
 
 /// Everything that could have a meaning in a URL.
@@ -54,7 +54,7 @@ pub struct ApiReply {
     pub(crate) is_cut: bool,
 }
 
-/// A failure of one delivery that the destination's next one would meet too.
+/// A failure of one delivery that would also affect the destination's next one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApiTrouble {
     /// The server is busy or broken, and waiting may help.

@@ -10,9 +10,9 @@ use hyper::header::{DATE, RETRY_AFTER};
 use hyper::{HeaderMap, Response};
 use tokio::time::Instant;
 
-/// How long an attempt waits that has passed cutoff 2, and so cannot return to the queue.
+/// The longest wait for an attempt that is already authorized to send (cutoff 2), and so cannot return to the queue.
 pub(crate) const LONGEST_WAIT_IN_ATTEMPT: Duration = Duration::from_mins(2);
-/// How long any request waits rather than fail.
+/// Any request waits for up to this long rather than fail.
 pub(crate) const SHORT_WAIT: Duration = Duration::from_secs(3);
 /// A longer wait is taken for a mistake, and the server is asked again after this time.
 const LONGEST_WAIT: Duration = Duration::from_hours(24);
@@ -21,7 +21,7 @@ pub(crate) const ASKED_TO_WAIT: &str = "it has asked us to wait";
 
 static WAITS: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
 
-/// The wait of the one account at a server that this text names.
+/// A handle to the wait of one account at a server. The text identifies the account.
 pub(crate) struct AskedWait(pub String);
 
 impl AskedWait {

@@ -1,7 +1,7 @@
 //! What a session can do. The rest of the host asks this value, and never which transport it has.
 
-/// What follows from a session's protocol and from what its server announces. Whether the server keeps its word is for
-/// the server check to find out.
+/// What follows from a session's protocol and from what its server announces. The server check finds out whether the
+/// server really behaves that way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct Capabilities {
@@ -24,7 +24,7 @@ pub struct Capabilities {
     pub is_local: bool,
     /// The session is recorded or replayed, so the host must make the same requests each time.
     pub is_recorded: bool,
-    /// The place has routes in place of files, and takes no scratch files.
+    /// The destination is an API, which has routes instead of files, and takes no scratch files.
     pub is_api: bool,
 }
 
@@ -56,7 +56,7 @@ impl Capabilities {
         is_api: false,
     };
 
-    /// A place that takes each file as a whole. `why` says that it has neither links nor renames.
+    /// A destination that takes each file as a whole. `why` explains that it has neither links nor renames.
     pub(crate) const fn whole_files(why: &'static str) -> Self {
         let lacking = Support::Lacking(why);
         Self { hard_links: lacking, renames: lacking, posix_renames: lacking, creates_whole: true, ..Self::FOLDERS }

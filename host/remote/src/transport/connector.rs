@@ -80,8 +80,8 @@ pub struct AccountFacts {
     pub certificate_files: Vec<PathBuf>,
     /// The words that a recorded session must not contain, each with the text that stands in for it.
     pub private_words: Vec<(String, &'static str)>,
-    /// The account's part of the digests, as a JSON object. It must never change for the same settings. Secrets and
-    /// CA files are left out, so that rotating them changes no digest.
+    /// The account's contribution to the destination's digests, as a JSON object. It must never change for the same
+    /// settings. Secrets and CA files are left out, so that rotating them changes no digest.
     pub digested: serde_json::Value,
     /// What else a server check depends on: the identity of the account, if `digested` lacks it.
     pub checked_identity: Option<String>,

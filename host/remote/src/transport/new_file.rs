@@ -36,7 +36,7 @@ pub(crate) enum Content {
 pub(crate) enum UploadVisibility {
     /// The name is there from the first request on.
     AtOnce,
-    /// Only the end of the upload gives the partner the file. That end is withheld after a failure, and after
+    /// Only the end of the upload gives the partner the file. The upload is left unfinished after a failure, and after
     /// `not_after`.
     AtTheEnd { not_after: Option<Instant> },
 }

@@ -1,4 +1,4 @@
-//! What a plugin learns of a request that is to be signed, and the recipe that it returns.
+//! What a plugin learns of a request that is to be signed, and the recipe, or list of signing steps, that it returns.
 
 use async_trait::async_trait;
 use time::OffsetDateTime;

@@ -109,7 +109,7 @@ pub(crate) trait Transport: Lifecycle {
     /// Removes a file. A missing one is refused as [`Refusal::Absent`].
     async fn remove(&self, name: &str) -> Result<(), RemoteError>;
 
-    /// Creates a folder. The default is for a place without folders.
+    /// Creates a folder. The default is for a destination without folders.
     async fn make_directory(&self, name: &str) -> Result<(), RemoteError> {
         waybill_rules::job::names::check_name(name).map_err(|error| RemoteError::Invalid { why: error.to_string() })
     }
@@ -144,7 +144,7 @@ pub(crate) trait Transport: Lifecycle {
         None
     }
 
-    /// The manifest's routes, if the place is an API.
+    /// The manifest's routes, if the destination is an API.
     fn routes(&self) -> Option<&Arc<ApiTerms>> {
         None
     }

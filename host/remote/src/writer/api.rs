@@ -136,7 +136,8 @@ impl Writer {
         self.inner.is_new_content.store(true, Ordering::SeqCst);
     }
 
-    /// For the host: the first failure at an API, or a missing folder, that would also meet the destination's next job.
+    /// For the host: the first failure at an API, or a missing folder, that would also affect the destination's next
+    /// job.
     pub fn api_trouble(&self) -> Option<&ApiTrouble> {
         self.inner.trouble.get()
     }
@@ -161,7 +162,9 @@ impl Inner {
         signed.inspect_err(|error| self.note_trouble(route, &Err(error.clone())))
     }
 
-    /// An API may answer a key that it knows with its first reply, which would prove nothing about other bytes.
+    /// Returns the delivery key, with the start of the file's checksum appended if an earlier attempt may have sent
+    /// other bytes. An API may answer a known key by repeating its first reply, which would prove nothing about the new
+    /// content.
     fn idempotency_key(&self) -> String {
         let key = &self.parts.names.key;
         if self.is_new_content.load(Ordering::SeqCst) {

@@ -16,7 +16,7 @@ pub(super) fn unfinished(error: RemoteError) -> RemoteError {
     }
 }
 
-/// The reply to record for a request whose effect matters, or `None` if the request provably never left.
+/// The reply to record for a request whose effect matters, or `None` if the request was provably never sent.
 pub(super) fn recorded_reply(requested: &Result<(), RemoteError>) -> Option<Answer> {
     match requested {
         Ok(()) => Some(Answer::Acknowledged),

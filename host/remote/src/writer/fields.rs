@@ -1,4 +1,6 @@
-//! Keeps what an API says about a delivery, and makes sure before the commit that its id can settle a lost reply.
+//! Stores the fields, such as ids, that an API returns for a delivery.
+//!
+//! Before the commit, it also verifies that the status route could settle the outcome if the commit's reply were lost.
 
 use std::sync::{MutexGuard, PoisonError};
 
@@ -61,11 +63,13 @@ impl Inner {
         Ok(())
     }
 
-    /// A status route that calls an open import delivered would later confirm a commit that never arrived.
+    /// Verifies before the commit that the status route does not yet report the import as delivered. A route that does
+    /// would later confirm a commit that never arrived.
     pub(super) async fn require_open_import(&self) -> Result<(), RemoteError> {
         let (session, names, fields) = (&self.parts.session, &self.parts.names, self.kept_fields().fields);
         let (wait, mut waits) = (session.transport.asked_wait(), 0);
-        // Such a route has no list of states to correct. A tus server answers 423 while it still stores the previous chunk.
+        // A route that compares sizes has no list of states that a person could correct. A tus server answers 423 while
+        // it still stores the previous chunk.
         let compares_sizes = session.transport.routes().is_some_and(|routes| routes.compares_sizes());
         let asks_by_id = session.transport.routes().is_some_and(|routes| routes.asks_by_id());
         let why = loop {
@@ -76,11 +80,12 @@ impl Inner {
             let is_throttled = wait.and_then(AskedWait::left).is_some();
             let found = found.unwrap_or_else(|error| Found::Unknown { why: error.to_string() });
             match found {
-                // Asked by the delivery key, the route may speak of an earlier job's import.
+                // A route that is queried by delivery key may describe an earlier job's import, so a refusal counts
+                // only if it is queried by id.
                 Found::NotVisible { ref why } if asks_by_id && ApiRefusal::seen_in(&found).is_some() => {
                     return Err(RemoteError::NotSent { why: why.clone() });
                 }
-                // It is not visible if only the commit's reply has the id.
+                // The import is not visible yet if only the commit's reply has its id.
                 Found::Absent | Found::NotVisible { .. } => return Ok(()),
                 Found::Present(_) => {
                     self.trouble.get_or_init(|| ApiTrouble::CompletedEarly(COMPLETED_EARLY.to_owned()));

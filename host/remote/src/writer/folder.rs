@@ -1,4 +1,5 @@
-//! Finds a missing folder before the publish fence. After it, a refusal may not prove that nothing was delivered.
+//! Detects a missing folder on the partner's server before the publish fence. After the fence, a refusal may not prove
+//! that nothing was delivered.
 
 use uuid::Uuid;
 use waybill_rules::job::evidence::PublishForm;
@@ -15,7 +16,7 @@ fn missing_folder_advice(name: &str) -> Option<String> {
     Some(format!("the folder {:?} {FOLDER_IS_MISSING} = \"yes\", or have the partner create it", folder_of(name)?))
 }
 
-/// Adds the advice to the failure of an upload, if the server said that the new file has no place.
+/// Adds the advice to the failure of an upload, if the server said that the new file's folder does not exist.
 pub(super) fn explain_upload(CreateError { may_exist, mut error }: CreateError, name: &str) -> RemoteError {
     if !may_exist
         && error.says_absent()

@@ -76,7 +76,7 @@ fn a_check_of_0_2_0_is_repeated_only_if_its_own_reads_may_have_falsified_it() {
 }
 
 #[test]
-fn del_05_what_contradicts_a_contract_is_named_by_its_word() {
+fn del_05_a_contradiction_names_the_contract_term() {
     let whole = seen(true, true);
     type Case<'a> = (&'a str, &'a [&'a str], &'a ServerVisibility, &'a str, &'a [&'a str]);
     let cases: &[Case<'_>] = &[
@@ -123,7 +123,7 @@ const ANSWERED: &str =
     "publishes_whole = true\n[acknowledgment]\nname = 'answers/{key}.txt'\naccept = 'ok'\nperiod_seconds = 60";
 
 #[test]
-fn del_05_a_contract_that_counts_on_answers_sizes_or_times_is_held_against_what_was_shown_of_each() {
+fn del_05_terms_that_rely_on_answers_sizes_or_times_are_compared_with_the_server_check() {
     let whole = seen(true, true);
     let answers = |listed| ServerVisibility { lists_answers: Some(shown(listed)), ..seen(true, true) };
     let (silent, timeless) =
@@ -158,7 +158,7 @@ fn del_05_a_contract_that_counts_on_answers_sizes_or_times_is_held_against_what_
 }
 
 #[test]
-fn del_05_a_server_that_says_yes_to_a_link_and_makes_none_is_named() {
+fn del_05_a_server_that_confirms_a_link_without_creating_it_is_reported() {
     let mut lying = proof(REPLACES);
     lying.link_creates = TrialResult { seen: "answered yes; the new name is not there".to_owned(), ..shown(false) };
     let contract = Contract::default();
@@ -173,7 +173,7 @@ fn del_05_a_server_that_says_yes_to_a_link_and_makes_none_is_named() {
 }
 
 #[test]
-fn a_share_that_remembers_is_noted_unless_the_contract_waits() {
+fn a_caching_share_is_noted_unless_the_contract_has_a_settle_time() {
     let (proof, seen) = (proof(LINKS), seen(true, true));
     let noted = |banner: &str, contract: &str| {
         let contract: Contract = toml::from_str(contract).unwrap();
@@ -185,7 +185,7 @@ fn a_share_that_remembers_is_noted_unless_the_contract_waits() {
 }
 
 #[test]
-fn del_05_scratch_files_that_stay_contradict_the_leave_to_remove() {
+fn del_05_leftover_scratch_files_contradict_the_permission_to_remove() {
     let left = ServerProof { left_behind: vec![".a.part".to_owned()], ..proof(LINKS) };
     assert_eq!(
         contradicted_terms(OTHER, &left, &seen(true, true), "may_remove_temporaries = true"),

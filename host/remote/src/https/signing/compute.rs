@@ -1,4 +1,5 @@
-//! Follows a recipe. This blocks, because it may read a body of any size.
+//! Computes a request's signature by following the recipe, the list of signing steps that a plugin has returned. This
+//! blocks, because it may read a body of any size.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +56,8 @@ enum Part {
 #[derive(Clone, Default)]
 struct Value {
     parts: Vec<Part>,
-    /// Limits go by this bound, because the true length could tell something of a signature. It leaves out the body.
+    /// An upper bound for the length, without the body. Limits use this bound, because the true length could leak
+    /// information about a signature.
     most_bytes: u64,
     is_binary: bool,
     is_secret: bool,
@@ -265,7 +267,7 @@ impl Computation<'_> {
     }
 
     fn whole(&mut self, value: &Value) -> Result<Vec<u8>, SigningError> {
-        // The length of a login's form would tell that of its secrets.
+        // The length of a login's form would reveal the length of its secrets.
         self.count_memory(if self.inputs.is_body_secret { 0 } else { self.body_bytes_in(value) })?;
         let mut bytes = Vec::new();
         self.stream(value, |block| bytes.extend_from_slice(block))?;

@@ -1,4 +1,5 @@
-//! A recipe in words, for a golden file. Unlike a signature, they can be reviewed, and they stay the same when the file changes.
+//! Describes a signing recipe as text, for a golden file. Unlike a signature, the description can be reviewed, and it
+//! stays the same when the delivered file changes.
 
 use crate::transport::recipe::{Recipe, SigningStep};
 

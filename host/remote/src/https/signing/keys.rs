@@ -103,7 +103,7 @@ pub(crate) struct KeySettings {
 
 /// A key that has been read. It has no `Debug`, so that it cannot be logged by accident.
 pub(crate) enum Key {
-    /// Only a made-up key has no fixed number of steps.
+    /// `derivation_steps` is `None` only for a made-up key, which allows any number of steps.
     Hmac {
         algorithm: hmac::Algorithm,
         secret: Vec<u8>,

@@ -4,7 +4,8 @@
 //! the operator's `keys`, so nothing that depends on a key exists while the plugin runs. `describe` puts a recipe into words.
 //!
 //! Promised:
-//! - No value is ever a key. A derived key has exactly the operator's number of steps, so none of those is a result.
+//! - No value that a recipe can output is a key. A key is derived in exactly the number of steps that the operator has
+//!   set, so none of those steps can be used as a result.
 //! - Whether a recipe fails, and with which message, does not depend on the bytes of a signature.
 
 pub(crate) mod compute;
