@@ -1,6 +1,8 @@
-//! Claims a page of entries under one lease, emits it, records the results, and goes on while pages are full.
+//! A drain sends the entries of one outbox channel. It claims a page of entries under one lease, emits them, records
+//! the results, and goes on while pages are full.
 //!
-//! Any number of drains share the work. Only a write that returned `Applied` counts as this drain's.
+//! Any number of drains can share a channel. A drain counts a result as its own only if the database's write returned
+//! `Applied`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -85,7 +87,8 @@ impl Drain {
         claimed_at: Instant,
         drained: &mut Drained,
     ) -> Result<(), StoreError> {
-        // A claim that ended in a failure was not lost, and counts against the other limit.
+        // `max_claims` limits only the claims that ended without a result. Those that ended in a failure count against
+        // `max_failures`.
         let is_spent =
             |entry: &ClaimedEntry| self.policy.max_claims.is_some_and(|most| entry.claims - entry.failures > most);
         let (spent, entries): (Vec<_>, Vec<_>) = entries.into_iter().partition(is_spent);
@@ -130,7 +133,7 @@ impl Drain {
         Ok(())
     }
 
-    /// An emission that timed out may have happened.
+    /// Emits the entries within the publish timeout. An emission that timed out may still have reached the receiver.
     async fn emit(&self, entries: &[ClaimedEntry], claimed_at: Instant) -> Vec<Emission> {
         let DispatcherSettings { publish_timeout, lease, .. } = self.settings;
         // A slow database may have used up the lease. This emission would then race with another drain's.
@@ -176,7 +179,7 @@ impl Drain {
         Ok(applied)
     }
 
-    /// True if the write was this drain's work.
+    /// Returns true if the write took effect. Otherwise this drain no longer held the entry.
     fn count(&self, message: Uuid, answer: OutboxAnswer, outcome: &'static str, drained: &mut Drained) -> bool {
         if answer == OutboxAnswer::Applied {
             self.counter(outcome).increment(1);

@@ -7,14 +7,14 @@ use waybill_store::ClaimedEntry;
 
 #[async_trait::async_trait]
 pub trait Emitter: Send + Sync {
-    /// An answer for each entry, in order.
+    /// Sends the entries, and returns a result for each, in order.
     async fn emit(&self, page: &[ClaimedEntry]) -> Vec<Emission>;
 }
 
 #[derive(Debug, Clone)]
 pub enum Emission {
     Published(Published),
-    /// Not now, through no fault of the entry. It counts against no limit.
+    /// The entry cannot be sent now, for a reason that lies elsewhere. This counts against no limit.
     Deferred {
         code: &'static str,
         after: Duration,
@@ -32,7 +32,7 @@ impl Emitter for Publisher {
         let messages: Vec<_> = page.iter().map(|entry| (entry.message, entry.job)).collect();
         match self.publish_page(&messages).await {
             Ok(published) => published.into_iter().map(Emission::Published).collect(),
-            // One entry may be at fault.
+            // A single entry may have caused the refusal of the whole page.
             Err(BrokerError::Refused { .. }) if page.len() > 1 => {
                 let mut emissions = Vec::new();
                 for entry in page.chunks(1) {

@@ -1,11 +1,12 @@
-//! How a drain works, and when it gives up.
+//! The settings of an outbox drain: page size, timeouts, retry delays, and the limits after which an entry becomes a
+//! dead letter.
 
 use std::time::Duration;
 
 /// How a dispatcher works.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DispatcherSettings {
-    /// Who holds the claims, for people; unique to a process.
+    /// The name that is recorded on the claims, for people to read. It is unique to a process.
     pub owner: String,
     /// Entries that are claimed under one lease.
     pub page: u32,
@@ -13,7 +14,7 @@ pub struct DispatcherSettings {
     pub lease: Duration,
     /// Longest wait for the broker's acknowledgment of a page.
     pub publish_timeout: Duration,
-    /// When an entry comes again after its first failure; doubled with each further one.
+    /// The delay before an entry is retried after its first failure. It doubles with each further one.
     pub first_retry: Duration,
     pub longest_retry: Duration,
 }
@@ -58,11 +59,11 @@ pub enum DispatcherError {
     LeaseTooShort { lease: Duration, page: u32, publish_timeout: Duration },
 }
 
-/// A limit of `None` never makes a dead letter.
+/// When an entry is given up and becomes a dead letter. A limit of `None` means never.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DrainPolicy {
     pub claim_leases: bool,
-    /// Claims of an entry that may end without any answer.
+    /// How many claims on an entry may end without a recorded result.
     pub max_claims: Option<i32>,
     pub max_failures: Option<i32>,
 }
