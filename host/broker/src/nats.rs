@@ -47,14 +47,14 @@ struct Connection {
     trouble: watch::Receiver<String>,
     replicas: u8,
     max_bytes: Option<u32>,
-    /// By destination, each with the time at which its stream was created.
+    /// The cached consumers by destination, each with the time at which its stream was created.
     consumers: Mutex<HashMap<Uuid, (OffsetDateTime, PullConsumer)>>,
     hinted: Arc<Notify>,
     _hints: AbortOnDropHandle<()>,
 }
 
 impl Nats {
-    /// Succeeds also while no server answers.
+    /// Creates the connection. It succeeds even while no server answers.
     pub fn connect(settings: &NatsSettings) -> BoxFuture<'_, Result<Self, async_nats::Error>> {
         Box::pin(async move {
             let (servers, options) = settings.options()?;
@@ -123,7 +123,8 @@ impl Nats {
         self.0.client.connection_state() == State::Connected
     }
 
-    /// True if the stream had to be created: every wake-up that it had is lost.
+    /// Creates the stream if it is missing, and returns true if it did. Every wake-up of an earlier stream is then
+    /// lost.
     pub fn ensure_stream(&self) -> BoxFuture<'_, Result<bool, BrokerError>> {
         self.ask(
             "ensure_stream",
@@ -158,7 +159,8 @@ impl Nats {
         Arc::clone(&self.0.hinted)
     }
 
-    /// `page`: messages and their jobs. `queued`: the destinations of the jobs that still need a wake-up.
+    /// Publishes a page of wake-ups, given as pairs of message id and job. `queued` maps each job that still needs a
+    /// wake-up to its destination.
     pub(crate) fn publish<'a>(
         &'a self,
         page: &'a [(Uuid, Uuid)],
@@ -215,9 +217,9 @@ impl Nats {
                     if share == 0 {
                         break;
                     }
-                    // One destination's failure keeps back no other's wake-ups.
+                    // A failure at one destination must not block the wake-ups of the others.
                     let fetched = async {
-                        // It is put back only if it worked.
+                        // The consumer is taken out of the cache, and put back only if the fetch succeeds.
                         let kept = self.0.consumers.lock().await.remove(&destination).filter(|(of, _)| *of == created);
                         let consumer = match kept {
                             Some((_, consumer)) => consumer,

@@ -37,7 +37,7 @@ impl Receiver {
 
     /// Receives the wake-ups that are ready for these destinations, without waiting. The highest priority comes first,
     /// and then the destinations take turns in the given order. If the future is dropped, the wake-ups that it took are
-    /// delivered again when the hold ends.
+    /// delivered again when `hold` has passed.
     pub async fn receive(&self, served: &[Uuid], most: u32) -> Result<Vec<Wakeup>, BrokerError> {
         if let Some(nats) = &self.nats {
             return nats.receive(served, most as usize, self.hold).await;
@@ -78,8 +78,8 @@ impl Receiver {
         }
     }
 
-    /// Turns the receiver into one that waits. Without a hint it asks the broker every `poll`, which also bounds how
-    /// late a delayed wake-up is received.
+    /// Turns the receiver into one that waits for wake-ups. Unless the broker notifies it earlier (a "hint"), it polls
+    /// every `poll`, which also bounds how late a delayed wake-up is received.
     pub fn subscribe(self, poll: Duration) -> Subscription {
         let again = self.nats.as_ref().map(Nats::hinted).unwrap_or_default();
         Subscription { receiver: self, poll, hints: None, again, last_received: HashMap::new() }

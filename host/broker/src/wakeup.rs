@@ -10,7 +10,7 @@ use waybill_store::StoreError;
 pub struct Wakeup {
     pub message: Uuid,
     pub job: Uuid,
-    /// The job's destination when it was published. The row tells the present one.
+    /// The job's destination when the wake-up was published. The job's row has the current one.
     pub destination: Uuid,
     /// How often it has been received, this time included.
     pub deliveries: i32,
@@ -28,7 +28,7 @@ impl Wakeup {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Hold {
     Row(Uuid),
-    /// The subject at which NATS takes the answer.
+    /// The NATS subject to which the acknowledgment is sent.
     Reply(String),
 }
 
