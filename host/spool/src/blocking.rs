@@ -1,4 +1,4 @@
-//! Reading and writing for code that runs on a thread of its own.
+//! Blocking `Read` and `Write` access to spool files, for code that runs on a thread of its own.
 
 use std::io::{self, BufReader, Read, Write};
 

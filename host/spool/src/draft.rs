@@ -61,7 +61,8 @@ impl Stored {
         }
     }
 
-    /// A follower that has failed is forgotten. It reports that itself.
+    /// Reports progress to the reader that follows this draft. A follower that has failed is dropped, and reports its
+    /// error itself.
     fn tell_follower(&mut self, file: &ScratchFile, is_whole: bool) {
         self.follower.take_if(|follower| follower.send(Progress { file: file.clone(), is_whole }).is_err());
     }
@@ -205,7 +206,7 @@ mod tests {
 
     /// Later writes fit into the block, so they would succeed if the failure were not remembered.
     #[tokio::test]
-    async fn plg_03_after_a_write_that_failed_nothing_more_is_taken() {
+    async fn plg_03_writes_are_refused_after_a_failed_write() {
         let directory = tempfile::tempdir().unwrap();
         let mut draft = on_a_full_disk(&directory);
         let failed = draft.write(&vec![b'x'; 2 * BLOCK_BYTES + 1]).await;

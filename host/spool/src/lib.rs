@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_cannot_be_made_says_which() {
+    fn the_error_names_the_directory_that_cannot_be_created() {
         let error = Spool::open(Path::new("/proc/waybill-spool")).unwrap_err();
         assert!(error.to_string().contains("/proc/waybill-spool"), "{error}");
     }

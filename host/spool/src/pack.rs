@@ -1,4 +1,4 @@
-//! Many finished files in one, so that they take one file descriptor and no memory.
+//! Packs many finished files into one, so that together they use one file descriptor and no memory.
 
 use crate::{Draft, Packed, SpoolError, SpoolFile};
 
