@@ -9,14 +9,14 @@ use std::thread;
 
 use flate2::{Compress, Compression, Crc, FlushCompress, Status};
 
-/// It has no time or system, so that equal content gives equal bytes.
+/// The gzip header has no time or operating system, so that equal content gives equal bytes.
 const GZIP_HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 /// It takes a quarter less time than gzip's default of 6, and the file is at most a few percent larger.
 const LEVEL: Compression = Compression::new(5);
 const BLOCK_BYTES: usize = 256 << 10;
 /// How far back deflate can refer.
 const WINDOW_BYTES: usize = 32 << 10;
-/// Each takes about 1 MiB of memory.
+/// Each thread takes about 1 MiB of memory.
 const MOST_THREADS: usize = 4;
 
 /// Reads as the compressed form of its content.

@@ -64,7 +64,7 @@ pub(crate) struct UsablePart {
     pub ciphers: Vec<SymmetricKeyAlgorithm>,
 }
 
-/// The newest part that can serve the purpose now.
+/// Returns the newest primary key or subkey that can serve the purpose now.
 pub(crate) fn usable_part(
     whole: &SignedPublicKey,
     purpose: Purpose,

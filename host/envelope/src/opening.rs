@@ -214,7 +214,8 @@ pub struct Opened {
 }
 
 impl Opener {
-    /// Call it with what all messages around a content add up to, because any one of them may have the signature.
+    /// Fails if a required signature is missing. Pass the combined result of all nested messages, because any one of
+    /// them may have the signature.
     pub fn require_signature(&self, opened: &Opened) -> Result<(), OpenError> {
         if self.senders.is_some() && opened.signed_by.is_none() { Err(OpenError::new(UNSIGNED)) } else { Ok(()) }
     }
@@ -312,7 +313,7 @@ fn is_detached(start: &[u8]) -> bool {
     }
 }
 
-/// Names the kinds of encryption at which no key helps, and no second sending.
+/// Explains the unsupported kinds of encryption, for which neither another key nor sending the file again would help.
 fn check_encryption(message: &Message<'_>) -> Result<(), OpenError> {
     match message {
         Message::Encrypted { edata: Edata::SymEncryptedData { .. }, .. } => Err(OpenError::new(

@@ -40,7 +40,7 @@ pub fn recipients(text: &str, now: OffsetDateTime) -> Result<Vec<Recipient>, Key
     Ok(usable)
 }
 
-/// Checks the keys for every fault except expiry.
+/// Checks the keys for every error except expiry.
 pub fn check_readable(text: &str) -> Result<(), KeyError> {
     recipients(text, OffsetDateTime::UNIX_EPOCH).map(drop)
 }

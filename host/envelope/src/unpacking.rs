@@ -4,7 +4,8 @@ use std::io::{self, BufWriter, Read, Seek, Write};
 
 use crate::opening::OpenError;
 
-/// An archive's directory is read into memory. This is ample room for the most files.
+/// The size limit of an archive's directory, which is read into memory. It is ample for the largest allowed number of
+/// files.
 const MOST_DIRECTORY_BYTES: u64 = 4 << 20;
 const MOST_FILES: usize = 1000;
 
@@ -25,7 +26,8 @@ impl PackedFile<'_> {
     }
 }
 
-/// Hands over each file of an archive in turn, apart from folders and what a desktop leaves in them.
+/// Passes each file of an archive to the caller in turn. It skips folders, and the metadata files that desktop systems
+/// add.
 pub fn unzip<E: From<OpenError>>(
     mut file: impl Read + Seek,
     mut take: impl FnMut(PackedFile<'_>) -> Result<(), E>,
