@@ -1,4 +1,5 @@
-//! Compresses the chunks that go into the database. Most files are text, and take a third of the room and of the log that way.
+//! Compresses the chunks that are stored in the database. Most files are text, which then takes a third of the space
+//! and of the write-ahead log.
 
 use bytes::Bytes;
 use waybill_store::uploads::StoredChunk;
