@@ -211,7 +211,7 @@ fn summary(registry: &Registry, registered: &[BundleChange], uncompiled: &[Strin
     text
 }
 
-/// A name that is unique to this process. It has a random part, because process ids are reused.
+/// Returns a name that is unique to this process. It has a random part, because process ids are reused.
 fn worker_name() -> String {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let host = host.trim();

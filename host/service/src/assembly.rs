@@ -1,4 +1,4 @@
-//! Puts a host's parts together. Each role opens only its own logins.
+//! Assembles a host from its components. Each of the host's roles connects only as the database roles that it needs.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -42,9 +42,9 @@ use crate::{database, logins};
 
 /// How long a received wake-up is kept from other workers; policy and claim fit into it many times.
 const HOLD: Duration = Duration::from_secs(30);
-/// How often wake-ups are looked for without a hint, which bounds how late a delayed one is.
+/// How often the broker is polled when it sends no notification. This bounds how late a delayed wake-up is received.
 const POLL: Duration = Duration::from_secs(1);
-/// Jobs that are created within this time share a hint, and so a page of the outbox.
+/// Jobs that are created within this time share one notification of the dispatcher, and so one page of the outbox.
 const BETWEEN_HINTS: Duration = Duration::from_millis(20);
 
 pub(crate) struct Assembly<'a> {
@@ -56,7 +56,7 @@ pub(crate) struct Assembly<'a> {
     pub duties: Duties,
     pub pools: Vec<Pool>,
     pub console: ConsoleAddress,
-    /// The parts that a reload exchanges, if the host has them.
+    /// The parts that a reload replaces, if the host has them.
     pub channels: Option<Channels>,
     pub provider: Option<CurrentProvider>,
     pub last_reload: watch::Sender<LastReload>,
@@ -69,12 +69,12 @@ impl Assembly<'_> {
         Ok(pool)
     }
 
-    /// The first pool of the first of these logins that is open.
+    /// Returns the first pool of the first of these database roles that is connected.
     pub fn pool(&self, roles: &[Role]) -> Option<Pool> {
         roles.iter().find_map(|role| self.pools.iter().find(|pool| pool.role() == *role)).cloned()
     }
 
-    /// For what every host does, whatever its roles.
+    /// Returns a pool for the work that every host does, whatever its roles.
     pub fn any_pool(&self) -> anyhow::Result<Pool> {
         self.pool(&[Role::Api, Role::Recovery, Role::Worker]).context(NOTHING_TO_DO)
     }
@@ -190,7 +190,7 @@ impl Assembly<'_> {
         Ok(())
     }
 
-    /// The watcher, and the host's check of itself. The drains must have been added.
+    /// Adds the watcher and the host's self-check. The outbox drains must have been added before.
     fn watcher(&mut self, pool: &Pool) -> anyhow::Result<()> {
         let (settings, seconds) = (&self.config.watcher, |count: u32| Duration::from_secs(count.into()));
         let watcher = Watcher {
@@ -221,7 +221,7 @@ impl Assembly<'_> {
         Ok(())
     }
 
-    /// The dispatcher, and a drain for each webhook and each channel of mail or chat.
+    /// Adds the dispatcher, and an outbox drain for each webhook and each channel of mail or chat.
     async fn drains(&mut self) -> anyhow::Result<()> {
         let (given, owner, pool) =
             (&self.config.dispatcher, self.outbox_owner(), self.open(Role::Dispatcher, 3).await?);
@@ -258,7 +258,7 @@ impl Assembly<'_> {
         self.config.dispatcher.owner.clone().unwrap_or_else(|| self.name.clone())
     }
 
-    /// Answers with the address at which it listens, if it does.
+    /// Adds the HTTP server if one is configured, and returns the address at which it listens.
     pub async fn http(&mut self, api: bool) -> anyhow::Result<Option<String>> {
         let (settings, wrote) = (&self.config.http, Arc::new(Notify::new()));
         let Some(address) = settings.listen else { return Ok(None) };

@@ -1,4 +1,5 @@
-//! What a change to each key of the configuration needs. The reload and the reference both ask here.
+//! Says for each key of the configuration whether a change needs a reload or a restart. The reload and the
+//! configuration's reference both use this.
 
 use std::collections::BTreeSet;
 

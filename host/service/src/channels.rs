@@ -1,4 +1,5 @@
-//! Runs a drain for each webhook and each channel of mail or chat, and replaces the drains at a reload.
+//! Runs an outbox drain, the task that sends pending entries, for each webhook and each channel of mail or chat. A
+//! reload replaces the drains.
 //!
 //! Entries wait in the database under their channel's name, so a new drain goes on where the old one ended. The old one
 //! first finishes the page that it is sending.
@@ -34,13 +35,13 @@ pub(crate) struct DrainParts {
 
 pub(crate) struct Channels {
     parts: DrainParts,
-    /// The channels of mail and chat that are in force and are told of problems.
+    /// The active channels of mail and chat that get messages about problems.
     pub direct: watch::Sender<Vec<Arc<notify::Channel>>>,
     /// Takes each new drain with the name of its duty.
     starter: mpsc::UnboundedSender<(&'static str, Drain)>,
-    /// Those of the drains that run.
+    /// The subscriptions of the running drains.
     subscriptions: Vec<Subscription>,
-    /// The last write of subscriptions got no answer, so the database may have other ones.
+    /// The database did not confirm the last write of subscriptions, so it may hold different ones.
     is_unconfirmed: bool,
     /// Ends the drains that run.
     retire: CancellationToken,
@@ -106,7 +107,7 @@ impl Channels {
         Ok(PreparedChannels { drains, direct, subscriptions, retire })
     }
 
-    /// Puts the prepared channels in force. After an error, the earlier drains go on.
+    /// Activates the prepared channels. After an error, the earlier drains go on.
     pub async fn replace(&mut self, by: PreparedChannels) -> anyhow::Result<()> {
         let PreparedChannels { drains, direct, subscriptions, retire } = by;
         self.refuse_stranding(&subscriptions).await?;
@@ -121,8 +122,8 @@ impl Channels {
         Ok(())
     }
 
-    /// A channel's subscription outlasts its removal, because other hosts may have the channel. Without a drain, its events
-    /// would pile up unsent.
+    /// Refuses to remove a channel that still gets or has events. Its subscription stays in the database, because other
+    /// hosts may have the channel. Without a drain, its events would pile up unsent.
     async fn refuse_stranding(&self, new: &[Subscription]) -> anyhow::Result<()> {
         let kept: Vec<_> = new.iter().map(Subscription::channel).collect();
         let removed: Vec<_> =
@@ -144,8 +145,9 @@ impl Channels {
         Ok(())
     }
 
-    /// Unchanged subscriptions are written too, as at a start, because a restore may have lost them. But they must not keep
-    /// anybody from changing the log's filter or a secret during an outage.
+    /// Saves the subscriptions. Unchanged ones are written too, as at a start, because a restore may have lost them. A
+    /// failure to write those is only logged, so that the log's filter or a secret can be changed during a database
+    /// outage.
     async fn subscribe(&mut self, new: &[Subscription]) -> anyhow::Result<()> {
         if new.is_empty() {
             return Ok(());

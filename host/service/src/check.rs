@@ -24,8 +24,8 @@ use crate::config::{self, Config};
 pub(crate) const NOTHING_TO_DO: &str =
     "this host has nothing to do: give it the role worker or upkeep, or set [http] listen for the role api";
 
-/// The faults that only a host meets, and that [`Config::load_with_faults`] therefore leaves out. With `with_secrets`, it also
-/// reads the secrets and certificates that the host's roles need, and so blocks.
+/// Returns the errors that affect only a host, and that [`Config::load_with_faults`] therefore leaves out. With
+/// `with_secrets`, it also reads the secrets and certificates that the host's roles need, and so blocks.
 pub fn host_faults(config: &Config, with_secrets: bool) -> Vec<String> {
     let (works, drains) = (config.runs(HostRole::Worker), config.runs(HostRole::Upkeep));
     let mut faults = Vec::new();
@@ -55,7 +55,7 @@ pub fn host_faults(config: &Config, with_secrets: bool) -> Vec<String> {
 }
 
 fn database_fault(config: &Config, with_secrets: bool) -> Option<String> {
-    // A path in the address can have the login's name in it, so the login must be one that this host has.
+    // A path in the URL can contain the database role's name, so the URL is checked with a role that this host uses.
     let logins = [(HostRole::Worker, Role::Worker), (HostRole::Upkeep, Role::Recovery)];
     let login = logins.into_iter().find(|(role, _)| config.runs(*role)).map_or(Role::Api, |(_, login)| login);
     match waybill_postgres::parse(config.database.url.as_deref()?, Some(login.login())).err()? {
@@ -84,7 +84,7 @@ fn broker_fault(config: &Config, with_secrets: bool) -> Option<String> {
     let mut settings = config.broker.nats()?;
     if !with_secrets {
         (settings.credentials_file, settings.ca_file) = (None, None);
-        // One of these two without the other is a fault that is found before either is read.
+        // One of these two without the other is an error that is found before either is read.
         if settings.certificate_file.is_some() && settings.key_file.is_some() {
             (settings.certificate_file, settings.key_file) = (None, None);
         }
@@ -137,7 +137,8 @@ pub async fn bundles(partners: &Path, config: &Config, compiled: PathBuf) -> Res
     Ok(checked)
 }
 
-/// A host learns of these from the database. `holders` has the bundle of each tenant's destination that was seen so far.
+/// Finds the destination names that are already taken, which a running host would learn from the database. `holders`
+/// maps each tenant's destination that was seen so far to its bundle.
 fn taken_names(bundle: &ExaminedBundle, holders: &mut HashMap<(Environment, Uuid, String), String>) -> Vec<String> {
     let taken = bundle.destinations.iter().filter_map(|one| {
         let key = (Environment::or_production(one.version().environment), one.tenant, one.name.clone());

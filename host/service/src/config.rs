@@ -1,8 +1,8 @@
 //! Configuration: a TOML file, overridden by the environment. Beside the options of commands, only this module and
 //! `variables` read the environment for settings.
 //!
-//! Every value has a safe default but the database's address. Passwords never stand in the file: they
-//! come from the environment (`WAYBILL_PASSWORD_WORKER` and so on) or from PostgreSQL's own password file.
+//! Every value has a safe default but the database's address. Passwords are never written in the file: they come from
+//! the environment (`WAYBILL_PASSWORD_WORKER` and so on) or from PostgreSQL's own password file.
 
 use std::path::{Path, PathBuf};
 
@@ -71,8 +71,8 @@ impl Config {
         Ok(config)
     }
 
-    /// Like [`Self::load`], but it goes on after a fault and returns all of them. A key that cannot be read is left out of the
-    /// configuration. There is none if the file is unreadable or not TOML.
+    /// Like [`Self::load`], but it goes on after an error and returns all of them. A key that cannot be read is left
+    /// out of the configuration. There is none if the file is unreadable or not TOML.
     pub fn load_with_faults(path: Option<&Path>) -> (Option<Self>, Vec<String>) {
         let (mut faults, mut is_toml) = (Vec::new(), true);
         let assembled = Self::assemble(path, |path, text| {
@@ -132,7 +132,7 @@ impl Config {
         self.faults().into_iter().next().map_or(Ok(()), |fault| Err(ConfigError::Value(fault)))
     }
 
-    /// The values with which no command can work.
+    /// Returns the errors that make the configuration unusable for every command.
     fn faults(&self) -> Vec<String> {
         let (worker, reconciler, mut faults) = (&self.worker, &self.reconciler, Vec::new());
         let mut wrong = |what: &str| faults.push(what.to_owned());
@@ -230,12 +230,12 @@ impl Config {
     }
 }
 
-/// The password of a role's login, where the environment gives one.
+/// The password of a database role, if the environment gives one.
 pub fn password(role: Role) -> Option<String> {
     variable(&password_variable(role))
 }
 
-/// The file with the password of a role's login, where the environment names one. It takes the place of [`password`].
+/// The file with the password of a database role, where the environment names one. It takes the place of [`password`].
 pub fn password_file(role: Role) -> Option<PathBuf> {
     variable(&format!("{}_FILE", password_variable(role))).map(PathBuf::from)
 }
@@ -252,7 +252,7 @@ fn secret_file(variable: &str, file: &str) -> Result<String, ConfigError> {
     waybill_store::read_secret(Path::new(file)).map_err(|error| ConfigError::Value(format!("{variable}: {error}")))
 }
 
-/// The environment variable that holds the password of a role's login.
+/// The environment variable that holds the password of a database role.
 pub fn password_variable(role: Role) -> String {
     format!("WAYBILL_PASSWORD_{}", role.login().trim_start_matches("waybill_").to_uppercase())
 }
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn plg_03_a_most_that_is_not_set_stays_what_it_was() {
+    fn plg_03_a_plugin_limit_that_is_not_set_keeps_its_default() {
         let config = Config::parse(Path::new("waybill.toml"), "[plugins.limits]\nmemory_mib = 2048\n").unwrap();
         assert_eq!(config.plugins.limits, Limits { memory_mib: 2048, ..Limits::most() });
         let error = Config::parse(Path::new("waybill.toml"), "[plugins.limits]\nmemory = 1\n").unwrap_err().to_string();
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_one_lost_renewal_would_lose_is_refused() {
+    fn a_lease_too_short_to_survive_one_failed_renewal_is_refused() {
         let mut config = Config::default();
         config.worker.renew_seconds = 40;
         assert!(config.check().unwrap_err().to_string().contains("at most half"));

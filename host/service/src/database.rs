@@ -12,7 +12,7 @@ use crate::config::{self, Config};
 /// The database of a private PostgreSQL that the host's schema lives in.
 const EMBEDDED_DATABASE: &str = "postgres";
 
-/// What becomes of `channel_binding=require`.
+/// The message for a URL with `channel_binding=require`, which is not supported.
 const BINDING: &str = "channel binding is not supported for Waybill's own database, so `channel_binding` verifies \
      the server's certificate and host name instead";
 
@@ -48,7 +48,7 @@ fn embedded_directory(data: &Path) -> PathBuf {
 }
 
 impl Embedded {
-    /// The address with the superuser's login. Each pool replaces that login with its role's.
+    /// The URL that logs in as the superuser. Each pool replaces that user with its own database role.
     pub fn url(&self) -> String {
         self.server.address().url(SUPERUSER, EMBEDDED_DATABASE)
     }
@@ -95,7 +95,8 @@ pub(crate) async fn open(config: &Config, role: Role, connections: u32) -> anyho
     check(config, log_in(config.database_url()?, config.database_url_file.clone(), role, connections).await?).await
 }
 
-/// Checks the schema, and compares the database with the data directory's witness to detect a restore.
+/// Checks the schema, and detects a database restore. For that, it compares the database with the witness, the file in
+/// the data directory that records the host's latest publish fence.
 async fn check(config: &Config, pool: Pool) -> anyhow::Result<Pool> {
     let installation = store::installation(&pool).await?;
     // These two roles decide nothing about a job, so they need no witness.
@@ -105,7 +106,7 @@ async fn check(config: &Config, pool: Pool) -> anyhow::Result<Pool> {
     Ok(pool)
 }
 
-/// Logs an error if the database is not durable, or holds all jobs after a restore.
+/// Logs an error if the database is not durable, or is in recovery mode after a restore.
 pub(crate) async fn report_database(config: &Config, pool: &Pool) -> anyhow::Result<()> {
     if waybill_postgres::parse(config.database_url()?, Some(pool.role().login()))?.requires_channel_binding() {
         tracing::info!("{BINDING}");
@@ -159,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_private_database_that_is_looked_for_in_the_wrong_place_is_told_with_both_ways_out() {
+    fn the_error_for_a_missing_embedded_database_gives_both_remedies() {
         let told = not_running(Path::new("data/postgres"));
         assert!(told.contains("relative to the working directory") && told.contains("WAYBILL_DATA"), "{told}");
         let told = not_running(Path::new("/var/lib/waybill/postgres"));

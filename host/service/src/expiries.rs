@@ -18,8 +18,8 @@ pub(crate) struct Expiries {
     keys: Mutex<KeyEnds>,
 }
 
-/// A cache by destination and the digests of its settings and its rules for answers: when the keys were read, and when
-/// they expire.
+/// Caches when a destination's keys were read and when they expire. Its key is the destination with the digests of its
+/// settings and of its rules for answers.
 type KeyEnds = HashMap<(uuid::Uuid, String, Option<String>), (Instant, Vec<Expiry>)>;
 
 impl Expiries {

@@ -1,5 +1,5 @@
 //! Writes a host's heartbeat, with the facts that `waybill doctor` can learn only from the host itself. It also stops a
-//! host that a migration no longer admits.
+//! host whose version is too old for the schema after a migration.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -80,7 +80,7 @@ impl Heartbeat {
                 return Ok(());
             }
             Err(SchemaError::Store(error)) => return Err(error),
-            // A missing or older schema means that a restore is under way, which the hold deals with.
+            // A missing or older schema means that a restore is under way, which recovery mode handles.
             Ok(_) | Err(SchemaError::Missing | SchemaError::Older { .. }) => {}
         }
         waybill_telemetry::metric::collect();

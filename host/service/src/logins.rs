@@ -1,4 +1,7 @@
-//! Coordinates logins through the database, so that all hosts together try a wrong password only once.
+//! Coordinates logins to partners' servers through the database, so that all hosts together try a wrong password only
+//! once.
+//!
+//! A "turn" is the lock that lets one host at a time log in to an account.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +12,10 @@ use uuid::Uuid;
 use waybill_remote::{Account, ConnectError, LoginLimiter, LoginTurn, LoginTurns, SecretRef};
 use waybill_store::{self as store, LoginAdmission, Pool};
 
-/// The longest wait for a turn. It exceeds the time that one step of another host's login can take.
+/// The longest wait for the login lock. It exceeds the time that one step of another host's login can take.
 const TURN_WITHIN: Duration = Duration::from_secs(45);
 
-/// Logins that take turns with those of all other hosts.
+/// Returns a limiter whose logins share the login lock with all other hosts.
 pub(crate) fn across_hosts(pool: &Pool) -> LoginLimiter {
     LoginLimiter::across_hosts(Arc::new(StoredTurns(pool.clone())))
 }
@@ -75,7 +78,8 @@ impl LoginTurn for StoredTurn {
     }
 }
 
-/// The error of the login that the server refused, for a login that was therefore not tried.
+/// Rebuilds the error of an earlier login that the server refused. It is returned in place of trying the same
+/// credential again.
 fn refused(server: String, refusal: serde_json::Value) -> ConnectError {
     match serde_json::from_value(refusal) {
         Ok(Refusal { server, user, secret, accepts }) => ConnectError::Credential { server, user, secret, accepts },

@@ -1,6 +1,6 @@
-//! Reads the configuration's TOML, and words its faults with their lines.
+//! Parses the configuration's TOML, and reports each error with its line.
 //!
-//! serde stops at the first fault. To find the others, the key at fault is taken out, and the rest is read again.
+//! serde stops at the first error. To find the others, the offending key is removed, and the rest is parsed again.
 
 use std::ops::Range;
 
@@ -8,11 +8,11 @@ use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Deserializer, Error};
 
-/// A file with more faults than this is probably the wrong file.
+/// A file with more errors than this is probably the wrong file.
 const MOST_FAULTS: usize = 100;
 
-/// Returns what is left of a document without its faulty keys, and the faults in the order of their lines. A document that
-/// is not TOML has only its first fault of syntax, because that usually causes the others.
+/// Returns the document without its invalid keys, and the errors in the order of their lines. For a document that is
+/// not TOML, it returns only the first syntax error, because that usually causes the others.
 pub(crate) fn readable_part<T: DeserializeOwned>(text: &str) -> (Option<T>, Vec<String>) {
     let mut tree = match DeTable::parse(text) {
         Ok(tree) => tree,
@@ -38,7 +38,7 @@ pub(crate) fn readable_part<T: DeserializeOwned>(text: &str) -> (Option<T>, Vec<
     (read, faults)
 }
 
-/// A sentence that begins with the line of the fault.
+/// Describes the error in a sentence that begins with its line number.
 pub(crate) fn explain(text: &str, error: &Error) -> String {
     let at = error.span().map_or(0, |span| span.start);
     let line = text.get(..at).unwrap_or_default().matches('\n').count() + 1;

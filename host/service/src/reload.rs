@@ -1,7 +1,8 @@
 //! Applies a changed configuration to a running host, wholly or not at all.
 //!
-//! Everything that can fail comes first: reading, checking and preparing. The only write to the database follows, and then
-//! the parts are exchanged, which cannot fail. No part of a delivery is among them. `changes` says which keys are applied.
+//! Everything that can fail comes first: reading, checking and preparing. The only write to the database follows, and
+//! then the components are swapped, which cannot fail. None of them takes part in a delivery. `changes` says which keys
+//! are applied.
 
 use std::sync::Arc;
 
@@ -61,7 +62,7 @@ impl Reloader {
         }
     }
 
-    /// Returns the keys that need a restart, or else the faults.
+    /// Returns the keys that need a restart, or else the errors.
     async fn reload(&mut self, read: &ReadConfig) -> Result<Vec<String>, Vec<String>> {
         let as_faults = |error: anyhow::Error| vec![format!("{error:#}")];
         // Files are read here, and a disk that hangs must not hold up the tasks that share this thread.

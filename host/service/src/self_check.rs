@@ -1,7 +1,9 @@
-//! Tells people of what the watcher cannot, because the watcher needs the database.
+//! Reports the failures that the watcher cannot report, because the watcher needs the database.
 //!
-//! A host that cannot use its database writes to its channels directly. A host that is dead, or whose messages fail, can tell
-//! nobody, so it calls `heartbeat_url` only while all is in order. Hosts cannot agree without the database, so each speaks for itself.
+//! A host that cannot use its database sends a message directly to its channels of mail and chat. A host that is dead,
+//! or whose messages fail, cannot notify anybody. So it calls `heartbeat_url` only while everything works, and an
+//! external monitor raises the alarm when the calls stop. Hosts cannot coordinate without the database, so each one
+//! reports separately.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,16 +21,16 @@ use waybill_web::notify::{Channel, HeartbeatUrl};
 use crate::tables::Watcher;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// A channel that has held a message for this long tells nobody, even if no try has failed.
+/// A channel counts as broken once a message has waited this long in it, even if no try has failed.
 const UNSENT_TOO_LONG_SECONDS: u32 = 900;
 
 pub(crate) struct SelfCheck {
     pub host: String,
     pub settings: Watcher,
-    /// The two logins without which no message is sent.
+    /// The pools of the two database roles without which no message is sent.
     pub recovery: Pool,
     pub dispatcher: Pool,
-    /// Those of the watcher's duties.
+    /// The failure counters of the watcher's duties.
     pub failed_runs: [FailedRuns; 2],
     pub channels: watch::Receiver<Vec<Arc<Channel>>>,
     pub heartbeat_url: Option<HeartbeatUrl>,
@@ -48,7 +50,7 @@ impl FailedRuns {
 }
 
 impl SelfCheck {
-    /// It never returns.
+    /// Repeats the self-check. It never returns.
     pub async fn run(self) {
         let seconds = |count: u32| Duration::from_secs(count.into());
         let (mut was_usable, mut changed_at, mut next_call) = (true, Instant::now(), Instant::now());
@@ -97,12 +99,13 @@ impl SelfCheck {
         if self.is_disk_full().await {
             return Some(format!("The database's disk is full. {DATABASE_DISK_ADVICE}"));
         }
-        // A check that failed in a short outage is not repeated at once, and must not make that outage look long.
+        // A single failed run does not count. It is not repeated at once, and would make a short outage look long.
         let keeps_failing = self.failed_runs.iter().any(|runs| runs.0.load(Ordering::Relaxed) > 1);
         keeps_failing.then(|| "The database queries that detect failed deliveries keep failing.".to_owned())
     }
 
-    /// The refused statement may be that of another host, which has no channels.
+    /// True if the database has recently refused a statement because its disk is full. Other hosts' reports count too,
+    /// because the affected host may have no channels.
     async fn is_disk_full(&self) -> bool {
         waybill_store::since_disk_was_full().is_some_and(|since| since < self.settings.disk_full_for())
             || hosts::list(&self.recovery)
@@ -110,7 +113,7 @@ impl SelfCheck {
                 .is_ok_and(|hosts| hosts.iter().any(|host| host.running && host.report.database_full))
     }
 
-    /// `warned` has the channels that have heard of an outage, and not yet of its end.
+    /// Announces an outage or its end. `warned` holds the channels that were told of an outage, and not yet of its end.
     async fn tell(&self, outage: Option<&str>, warned: &mut BTreeSet<String>) {
         const TITLE: &str = "A host cannot use its database";
         const MEANING: &str = "Until this is fixed, files may not be sent, and this host cannot report other failures.";
@@ -137,7 +140,8 @@ impl SelfCheck {
     /// Says why the installation cannot work or notify, although this host can use the database.
     async fn obstacle(&self) -> Result<Option<String>, StoreError> {
         let (health, hosts) = (health::read(&self.recovery).await?, hosts::list(&self.recovery).await?);
-        // A working channel for approvals tells nobody of a failure. A host without channels relies on those of others.
+        // Only channels that report problems count, because one that is limited to approvals reports no failure. A host
+        // without channels relies on those of other hosts.
         let own = self.channels.borrow().clone();
         let counts = |name: &str| own.is_empty() || own.iter().any(|channel| channel.name() == name);
         let mut channels =
