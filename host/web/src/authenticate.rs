@@ -1,7 +1,7 @@
-//! Who asks: the bearer of a token, or a browser with the cookie of a sign-in.
+//! Authenticates a request, by its bearer token or by the cookie of a signed-in browser.
 //!
-//! Another site cannot write with that cookie: every write needs the header `Idempotency-Key`, which a browser sends
-//! across origins only with a permission that this server never gives.
+//! The cookie is safe from cross-site request forgery. Every write needs the header `Idempotency-Key`, which a browser
+//! sends across origins only with a CORS permission that this server never gives.
 
 use std::sync::atomic::Ordering;
 
@@ -16,7 +16,7 @@ use crate::site::{Site, Visit};
 
 pub(crate) const SESSION_COOKIE: &str = "waybill_session";
 
-/// Identifies the caller. A refusal is recorded in the audit under the name `action`.
+/// Identifies the caller. A refusal is recorded in the audit log under the name `action`.
 pub(crate) async fn caller(
     site: &Site,
     visit: &Visit,
@@ -71,7 +71,7 @@ async fn identify(
         Some(ended) => (ended.name, "this token has expired or was revoked"),
         None => ("unknown".to_owned(), "the request has no valid token"),
     };
-    limit_stranger(site, visit)?;
+    limit_anonymous(site, visit)?;
     if let Some(action) = action {
         record(site, visit, &actor, action, "Unauthenticated").await?;
     }
@@ -92,14 +92,14 @@ pub(crate) async fn bearer(site: &Site, headers: &HeaderMap) -> Result<Option<Be
     Ok(bearer)
 }
 
-/// Limits the rate of requests without a valid token, and so what they can add to the audit.
-pub(crate) fn limit_stranger(site: &Site, visit: &Visit) -> Result<(), Problem> {
+/// Limits the rate of requests without a valid token, so that they cannot flood the audit log.
+pub(crate) fn limit_anonymous(site: &Site, visit: &Visit) -> Result<(), Problem> {
     site.by_address.check_key(&visit.address).map_err(|_| {
         Problem::new(429, "TooManyRequests", "too many requests without a valid token came from this address")
     })
 }
 
-/// Records a request that does not reach the gateway.
+/// Adds a request that does not reach the gateway to the audit log.
 pub(crate) async fn record(
     site: &Site,
     visit: &Visit,

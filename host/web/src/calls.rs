@@ -1,4 +1,4 @@
-//! Answers a request for an operation.
+//! Handles an HTTP request for an API operation, by passing it to the gateway.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub(crate) async fn handle(
     if route.gives_file {
         let place = site.downloads.take(&call.caller.name, &visit.connection)?;
         let stopped = site.stop.clone().cancelled_owned();
-        // In a task of its own, the audit gets the outcome even if the client disconnects.
+        // The call runs in a task of its own, so that the audit log gets the outcome even if the client disconnects.
         let opened = site.tasks.clone().spawn(async move { site.gateway.download(call).await }.in_current_span()).await;
         let opened = opened.map_err(|_| Problem::new(503, "Unavailable", "the request was interrupted"))??;
         return Ok(download::response(opened, stopped, place));

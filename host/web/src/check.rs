@@ -1,4 +1,4 @@
-//! Finds the faults of `[http]`, `[[webhook]]` and `[[notify]]`, without listening or sending anything.
+//! Finds the errors in `[http]`, `[[webhook]]` and `[[notify]]`, without listening or sending anything.
 //!
 //! These are the functions with which a host starts, so the two cannot disagree. Without `with_secrets`, no file or variable
 //! that the settings name is read.

@@ -1,6 +1,6 @@
-//! What a provider of OpenID Connect says of a person, and how a rule is held against it.
+//! The claims that an OpenID Connect provider makes about a person, and how access rules are matched against them.
 //!
-//! The claim `email` counts only if the answer that has the address also says that it is verified.
+//! The claim `email` counts only if the response that has the address also says that it is verified.
 
 use serde_json::{Map, Value};
 
@@ -11,7 +11,7 @@ const VERIFIED: [&str; 2] = ["email_verified", "xms_edov"];
 pub(crate) struct Claims(Map<String, Value>);
 
 impl Claims {
-    /// Joins the two answers of the provider. The user information wins, except where it is empty.
+    /// Merges the ID token with the userinfo response. The userinfo wins, except where it is empty.
     pub fn new(mut id_token: Map<String, Value>, mut user_information: Map<String, Value>) -> Self {
         user_information.retain(|_, value| !value.is_null() && !value.as_array().is_some_and(Vec::is_empty));
         for flag in VERIFIED {

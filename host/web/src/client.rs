@@ -62,7 +62,8 @@ impl Client {
         })
     }
 
-    /// A request whose answer is lost is repeated with its key, so it is done once.
+    /// Calls an operation. If the response is lost, the request is repeated with the same idempotency key, so it takes
+    /// effect only once.
     pub async fn call(
         &self,
         route: &Route,
@@ -110,7 +111,7 @@ impl Client {
         }
     }
 
-    /// Asks for a file. The request is not repeated, because each one is in the audit.
+    /// Downloads a file. The request is not repeated, because each one is recorded in the audit log.
     pub async fn download(
         &self,
         route: &Route,

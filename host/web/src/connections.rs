@@ -1,7 +1,8 @@
-//! The open connections, and which of them gives way when there are too many.
+//! Tracks the open connections, and chooses which one to close when there are too many.
 //!
-//! A connection is busy while a request with a valid token holds a place on it (`places.rs`). There are fewer places than
-//! connections, so some connection can always be closed for a new one, such as that of a health check.
+//! A connection is busy while it serves a request with a valid token, which holds a concurrency slot (a "place", see
+//! `places.rs`). There are fewer slots than connections, so some connection can always be closed for a new one, such as
+//! that of a health check.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};

@@ -1,4 +1,4 @@
-//! The provider of OpenID Connect that is in force, which a reload replaces.
+//! Holds the active OpenID Connect provider, which a reload of the configuration replaces.
 
 use std::sync::{Arc, PoisonError, RwLock};
 

@@ -1,4 +1,4 @@
-//! The OpenAPI document as a page. It needs no script, and nothing from elsewhere.
+//! Renders the OpenAPI document as an HTML page that needs no script and no external resources.
 
 use std::sync::Arc;
 

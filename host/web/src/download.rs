@@ -1,4 +1,4 @@
-//! A response whose body is a kept file, and how the client reads one.
+//! The HTTP response that downloads a kept file: how the server writes it, and how the client reads it.
 
 use std::io;
 use std::time::Duration;
@@ -23,7 +23,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'
 /// How long the client waits for the next bytes.
 const SILENCE: Duration = Duration::from_mins(2);
 
-/// The body ends early once `stopped` is ready, and holds `place` until it ends.
+/// Streams the file. The body ends early once `stopped` is ready, and holds the download slot `place` until it ends.
 pub(crate) fn response(
     download: Download,
     stopped: impl Future<Output = ()> + Send + 'static,
@@ -37,14 +37,15 @@ pub(crate) fn response(
         (HeaderName::from_static(DIGEST), format!("sha-256=:{}:", BASE64.encode(&sha256.0))),
     ];
     let stream = content.stream.take_until(stopped).inspect_err(move |error| {
-        // The closure owns the place, which is so held until the body ends.
+        // The closure owns the slot, so the slot is held until the body ends.
         let _held = &place;
         tracing::warn!(error = error_chain(error), "a download was interrupted");
     });
     (headers, Body::from_stream(stream)).into_response()
 }
 
-/// A plugin or a person has chosen the name. It loses its folders, and whatever could end the header or disguise its ending.
+/// Builds the `Content-Disposition` header. The name comes from a plugin or a person, so its folders are removed, along
+/// with any character that could end the header or disguise the file's extension.
 fn attachment(name: &str) -> String {
     let name = name.rsplit(['/', '\\']).next().unwrap_or_default().trim_start_matches(['.', '-']);
     let name = if name.is_empty() { "file" } else { name };

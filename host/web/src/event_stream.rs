@@ -25,8 +25,9 @@ use crate::site::{Site, Visit};
 const EVERY: Duration = Duration::from_millis(500);
 /// The type of an event that only gives the client an id from which to resume.
 const POSITION: &str = "stream.position";
-/// How long a stream goes without an id, so that a purge does not overtake a client that gets no events. The time is fixed,
-/// because an id at each change would show when other tenants work.
+/// How often a client that gets no events is sent a new cursor, so that a purge does not remove the position from which
+/// it would resume. The interval is fixed, because a new cursor at each change would reveal when other tenants are
+/// active.
 const POSITION_EVERY: Duration = Duration::from_hours(1);
 
 struct Follower {
@@ -78,7 +79,8 @@ impl Follower {
             .map(|one| Event::default().id(&one.id).event(&one.event.kind).data(json!(one.event).to_string()))
             .collect();
         self.call.input.insert("cursor".to_owned(), batch.next.clone().into());
-        // It has data, because some clients take a frame with only an id for an event, and then fail to read it.
+        // The position event carries data, because some clients treat a frame with only an id as an event, and then
+        // fail to parse it.
         if events.is_empty() && self.last_sent.is_none_or(|at| at.elapsed() >= POSITION_EVERY) {
             let timestamp = Timestamp(waybill_telemetry::wall_clock());
             let data = json!({ "type": POSITION, "timestamp": timestamp, "data": {} });

@@ -1,4 +1,4 @@
-//! `/readyz` and `/metrics`.
+//! The readiness check `/readyz` and the metrics endpoint `/metrics`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ pub(crate) async fn ready(State(site): State<Arc<Site>>) -> Result<&'static str,
         Ok(Ok(false)) => Ok("ok\n"),
         Ok(Ok(true)) => Err(Problem::new(503, "Unavailable", "the database is read-only")),
         Ok(Err(why)) => Err(Problem::new(503, "Unavailable", why)),
-        // The check has waited behind other requests, which the database does answer.
+        // The database has answered token lookups meanwhile, so this check only timed out waiting behind other
+        // requests.
         Err(_) if site.token_lookups.load(Ordering::Relaxed) != lookups => Ok("ok\n"),
         Err(_) => Err(Problem::new(503, "Unavailable", "the database does not answer")),
     }

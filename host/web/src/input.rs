@@ -29,7 +29,8 @@ impl Fields {
         Self { route: endpoint.route, schemas: schema.get("properties").cloned().unwrap_or_default() }
     }
 
-    /// Reads the request's fields into the call. Its subject is read first, so that the audit has it even if the rest is refused.
+    /// Reads the request's fields into the call. Its subject is read first, so that the audit log has it even if the
+    /// rest is refused.
     pub async fn read(&self, call: &mut Call, parts: &mut Parts, body: Body) -> Result<Option<Content>, Problem> {
         for (name, value) in
             &RawPathParams::from_request_parts(parts, &()).await.map_err(|error| invalid(error.body_text()))?

@@ -97,7 +97,7 @@ impl Provider {
         Ok(Url::parse_with_params(&self.discover().await?.authorization_endpoint, parameters)?)
     }
 
-    /// What the provider says of the person who came back with this code.
+    /// Exchanges the authorization code, and returns the claims of the person who signed in.
     pub async fn claims(&self, code: &str, verifier: &str) -> Result<Claims, BoxError> {
         let provider = self.discover().await?;
         let [id, secret] = [&self.settings.client_id, &self.secret]
@@ -142,7 +142,7 @@ impl Provider {
         tested.into_iter().filter_map(sentence).collect()
     }
 
-    /// What the rules give a person with these claims.
+    /// Returns the roles and tenants that the access rules give a person with these claims.
     pub fn grants(&self, claims: &Claims, known: &[Tenant]) -> Grants {
         let applying = self.settings.access.iter().filter(|rule| claims.has(&rule.claim, &rule.value));
         let tenant = |typed: &String| match typed.parse().or_else(|_| tenants::choose(known, Some(typed))) {

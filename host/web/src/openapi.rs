@@ -57,7 +57,8 @@ fn document() -> Value {
     })
 }
 
-/// Rewrites each choice among words as one `enum`, because some generators accept only the first member of such a `oneOf`.
+/// Rewrites each `oneOf` of string constants as one `enum`, because some generators accept only the first member of
+/// such a `oneOf`.
 fn flatten_enumerations(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(flatten_enumerations),
@@ -74,7 +75,7 @@ fn flatten_enumerations(value: &mut Value) {
     }
 }
 
-/// The words of a `oneOf` that has nothing else, and a description that keeps the meaning of each.
+/// Returns the values of a `oneOf` that has only string constants, and a description that keeps the meaning of each.
 fn enumeration(schema: &Map<String, Value>) -> Option<(Vec<Value>, String)> {
     let about = schema.get("description").and_then(Value::as_str).unwrap_or_default();
     let (mut words, mut lines) = (Vec::new(), vec![format!("{about}\n")]);

@@ -1,4 +1,4 @@
-//! Pages outside the console.
+//! HTML pages that are served outside the console, such as error pages.
 
 use axum::response::{Html, IntoResponse, Response};
 use maud::{Markup, html};

@@ -1,7 +1,8 @@
-//! Shares what a host can do only so often at once, such as uploads, among those who ask.
+//! Shares a limited number of concurrency slots ("places"), such as those for uploads, fairly among callers.
 //!
-//! A caller gets another place only while it holds fewer than are free. So one caller can have half of all places, a second
-//! one half of the rest, and so on. Callers are told apart by name, because a person gets a new token with each sign-in.
+//! A caller gets another slot only while it holds fewer than are free. So one caller can have half of all slots, a
+//! second one half of the rest, and so on. Callers are told apart by name, because a person gets a new token with each
+//! sign-in.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,11 +10,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::connections::{Busy, Connection};
 use crate::problem::Problem;
 
-/// How many places each caller holds.
+/// How many slots each caller holds.
 type Holders = Arc<Mutex<HashMap<String, usize>>>;
 
 pub(crate) struct Places {
-    /// What takes a place, in the plural.
+    /// What the slots are for, as a plural noun for messages.
     what: &'static str,
     /// The code of a refusal.
     code: &'static str,
@@ -21,7 +22,7 @@ pub(crate) struct Places {
     holders: Holders,
 }
 
-/// Dropping it frees the place.
+/// One slot. Dropping it frees the slot.
 pub(crate) struct Place {
     holders: Holders,
     name: String,

@@ -1,4 +1,5 @@
-//! Signing in, by a provider of OpenID Connect, a token, or a link. A session is a token.
+//! Signs a person in, with an OpenID Connect provider, a token, or a link. A browser's session is a token, kept in a
+//! cookie.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use waybill_rules::access::Grants;
 use waybill_store::tokens::{self, NewToken, TokenKind};
 use waybill_store::{Pool, StoreError};
 
-use crate::authenticate::{self, SESSION_COOKIE, cookie, limit_stranger};
+use crate::authenticate::{self, SESSION_COOKIE, cookie, limit_anonymous};
 use crate::input::{small_body, text};
 use crate::oidc::{Provider, derived};
 use crate::page::{ErrorPage, page};
@@ -61,7 +62,7 @@ pub(crate) async fn by_token(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ErrorPage> {
-    limit_stranger(&site, &visit)?;
+    limit_anonymous(&site, &visit)?;
     if !is_own_form(&site, &headers) {
         return refuse(&site, &visit, "unknown", FOREIGN_FORM).await;
     }
@@ -79,7 +80,8 @@ pub(crate) async fn by_token(
     Ok((set_cookie(&site, SESSION_COOKIE, token.trim(), SESSION), Redirect::to("/")).into_response())
 }
 
-/// Another site must not sign a visitor in under a name of its choice, nor sign a visitor out.
+/// True if the form was submitted from this site. Another site must not sign a visitor in under a name of its choice,
+/// nor sign a visitor out.
 fn is_own_form(site: &Site, headers: &HeaderMap) -> bool {
     if let Some(relation) = text(headers, "sec-fetch-site") {
         return relation == "same-origin";
@@ -95,7 +97,7 @@ pub(crate) async fn by_link(
     Extension(visit): Extension<Visit>,
     uri: Uri,
 ) -> Result<Response, ErrorPage> {
-    limit_stranger(&site, &visit)?;
+    limit_anonymous(&site, &visit)?;
     if site.required_provider().is_some() {
         return refuse(&site, &visit, "unknown", PROVIDER_REQUIRED).await;
     }
@@ -118,7 +120,7 @@ pub(crate) async fn begin(
     Extension(visit): Extension<Visit>,
     uri: Uri,
 ) -> Result<Response, ErrorPage> {
-    limit_stranger(&site, &visit)?;
+    limit_anonymous(&site, &visit)?;
     let verifier = secret::random() + if parameter(&uri, "for") == "terminal" { FOR_TERMINAL } else { "" };
     let url = provider(&site)?.authorization_url(&verifier).await.map_err(|error| provider_failed(&error))?;
     Ok((set_cookie(&site, VERIFIER_COOKIE, &verifier, AT_THE_PROVIDER), Redirect::to(url.as_str())).into_response())
@@ -130,7 +132,7 @@ pub(crate) async fn callback(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, ErrorPage> {
-    limit_stranger(&site, &visit)?;
+    limit_anonymous(&site, &visit)?;
     let (provider, code) = (provider(&site)?, parameter(&uri, "code"));
     let Some(verifier) =
         cookie(&headers, VERIFIER_COOKIE).filter(|verifier| derived("state", verifier) == parameter(&uri, "state"))
@@ -191,7 +193,7 @@ pub(crate) async fn end(
 #[derive(Clone, Copy)]
 enum Proof<'a> {
     Link(&'a tokens::Bearer),
-    /// It has the provider's issuer.
+    /// An OpenID Connect provider, given by its issuer.
     Provider(&'a str),
 }
 

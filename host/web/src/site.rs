@@ -1,4 +1,4 @@
-//! What all requests to one server share.
+//! The state and the limits that all requests to one HTTP server share.
 
 use std::net::IpAddr;
 use std::num::NonZeroU32;
@@ -18,15 +18,15 @@ use crate::places::{Place, Places};
 use crate::settings::{Http, SettingError};
 
 /// The limit for sign-ins, and for requests without a valid token, from one address.
-const STRANGERS_PER_MINUTE: NonZeroU32 = NonZeroU32::MIN.saturating_add(59);
+const ANONYMOUS_PER_MINUTE: NonZeroU32 = NonZeroU32::MIN.saturating_add(59);
 /// This is half of the usual limit of open files, so that deliveries have the rest.
 pub(crate) const MOST_CONNECTIONS: usize = 512;
-/// Requests with a valid token whose response has not begun. Uploads are among them.
+/// The limit for concurrent requests with a valid token whose response has not begun, including uploads.
 const MOST_REQUESTS: usize = 256;
 const MOST_STREAMS: usize = 128;
 /// Each upload holds a chunk of its file in memory.
 const MOST_UPLOADS: usize = 32;
-/// So does each download.
+/// Each download also holds a chunk in memory.
 const MOST_DOWNLOADS: usize = 16;
 const _: () =
     assert!(MOST_REQUESTS + MOST_STREAMS + MOST_DOWNLOADS + 100 < MOST_CONNECTIONS, "health checks need room");
@@ -55,7 +55,7 @@ pub(crate) struct Visit {
     pub request_id: String,
     pub address: IpAddr,
     pub connection: Arc<Connection>,
-    /// Its place among the host's requests, once its token is accepted. It is free again when the last clone is dropped.
+    /// The request's concurrency slot, once its token is accepted. It is free again when the last clone is dropped.
     pub place: Arc<OnceLock<Place>>,
 }
 
@@ -72,7 +72,7 @@ impl Site {
             provider: CurrentProvider::new(settings.oidc.as_ref(), settings.public_url.as_deref())?,
             proxies: settings.trusted_proxies.iter().map(|text| network(text)).collect::<Result<_, _>>()?,
             by_token: RateLimiter::keyed(Quota::per_second(settings.requests_per_second)),
-            by_address: RateLimiter::keyed(Quota::per_minute(STRANGERS_PER_MINUTE)),
+            by_address: RateLimiter::keyed(Quota::per_minute(ANONYMOUS_PER_MINUTE)),
             requests: Places::new("requests", "TooManyRequests", MOST_REQUESTS),
             streams: Places::new("event streams", "TooManyRequests", MOST_STREAMS),
             uploads: Places::new("uploads", "Busy", MOST_UPLOADS),

@@ -1,7 +1,7 @@
 //! Posts events to a receiver, signed as Standard Webhooks describes.
 //!
 //! Each webhook is a channel of the outbox with a drain of its own, and holds no connection of the database while it
-//! waits. So a receiver that hangs keeps back only its own events.
+//! waits. So a receiver that hangs delays only its own events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +57,7 @@ pub fn drain(
     })
 }
 
-/// A fault for each entry of `events` that is no type of event.
+/// Returns an error for each entry of `events` that is not an event type.
 pub(crate) fn unknown_events(webhook: &Webhook) -> Vec<SettingError> {
     let known = [
         default_events(),

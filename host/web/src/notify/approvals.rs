@@ -1,4 +1,5 @@
-//! The request to approve files. It is the only message about them, because nothing has gone wrong.
+//! Composes the message that asks for the approval of files. No other message is sent about them, because waiting for
+//! an approval is not a problem.
 
 use waybill_operations::row_words::sums_and_rows;
 use waybill_store::events::Event;

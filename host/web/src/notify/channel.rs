@@ -1,4 +1,4 @@
-//! One channel of mail or chat, and its drain.
+//! One notification channel, for mail or chat, and the outbox drain that sends its messages.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -59,7 +59,7 @@ impl Channel {
         Ok(Self { name: settings.name.clone(), console, receiver })
     }
 
-    /// All faults of the settings that can be found without reading a file or a variable.
+    /// Returns all errors in the settings that can be found without reading a file or a variable.
     pub(crate) fn faults(settings: &Notify) -> Vec<SettingError> {
         let table = format!("[[notify]] {}:", settings.name);
         let (mut faults, needs_secret) = match settings.kind {
@@ -136,13 +136,14 @@ fn check_chat(settings: &Notify, table: &str) -> Result<(), SettingError> {
     Ok(())
 }
 
-/// A recipient whom the server refuses for now, while others have the mail, is tried for this long.
+/// How long a mail is retried for a recipient whom the server refuses temporarily, after others have received it.
 const DEFERRED_FOR: Duration = Duration::from_hours(1);
 
 struct Sender {
     pool: Pool,
     channel: Arc<Channel>,
-    /// The mails that only some have got, with the time of their first try. Another host would send those people a copy.
+    /// The mails that only some recipients have received, with the time of their first try. Only this process knows
+    /// that, so another host would send those people a second copy.
     unfinished: Mutex<BTreeMap<Uuid, (Instant, MailProgress)>>,
 }
 
@@ -165,7 +166,8 @@ impl Sender {
 
     async fn send(&self, id: Uuid) -> Result<Emission, StoreError> {
         let (channel, event) = (&self.channel, events::of_message(&self.pool, id, PieceContent::Masked).await?);
-        // If the beginning came after the end, its reader would take the file for undelivered, and might send it by hand.
+        // An incident's closing message waits for its opening message. In the other order, a reader would think that
+        // the file is still undelivered, and might send it by hand.
         if let Some(incident) = event.data.incident.as_ref().filter(|_| event.kind == "incident.closed")
             && incidents::has_unsent_beginning(&self.pool, id, incident.id).await?
         {

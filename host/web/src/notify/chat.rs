@@ -1,4 +1,4 @@
-//! A message as the document that a chat's incoming webhook takes.
+//! Converts a message into the JSON document for an incoming webhook of Slack or Teams.
 
 use serde_json::{Value, json};
 

@@ -25,12 +25,12 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 /// The recipients for whom the server refused a mail that others got, as the settings write them, each with its reply.
 pub(super) type RefusedRecipients = BTreeMap<String, String>;
 
-/// How far the tries to send one mail have come, if the server did not take it for all at once.
+/// The progress of a mail that the server did not accept for all recipients at once.
 #[derive(Default)]
 pub(super) struct MailProgress {
-    /// They have the mail, and get no further copy.
+    /// The recipients who have the mail, and get no further copy.
     pub served: BTreeSet<String>,
-    /// In the latest try, the server refused somebody only for now.
+    /// In the latest try, the server refused some recipient temporarily.
     pub is_deferred: bool,
 }
 
@@ -72,7 +72,7 @@ impl Mailer {
         Ok(Self { transport: transport.build(), from, to: to.into_iter().zip(settings.to.clone()).collect() })
     }
 
-    /// The faults that `new` finds before it reads the password or `ca_file`.
+    /// The errors that `new` finds before it reads the password or `ca_file`.
     pub fn faults(settings: &Notify, table: &str) -> Vec<SettingError> {
         let faults = [sender(settings).err(), recipients(settings).err(), server(settings).err()];
         faults.into_iter().flatten().map(|why| SettingError(format!("{table} {why}"))).collect()
@@ -154,7 +154,7 @@ fn may_concern_one_recipient(error: &smtp::Error) -> bool {
     error.status().is_some_and(|code| !matches!(u16::from(code), 421 | 432 | 530 | 534 | 535 | 538))
 }
 
-/// The whole remedy, which ends each error that a relay without TLS can lead to.
+/// The advice that is appended to each error that a relay without TLS can cause.
 const WITHOUT_TLS: &str = "; for a relay without TLS, set unencrypted = true, write smtp_url as smtp://host:port without a user, and remove secret_file or secret_env";
 
 fn failed(error: &smtp::Error) -> Emission {

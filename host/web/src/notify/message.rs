@@ -1,4 +1,4 @@
-//! What is said of an incident and of its end, for any channel.
+//! Composes the messages that announce an incident and its end, for any kind of channel.
 
 use waybill_operations::owed::states::{FileState, detail, label};
 use waybill_operations::titles;
@@ -68,7 +68,8 @@ impl Message {
     }
 }
 
-/// `why` is the cause of an incident's first file, whose figures do not hold for the others.
+/// Returns the cause to show. `why` describes the incident's first file, so it is replaced by a general text if its row
+/// counts would not apply to the other files.
 fn cause<'a>(incident: &Incident, why: &'a str) -> &'a str {
     match incident.state.filter(|_| incident.count > 1) {
         Some(FileState::RowsRefused) => {
@@ -146,7 +147,7 @@ pub(super) fn more(incident: &Incident, listed: usize, link: Option<String>) -> 
 }
 
 fn is_resolved(incident: &Incident) -> bool {
-    // The rows of such a file may have been written off.
+    // A delivered file with refused or owed rows does not count, because those rows may have been written off.
     incident.outcomes.keys().eq(["delivered"])
         && !matches!(incident.state, Some(FileState::RowsRefused | FileState::RowsOwed))
 }

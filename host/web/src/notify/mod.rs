@@ -1,7 +1,8 @@
-//! Tells people of incidents, by mail or in a chat.
+//! Notifies people of incidents, by mail or in a chat.
 //!
-//! Each `[[notify]]` is a channel of the outbox with a drain of its own, so a message is sent at least once. It has names
-//! and causes, and never a value of a row. Text from outside is sent only in places that no program reads as markup.
+//! Each `[[notify]]` is a channel of the outbox with its own drain, the task that sends its entries, so a message is
+//! sent at least once. A message contains names and causes, but never a value from a row. Untrusted text is put only in
+//! places that no program reads as markup.
 
 mod approvals;
 mod channel;
