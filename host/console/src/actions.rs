@@ -1,4 +1,4 @@
-//! Turns a submitted form into a call of the gateway, and its answer into words.
+//! Turns a submitted form into a call of the API gateway, and renders the result.
 
 use maud::{Markup, html};
 use serde_json::{Map, Value};
@@ -205,7 +205,8 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
     })
 }
 
-/// A plan comes with its code, so that the form is refused if the facts change before it is sent.
+/// Shows the plan or the result of a verb such as retry or resend. A plan's code goes into a hidden field, so that the
+/// request is refused if the facts change before the form is submitted.
 fn verb(visit: &Visit<'_>, done: &Done<Performed>) -> Markup {
     let Performed { plan, plan_code, created_jobs, more } = &done.about;
     let (is_plan, is_blocked) = (done.outcome == "DryRun", more.get("is_blocked") == Some(&true.into()));

@@ -1,4 +1,4 @@
-//! The frame of every page, and the files that it loads.
+//! The HTML layout around every page, and the static files that it loads.
 
 use maud::{DOCTYPE, Markup, html};
 use waybill_api::requests::{audit, installation, job_changes, overview};

@@ -1,4 +1,5 @@
-//! The last step of every page and answer: all its text passes `waybill_rules::shown`.
+//! The last step of every page and response: passes all its text through `waybill_rules::shown`, which makes untrusted
+//! text safe to display.
 
 use maud::html;
 use waybill_rules::shown::{MOST_CHARACTERS, shown, visible, without_marks};
@@ -32,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_treated_and_what_a_form_sends_back_is_not() {
+    fn text_is_filtered_but_form_values_stay_exact() {
         let text = "a\u{202e}<b>";
         let treated = page(&html! { p title=(text) { (text) } textarea { (text) } }.into_string());
         assert_eq!(

@@ -1,4 +1,4 @@
-//! One request for a page or an action: who asks, about which tenant, in which time zone.
+//! The context of one request for a page or an action: the user, the tenant and the time zone.
 
 use std::sync::Arc;
 
@@ -62,8 +62,9 @@ impl<'a> Visit<'a> {
         Ok(visit)
     }
 
-    /// Lets a job's address do without `?tenant=`, if it has the job's whole id. If the job is not found, its page says so.
-    pub(crate) async fn turn_to_tenant_of(&mut self, job: &str) {
+    /// Switches to the job's tenant, so that a URL with the job's full id needs no `?tenant=`. If the job is not found,
+    /// its page says so.
+    pub(crate) async fn switch_to_tenant_of(&mut self, job: &str) {
         if self.tenants.len() < 2 || self.parameter("tenant").is_some() || ids::whole(job).is_none() {
             return;
         }

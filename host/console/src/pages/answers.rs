@@ -24,7 +24,7 @@ use crate::widgets::table::{Cell, Table, pager, pages};
 use crate::widgets::text::{prose, time};
 use crate::widgets::{audited, card};
 
-/// A destination's page has this many of its answers.
+/// How many of its latest answers a destination's page shows.
 const LATEST: u16 = 5;
 
 fn link(visit: &Visit<'_>, answer: impl std::fmt::Display) -> String {
@@ -149,7 +149,7 @@ fn fetch(title: &str, destination: uuid::Uuid) -> Form {
         .means("Waybill checks for new answers now, and retries any that it could not read.")
 }
 
-/// The card on the page of a destination whose answers a reader reads.
+/// The card of answers on a destination's page. It is empty unless the destination has a reader plugin for answers.
 pub(super) async fn of_destination(visit: &Visit<'_>, profile: &DestinationProfile) -> Result<Markup> {
     let Some(folder) = &profile.answers else { return Ok(html! {}) };
     let id = profile.summary.destination;

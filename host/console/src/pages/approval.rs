@@ -1,4 +1,5 @@
-//! What an approver sees first: the amounts, the buttons, and the file beside the last ones.
+//! The top of the page of a job that awaits approval: the amounts, the buttons, and a comparison with the previous
+//! files.
 
 use maud::{Markup, html};
 use serde_json::json;
@@ -17,7 +18,7 @@ use crate::widgets::chart::{length, level};
 use crate::widgets::form::Form;
 use crate::widgets::text::{number, prose, recent};
 
-/// As many as are kept.
+/// Asks for all rows that are kept.
 const ALL_ROWS: u16 = u16::MAX;
 /// With this many rows, the buttons are still on the first screen of a phone.
 const FIRST_ROWS: usize = 5;

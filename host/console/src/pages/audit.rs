@@ -1,4 +1,4 @@
-//! Who asked for what, and what came of it.
+//! The page of the audit log: who requested what, and with which outcome.
 
 use maud::{Markup, html};
 use waybill_api::ENDPOINTS;

@@ -1,4 +1,5 @@
-//! A destination's balance: what it owes now, and a bar of what the last check of the source found.
+//! A destination's balance: the rows that are owed now, and a bar that shows what the last comparison with the source
+//! database found.
 
 use maud::{Markup, html};
 use waybill_operations::row_words;

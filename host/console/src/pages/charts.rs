@@ -1,4 +1,4 @@
-//! How many jobs there are in each state, how long they take, and each partner's rows and lateness.
+//! The charts: how many jobs are in each state, how long they take, and each partner's rows and delays.
 
 use maud::{Markup, html};
 use waybill_api::requests::overview::{Period, ShowStatistics};

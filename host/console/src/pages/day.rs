@@ -1,4 +1,4 @@
-//! The first page: what needs a person, and then a row for each file that was or will be due on one day.
+//! The home page (Today): what needs attention, followed by a row for each file that was or will be due on one day.
 
 use jiff::ToSpan as _;
 use jiff::civil::Date;
@@ -53,7 +53,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
         }
         None => needs,
     };
-    // Another day's page is about that day, and only points to what needs a person now.
+    // The page of another day only links to what needs attention now.
     let inbox = if shown == today {
         attention::card(visit, &needs).await?
     } else {
@@ -127,7 +127,7 @@ fn summary(day: &Day) -> Markup {
     }
 }
 
-/// The jobs `in_inbox` have their cause further up on the page.
+/// The table of the day's files. For the jobs `in_inbox`, the cause is already shown further up on the page.
 fn table(visit: &Visit<'_>, day: &Day, in_inbox: &[Uuid]) -> Table {
     let zone = &visit.preferences.zone;
     // A time on another day than the page's has its date.

@@ -1,4 +1,5 @@
-//! The file that was expected, beside what was under its name before and after, and who saw each.
+//! The evidence for a delivery: the expected file beside what was under its name before and after the upload, and who
+//! observed each.
 
 use maud::{Markup, html};
 use waybill_api::requests::job_reads::{JobHistory, RecordedEvent};

@@ -1,4 +1,4 @@
-//! The cards of the doctor's findings, and of the channels of mail and chat.
+//! The cards that show the findings of `waybill doctor`, and the status of the mail and chat channels.
 
 use maud::{Markup, html};
 use serde_json::json;
@@ -11,7 +11,7 @@ use crate::widgets::card;
 use crate::widgets::form::Form;
 use crate::widgets::text::{prose, time};
 
-/// The day's page has all the files, so that a check names only the first of them.
+/// How many findings are listed for one check. The home page lists all affected files.
 const MOST_FINDINGS: usize = 10;
 
 pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Markup {

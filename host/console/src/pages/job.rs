@@ -1,4 +1,4 @@
-//! The page of one job: its amount, one headline, the last decision of a person, and its rows. The rest is folded away.
+//! The page of one job: its amount, one headline, the last decision of a person, and its rows. The rest is collapsed.
 
 use maud::{Markup, html};
 use waybill_api::requests::destinations::{ListDestinations, ShowDestination};
@@ -91,7 +91,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     Ok(Page::new(format!("{}, {name}", destination.summary.name), body).live(2))
 }
 
-/// What the delivery is worth: its amount, or else its rows, or else its size.
+/// The delivery's key figure: its amount, or else its row count, or else its size.
 fn figure(job: &JobSummary) -> Markup {
     let amount = job.keyed_rows.as_ref().and_then(|rows| row_words::total(&rows.sums));
     let kept = job.kept_files.last();
@@ -174,7 +174,8 @@ fn folded(id: &str, title: &str, body: &Markup) -> Markup {
     html! { details id=(id) { summary { (title) } div.stack { (body) } } }
 }
 
-/// Only what stands between the quotes is for the partner; the rest is advice.
+/// Shows advice that contains a text for the partner. Only the part between the quotes is meant for them, so only that
+/// part can be copied.
 fn to_the_partner(visit: &Visit<'_>, text: &str) -> Markup {
     let Some((before, (words, after))) =
         text.split_once('"').and_then(|(before, rest)| Some((before, rest.rsplit_once('"')?)))

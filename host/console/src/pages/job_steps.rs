@@ -91,7 +91,7 @@ fn approved(job: &JobSummary, destination: &DestinationProfile) -> Option<Step> 
     } else if let Some((file, person)) = kept.and_then(|file| Some((file, file.approved_by.as_ref()?))) {
         Some(Step::new("Approved", Tone::Good).saying(format!("by {person}")).at(file.approved_at))
     } else {
-        // A file that has left without an approval is older than that rule.
+        // A file that was sent without an approval predates the rule that requires one, so it has no such step.
         let applies = kept.map_or(destination.keeping.approval && job.file.is_none(), |file| file.awaits_approval);
         applies.then(|| ahead("Approved", job))
     }

@@ -1,4 +1,4 @@
-//! Finding jobs, and canceling all that were found.
+//! The page that lists and searches jobs, with actions on the selected jobs and on all that were found.
 
 use maud::{Markup, html};
 use serde_json::json;
@@ -23,7 +23,7 @@ use crate::widgets::selection::{self, BulkAction};
 use crate::widgets::table::{Cell, Choice, Table, pager, pages};
 use crate::widgets::text::{prose, refusal};
 
-/// The job's page has the whole reason.
+/// The list shortens a reason to this length. The job's page has the whole reason.
 const MOST_OF_A_REASON: usize = 160;
 
 const VIEWS: [(&str, &str); 6] = [
@@ -151,7 +151,7 @@ pub(super) fn name_of(visit: &Visit<'_>, job: &JobSummary) -> String {
 
 pub(super) fn table(visit: &Visit<'_>, jobs: &[JobSummary]) -> Table {
     let row = |job: &JobSummary| {
-        // If the partner has answered, the reason is that answer, which the remark has too.
+        // If the partner has answered, the reason is left out, because it would repeat the answer in the remark.
         let remarks = job
             .reason
             .iter()

@@ -44,7 +44,7 @@ pub(super) fn card(visit: &Visit<'_>, job: &JobSummary) -> Markup {
     }
 }
 
-/// The form that approves what has this checksum. It shows what it approves.
+/// The form that approves the content with this checksum, and shows what is being approved.
 pub(super) fn approval(
     visit: &Visit<'_>,
     shown: &JobSummary,

@@ -1,4 +1,4 @@
-//! Which page an address stands for.
+//! Routes a console URL to its page.
 
 mod answer_forms;
 mod answers;
@@ -69,7 +69,7 @@ pub enum Reply {
 
 pub async fn show(mut visit: Visit<'_>, path: &str) -> Reply {
     if let Some(job) = path.strip_prefix("/jobs/") {
-        visit.turn_to_tenant_of(job).await;
+        visit.switch_to_tenant_of(job).await;
     } else if matches!(path, "/" | "/tenants") {
         visit.span_tenants();
     }

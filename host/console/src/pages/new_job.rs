@@ -1,4 +1,4 @@
-//! A new job, from a destination's query or from a file.
+//! The page that creates a job, from a destination's query or from an uploaded file.
 
 use maud::html;
 use serde_json::json;

@@ -1,4 +1,5 @@
-//! One destination, in tabs. The first has what needs a person, its share of files on time, its balance and its last deliveries.
+//! The page of one destination, in tabs. The first tab shows what needs attention, the share of files that were on
+//! time, the balance and the latest deliveries.
 
 use maud::{Markup, html};
 use serde_json::json;
@@ -86,7 +87,7 @@ async fn overview(visit: &Visit<'_>, profile: &DestinationProfile, schedules: &[
         visit.ask(ShowAttention {})
     )?;
     let mut needs = attention::of_destination(needs, summary.destination);
-    // The note above has this, with its buttons.
+    // The note above already shows this concern, with its buttons.
     needs.concerns.retain(|concern| concern.kind != "needs_attention");
     let inbox = attention::card(visit, &needs).await?;
     Ok(html! {

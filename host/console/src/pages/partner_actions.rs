@@ -62,12 +62,12 @@ pub(super) fn retire(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
     html! { @if profile.summary.status != RETIRED { div.buttons { (form.button(visit)) } } }
 }
 
-/// What makes a destination ready again.
+/// The buttons that make a destination ready again.
 pub(super) fn remedies(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
     if profile.summary.status == waybill_operations::destinations::REFUSED {
         return html! {};
     }
-    // Without a command that resumes it, it waits for its ledger.
+    // If no command would resume the destination, it is waiting for a decision about its ledger.
     if profile.summary.status == NEEDS_ATTENTION && profile.summary.next.is_none() {
         return html! { a.button href=(visit.tab_link(profile.summary.destination, "rows")) { "Open the ledger" } };
     }
@@ -87,7 +87,7 @@ pub(super) fn check(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
         .button(visit)
 }
 
-/// One button for each schedule in force, in their order, or a single one for a destination without a schedule.
+/// One button for each active schedule, in their order, or a single one for a destination without a schedule.
 pub(super) async fn run_now_buttons(
     visit: &Visit<'_>,
     profile: &DestinationProfile,

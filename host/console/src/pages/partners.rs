@@ -148,7 +148,8 @@ async fn bundles_if_refused(visit: &Visit<'_>) -> Result<Vec<PartnerSummary>> {
     Ok(visit.ask(ListPartners::default()).await?.items)
 }
 
-/// The worst thing that needs a person there, and the destination's own state. Ready is left out beside such a thing.
+/// The badges of a destination: its worst item that needs attention, and its own status. "Ready" is left out if there
+/// is such an item.
 fn state(visit: &Visit<'_>, one: &DestinationSummary, items: &[Item<'_>]) -> Markup {
     let is_own = |item: &&Item<'_>| item.about.place().is_some_and(|(_, id)| id == one.destination);
     let is_its_state =

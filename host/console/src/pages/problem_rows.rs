@@ -30,7 +30,7 @@ const ON_OWN_PAGE: u16 = 500;
 /// A page waits this long for values from the source. A download waits as long as the API allows.
 pub(super) const WAIT_SECONDS: u8 = 5;
 
-/// `words` are what the row is called. The page shows them only if they do find it.
+/// Links to a row's page. `words` are the identifiers of the row, which that page shows only if they really match it.
 pub(super) fn row_link(visit: &Visit<'_>, destination: Uuid, id: Uuid, words: &[String]) -> String {
     let destination = destination.to_string();
     let parameters = words.iter().map(|word| ("key", word.as_str())).chain([("destination", destination.as_str())]);
@@ -180,7 +180,7 @@ pub(super) fn give_up(title: &str, known: serde_json::Value) -> Form {
     Form::new::<GiveUp>(title, known).means("What you give up is written off, and is not sent again.").reason()
 }
 
-/// The buttons for the selected rows. They must stand outside the page's live parts.
+/// The buttons for the selected rows. They must be outside the parts of the page that refresh themselves.
 pub(super) fn bar(visit: &Visit<'_>, job: Uuid) -> Markup {
     let forms = [retry("Retry selected", json!({ "job": job })), give_up("Give up selected", json!({ "job": job }))];
     selection::bar(

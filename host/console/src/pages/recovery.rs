@@ -1,4 +1,4 @@
-//! The plan of a recovery after a restore, in the form that applies it.
+//! Shows the recovery plan after a database restore, inside the form that applies it.
 
 use maud::{Markup, html};
 use serde_json::json;
@@ -21,7 +21,7 @@ pub(super) fn form() -> Form {
         .sent_on_opening()
 }
 
-/// The answer stands within the form, so its checkbox goes with the next request.
+/// Renders the plan. It appears inside the form, so its confirmation checkbox is submitted with the next request.
 pub(crate) fn plan(visit: &Visit<'_>, done: &Done<RecoveryPlan>) -> Markup {
     let (plan, deliveries) = (&done.about, &done.about.evidence.deliveries);
     let latest = deliveries.iter().rev().take(MOST_SHOWN).map(|one| delivery_cells(one).map(|text| Cell::text(&text)));

@@ -74,7 +74,7 @@ fn name(row: &FoundRow) -> String {
     if row.name.is_empty() { format!("a row{query}") } else { format!("{}{query}", row.name.replace('=', " ")) }
 }
 
-/// The tone and the word of the row's state.
+/// The colour class and the label of the row's state.
 fn state(row: &FoundRow) -> (&'static str, &'static str) {
     let verdict = row.history.iter().rev().find(|event| event.job.is_some()).and_then(|event| event.verdict);
     let is_returned = row.story.iter().rfind(|entry| matches!(entry.kind, StoryKind::Refusal | StoryKind::Return));
@@ -92,7 +92,7 @@ fn state(row: &FoundRow) -> (&'static str, &'static str) {
     }
 }
 
-/// Why the partner or the builder has objected, unless the row is on its way again.
+/// Why the partner or the builder has rejected the row, unless it has been put into a file again since.
 fn latest_reason(row: &FoundRow) -> Option<String> {
     row.story.iter().rev().take_while(|entry| entry.kind != StoryKind::File).find_map(StoryEntry::details)
 }
@@ -146,7 +146,7 @@ pub(super) struct Search {
     pub has_rows: bool,
     /// What can be found, if no row was.
     pub why_none: Option<String>,
-    /// Each reading of a partner's reason is in the audit, so a page that has one must not refresh itself.
+    /// Each read of a partner's reason is recorded in the audit log, so a page that shows one must not refresh itself.
     pub has_reasons: bool,
 }
 

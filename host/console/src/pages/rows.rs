@@ -16,7 +16,7 @@ use crate::widgets::card;
 use crate::widgets::form::{Form, check, optional};
 use crate::widgets::text::{prose, time};
 
-/// The card of a destination that has a query with a `row_key`.
+/// The ledger's card, for a destination that has a query with a `row_key`.
 pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
     let known = || json!({ "destination": profile.summary.destination });
     let query = html! { @if profile.keyed_queries.len() > 1 {

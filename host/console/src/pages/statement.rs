@@ -15,7 +15,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     let by_run = visit.parameter("format").is_none();
     let statement = visit.ask(ShowStatement { destination: typed.to_owned(), month, time_zone, by_run }).await?;
     if visit.parameter("format").is_some() {
-        // The name stands in a header.
+        // The name goes into an HTTP header.
         let name = statement.destination_name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
         return Ok(Page { csv: Some(statement.csv()), ..Page::new(format!("{name}-{}", statement.month), html! {}) });
     }

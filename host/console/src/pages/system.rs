@@ -1,4 +1,4 @@
-//! The installation: hosts, dead letters, tokens, and the database.
+//! The page about the whole installation: hosts, dead letters, tokens, and the database.
 
 use maud::{Markup, html};
 use serde_json::json;

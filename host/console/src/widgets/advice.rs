@@ -1,5 +1,6 @@
-//! Messages are written for the command line too, and some are stored. Where one names a command, a page shows the
-//! way to the place that does the same.
+//! Replaces a command in a message with a link to the console page that does the same.
+//!
+//! Messages are written for the command line too, and some are stored, so they can name commands.
 
 use maud::{Markup, html};
 

@@ -1,4 +1,4 @@
-//! How files and days stand, in colours that only repeat their words.
+//! Shows the status of files and days. A colour never carries information that the text lacks.
 
 use maud::{Markup, html};
 use uuid::Uuid;
@@ -42,7 +42,7 @@ pub fn date(text: &str, format: &str) -> String {
     text.parse::<jiff::civil::Date>().map_or(text.to_owned(), |date| date.strftime(format).to_string())
 }
 
-/// What a strip shows, in words.
+/// The text equivalent of a [`strip`].
 pub fn days_gone_wrong(last: &LastDays) -> String {
     match last.days.iter().filter(|day| day.verdict == Verdict::WentWrong).count() {
         0 => "No file needs attention.".to_owned(),

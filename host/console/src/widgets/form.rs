@@ -1,4 +1,4 @@
-//! Actions as forms: what follows from each, what the person must give, and room for the answer.
+//! Renders an action as a form: its consequences, the fields that the person must fill in, and a place for the result.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 

@@ -1,4 +1,4 @@
-//! What several pages are made of.
+//! The widgets that several pages share.
 
 mod advice;
 pub mod chart;
@@ -32,8 +32,10 @@ pub fn badge(state: &str) -> Markup {
     Badge::of_status(state).map_or_else(other, days::state_badge)
 }
 
-/// Content whose reading is in the audit, on a page that refreshes itself. A refresh names the parts that the browser has,
-/// and those are not read again. So `id` must change when the content does.
+/// Wraps content whose every read is recorded in the audit log, for a page that refreshes itself.
+///
+/// A refresh lists the parts that the browser already has, and those are not read again. So `id` must change when the
+/// content does.
 pub async fn audited(visit: &Visit<'_>, id: &str, read: impl Future<Output = Result<Markup>>) -> Markup {
     let is_shown = visit.parameters.iter().any(|(name, value)| name == "shown" && value == id);
     let content = if is_shown {

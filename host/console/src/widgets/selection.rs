@@ -12,7 +12,7 @@ pub struct BulkAction {
     pub field: &'static str,
 }
 
-/// The bar appears once a row is selected. It must stand outside the page's live parts.
+/// The bar appears once a row is selected. It must be outside the parts of the page that refresh themselves.
 pub fn bar(visit: &Visit<'_>, label: &str, actions: Vec<BulkAction>) -> Markup {
     html! {
         div #selection role="region" aria-label=(label) hidden {

@@ -1,4 +1,4 @@
-//! A table that is shown, or downloaded.
+//! A table that can be shown as HTML or downloaded as CSV.
 
 use maud::{Markup, html};
 use uuid::Uuid;
