@@ -22,7 +22,7 @@ use crate::set::{SetOptions, build_set};
 /// What a job has built.
 #[derive(Debug, Clone)]
 pub struct BuiltDelivery {
-    /// The files in the order in which they leave. Only a run of pieces can have none.
+    /// The files in the order in which they are sent. It can be empty only for a run of pieces.
     pub files: Vec<OutgoingFile>,
     /// It is empty unless the job has built a set, which may be in one archive.
     pub member_sizes: MemberSizes,
@@ -36,7 +36,7 @@ pub struct BuiltDelivery {
     pub row_tables: Option<SpoolFile>,
 }
 
-/// What a build gives besides the files.
+/// The optional outputs that the caller wants from a build, besides the files.
 #[derive(Debug, Clone, Copy)]
 pub struct Wanted {
     /// [`BuiltDelivery::given`].

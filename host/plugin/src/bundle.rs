@@ -41,7 +41,7 @@ pub struct Bundle {
     pub partner: String,
     pub manifest: Manifest,
     pub destinations: Vec<Arc<Destination>>,
-    /// The destinations that are faulty. Those of other environments are in neither list.
+    /// The destinations that were refused because of an error. Those of other environments are in neither list.
     pub refused: Vec<RefusedDestination>,
     pub(crate) prepared: Arc<Prepared>,
 }
@@ -131,9 +131,11 @@ impl Bundle {
         is_builtin == Some("openpgp") || (is_builtin.is_some() && is_named_so && destination.signing_key.is_none())
     }
 
-    /// True if a member must be encrypted, by its own copy of the destination. Its archive may be encrypted instead.
+    /// True if a member's builder or name implies that it must be encrypted. `destination` is the member's own copy. If the
+    /// member goes into an archive, the `openpgp` builder alone does not require it, because the archive may be encrypted
+    /// instead.
     pub(crate) fn must_encrypt_member(member: &Member, destination: &Destination, is_archive: bool) -> bool {
-        // The host writes a list, as a built-in builder would.
+        // A member that lists the other files is written by the host, so it is treated as if it had a built-in builder.
         let builtin = member.data().map_or(Some("list"), |data| data.builder.builtin().map(|builtin| builtin.name));
         let is_named_so = is_openpgp_name(member.name.as_str()) && destination.signing_key.is_none();
         (builtin == Some("openpgp") && !is_archive) || (builtin.is_some() && is_named_so)
@@ -240,7 +242,8 @@ impl Bundle {
         Ok(worlds::receipt(&state, receipt))
     }
 
-    /// Asks the plugin what the server shows during a look. Nothing is redacted: the builder's values are gone by then.
+    /// Asks the plugin what the partner's server shows during a later check. Nothing is redacted, because the values that
+    /// the builder received are no longer in memory.
     pub async fn observe(
         &self,
         destination: &Destination,

@@ -1,4 +1,4 @@
-//! Errors that keep a host from serving any plugin.
+//! Errors that prevent a host from running any plugin at all.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! One built file, as it leaves.
+//! One built file, in the form in which it is sent.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,7 +20,7 @@ pub struct OutgoingFile {
     /// The number of this part of a member that is split, from 1.
     pub part: Option<u32>,
     pub piece: Option<Piece>,
-    /// The bytes that leave.
+    /// The bytes that are sent.
     pub file: SpoolFile,
     /// The content before the host compressed, signed or encrypted it. This may be the same as `file` unless somebody
     /// is going to read it.
@@ -35,7 +35,7 @@ pub struct OutgoingFile {
     pub(crate) reference: Reference,
 }
 
-/// What makes a file a delivery of its own.
+/// The extra facts about a file that is a piece, and therefore a separate delivery.
 #[derive(Debug, Clone)]
 pub struct Piece {
     pub key: String,
@@ -47,8 +47,8 @@ pub struct Piece {
 }
 
 impl OutgoingFile {
-    /// The word in the file that the partner quotes in its answers, if its builder has reported one. The worker records
-    /// it before the file is kept or authorized. An archive has that of its first member that has one.
+    /// The identifier in the file that the partner quotes in its answers, if its builder has reported one. The worker
+    /// records it before the file is kept or authorized. An archive has that of its first member that has one.
     pub fn reference(&self) -> Option<&str> {
         self.reference.of_file.as_deref()
     }

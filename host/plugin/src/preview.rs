@@ -13,7 +13,7 @@ use crate::set::{SetOptions, build_set};
 
 /// Each file has its name and its content.
 pub struct PreviewedFiles {
-    /// The one file that leaves, unless the members leave one by one.
+    /// The single file that is sent. It is `None` if the members of a set are sent separately.
     pub single: Option<OutgoingFile>,
     /// The files of a set, or those in its archive.
     pub members: Vec<OutgoingFile>,

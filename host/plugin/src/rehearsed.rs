@@ -1,4 +1,5 @@
-//! Creates destinations for rehearsals, which use at most the addresses of an operator's `destinations.toml`.
+//! Creates destinations for rehearsals (`waybill plugin test`). They use nothing from an operator's `destinations.toml`
+//! except, at most, its addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

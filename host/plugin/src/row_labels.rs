@@ -1,4 +1,5 @@
-//! The labels that a builder gives to rows. They wait in the spool until it is certain which build's file leaves.
+//! The labels that a builder gives to rows, which the partner quotes in its answers. They are kept in the spool until it is
+//! certain which build's file is sent.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -63,7 +64,8 @@ pub struct RowLabels {
     last_position: u64,
     /// The rows that the builder got of each query, unless it got all.
     pub(crate) rows_read: Option<BTreeMap<String, Range<u64>>>,
-    /// The file shares an archive with others, and a number would not say which of them is meant.
+    /// Only text labels are kept. The file shares an archive with others, so a numeric label would not say which file it
+    /// refers to.
     pub(crate) has_only_words: bool,
 }
 

@@ -7,7 +7,7 @@ use waybill_remote::SecretRef;
 use crate::destination::Destination;
 use crate::destination::sealing::time_for_keys;
 
-/// How the keys stand now. Each is `None` if the destination has no such key.
+/// The keys as they were just read, or the error from reading them. Each is `None` if the destination has no such key.
 pub struct AnswerKeys {
     /// The operator's keys, to which the partner encrypts.
     pub decryption: Option<Result<UsableKeys, KeyError>>,

@@ -1,6 +1,6 @@
-//! Opens one of the partner's answers, and has the bundle's reader read it.
+//! Decrypts and unpacks one of the partner's answers, and runs the bundle's reader on it.
 //!
-//! No error from here quotes the answer, apart from a short word for a result.
+//! No error from this module quotes the answer's content, apart from a short result code.
 
 mod keys;
 mod opening;
@@ -45,7 +45,7 @@ pub struct AnswerReading {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AnswerError {
-    /// The file, the keys or the reader are at fault. The text is for people.
+    /// The answer cannot be read because of the file, the keys or the reader. The text is a message for users.
     #[error("{0}")]
     Unreadable(String),
     /// The host could not do its part, so another try may succeed.
@@ -130,7 +130,8 @@ impl Bundle {
         let (memory_bytes, usage) = (self.manifest.limits.memory_bytes(), Usage::new(CALL, destination.meter.clone()));
         let mut state = State::new(identity, time::OffsetDateTime::UNIX_EPOCH, memory_bytes, usage);
         let record = Arc::new(ReadingRecord::default());
-        // The built-in readers name places and elements, but no content. An author's samples are no secret.
+        // The reader's messages are redacted, with two exceptions. Built-in readers name positions and elements but never
+        // quote content, and the samples in a plugin test are not confidential.
         let is_redacted = terms.reader.builtin().is_none() && !destination.is_rehearsed();
         let meanings = Arc::clone(&reader.meanings);
         state.reading = Some(Reading::new(content.clone(), meanings, output.clone(), Arc::clone(&record), is_redacted));

@@ -1,6 +1,6 @@
-//! Takes the layers off an answer, each into a file of the spool: OpenPGP, then gzip or ZIP, then UTF-16.
+//! Unwraps an answer layer by layer (OpenPGP, then gzip or ZIP, then UTF-16), writing each result to a file in the spool.
 //!
-//! An archive has several reports. They are unpacked one after another, while the reader reads.
+//! Each file in an archive is called a report. Reports are unpacked one after another, while the reader is reading.
 
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::sync::OnceLock;
@@ -17,7 +17,7 @@ use super::{AnswerError, keys};
 use crate::destination::Destination;
 
 const BLOCK_BYTES: usize = 256 << 10;
-/// A partner may compress, sign and encrypt in a step each.
+/// The most nested OpenPGP messages. A partner may compress, sign and encrypt in three separate steps.
 const MOST_MESSAGES: usize = 3;
 
 /// What a reader gets in one call: the content of an answer, or one file of an archive.
@@ -32,7 +32,7 @@ pub struct AnswerReport {
 pub struct OpenedAnswer {
     reports: mpsc::Receiver<AnswerReport>,
     thread: Option<JoinHandle<Result<Opened, AnswerError>>>,
-    /// It is known at the end.
+    /// What decryption and verification found. It is known only once the whole answer has been opened.
     pub(super) protection: Opened,
     /// The thread must end too if the caller stops waiting.
     _stop: DropGuard,
@@ -79,7 +79,8 @@ struct Layers {
     /// Any file of the spool into which the layers are written.
     in_spool: SpoolFile,
     stop: CancellationToken,
-    /// The first failure to read the spool. It goes before any other, because a library takes it for a damaged file.
+    /// The first failure to read the spool. It takes precedence over other errors, because a library would report it as a
+    /// damaged file.
     failure: OnceLock<String>,
     reports: mpsc::Sender<AnswerReport>,
 }

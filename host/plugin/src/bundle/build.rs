@@ -1,4 +1,4 @@
-//! Runs a builder, and wraps a single file as its destination says.
+//! Runs a builder for a single file, and compresses, signs or encrypts the result as the destination's settings require.
 
 use std::sync::Arc;
 

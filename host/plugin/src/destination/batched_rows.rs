@@ -1,4 +1,4 @@
-//! Hands a builder the rows of something that has them only in packed batches.
+//! Adapts a source that delivers only packed batches to the `Rows` interface that builders read.
 
 use futures::future::BoxFuture;
 use waybill_source::{Batch, Column, Rows, SourceError, Value};
@@ -8,7 +8,7 @@ pub(crate) trait Batches: Send {
     fn next(&mut self, columns: usize) -> impl Future<Output = Result<Batch, SourceError>> + Send;
 }
 
-/// The columns of a result, with what they are in its database.
+/// The columns of a result, with their database types.
 pub(crate) struct Shape {
     columns: Vec<Column>,
     exact_types: Vec<Option<&'static str>>,

@@ -1,4 +1,5 @@
-//! A destination as one member of a set sees it.
+//! Derives the copy of a destination that is used to build one member of a set. A member is one `[[member]]` of the
+//! manifest.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ const SEALING: [&str; 3] = ["compress", "zip_entry", "recipients"];
 impl Destination {
     /// A copy with the member's query and options.
     ///
-    /// A list, and a member that goes into the archive of all, are compressed and encrypted only by their own options.
+    /// Two kinds of member do not inherit the destination's compression and encryption, and use only their own options: a
+    /// list of the other files, and a member that goes into the set's archive.
     pub(crate) fn for_member(&self, member: &Member) -> Self {
         let mut settings: BTreeMap<_, _> = self.settings.iter().cloned().collect();
         let stays_plain = self.zips() || member.data().is_none();
@@ -29,7 +31,7 @@ impl Destination {
         own
     }
 
-    /// True if each member's own copy decides how its file is sealed.
+    /// True if compression and encryption are decided for each member, by its own copy of the destination.
     pub(super) fn seals_by_member(&self) -> bool {
         !self.is_for_member && !self.version.member_names.is_empty()
     }
@@ -40,7 +42,7 @@ impl Destination {
         Self { settings, signing_key: None, zip_password: None, ..self.clone() }
     }
 
-    /// True if a file may leave smaller than its builder wrote it.
+    /// True if compression may make the file that is sent smaller than what its builder wrote.
     pub(crate) fn compresses(&self) -> bool {
         let is_set = |name| self.setting(name).is_some() && !self.setting_is(name, "none");
         is_set("compress") || is_set("openpgp_compression")

@@ -1,7 +1,7 @@
 //! A digest of the rows that builders read, which is the same in whatever order a query returns them.
 //!
-//! Each row is hashed by itself, and the hashes of each query are added up. That finds a person's mistake; it is not
-//! meant to withstand somebody who constructs rows with the same sum.
+//! Each row is hashed by itself, and the hashes of each query are added up. This detects data that is sent twice by
+//! mistake. It is not meant to withstand an attacker who constructs rows with the same sum.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -49,7 +49,7 @@ impl GivenRows {
         for _ in 0..batch.cells.len() / columns.max(1) {
             row.clear();
             for (case, text) in values.by_ref().take(columns) {
-                // No text has the byte 0xff, so it marks the end of a value without doubt.
+                // UTF-8 never contains the byte 0xff, so it marks the end of a value unambiguously.
                 row.extend_from_slice(text.as_bytes());
                 row.extend_from_slice(&[0xff, case]);
             }
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_order_of_rows_does_not_count() {
+    async fn the_digest_ignores_only_the_order_of_rows() {
         let (one, two) = ([Some("ab"), Some("")], [Some("c"), Some("d")]);
         let first = digest(&[("a", &[one, two])]).await;
         assert_eq!(digest(&[("a", &[two]), ("b", &[]), ("a", &[one])]).await, first);

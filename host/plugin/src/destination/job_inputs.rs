@@ -19,7 +19,7 @@ pub struct JobInputs {
 }
 
 impl JobInputs {
-    /// Those of a job without a file, and with no files before it.
+    /// The inputs of a job that has no uploaded file and no earlier files to count.
     pub fn numbered(serial: Option<i64>) -> Self {
         Self { serial, ..Self::default() }
     }

@@ -1,4 +1,8 @@
-//! A destination at run time: its entry from `destinations.toml`, its open queries, and what one job brings along.
+//! A destination at run time: its entry from `destinations.toml`, the source of its rows, and the inputs of the current
+//! job.
+//!
+//! Attempts and builds work on modified copies of it, for example one whose queries are filtered by the ledger. A
+//! rehearsal, which several fields mention, is a run of `waybill plugin test`.
 
 pub(crate) mod batched_rows;
 mod for_member;
@@ -72,7 +76,7 @@ pub struct Destination {
     version: Arc<DestinationVersion>,
 }
 
-/// The digests that one revision of a bundle stands for.
+/// The digests that identify one revision of a bundle.
 #[derive(Serialize)]
 pub struct RevisionDigests {
     #[serde(flatten)]
@@ -187,7 +191,7 @@ impl Destination {
         &self.version
     }
 
-    /// How its answers are fetched and tied, for each reader of its bundle.
+    /// The rules for fetching its answers and matching them to deliveries, for each reader of its bundle.
     pub fn answer_rules(&self) -> &[AnswerRules] {
         &self.version.answers
     }
@@ -260,12 +264,12 @@ impl Destination {
         self.source.describe(within).await
     }
 
-    /// Like [`Self::describe_queries`], with what each query's database says of itself.
+    /// Like [`Self::describe_queries`], and also returns each query's origin: which database it is, and how current.
     pub async fn examine_queries(&self, within: Duration) -> Vec<(Described, Option<Origin>)> {
         self.source.examine(within).await
     }
 
-    /// It is equal for destinations whose queries need only one check together.
+    /// A hash that is equal for destinations whose queries have the same description, so that one check covers them all.
     pub fn fingerprint_of_queries(&self) -> u64 {
         self.source.fingerprint()
     }

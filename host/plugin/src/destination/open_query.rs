@@ -1,4 +1,4 @@
-//! The named queries of a destination, as plugins and checks reach them.
+//! The trait through which plugins and checks open a destination's named queries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,13 +20,13 @@ pub trait OpenQuery: Send + Sync {
         Box::pin(async { Vec::new() })
     }
 
-    /// Like [`Self::describe`], with what each query's database says of itself.
+    /// Like [`Self::describe`], and also returns each query's origin: which database it is, and how current.
     #[doc(hidden)]
     fn examine(&self, within: Duration) -> BoxFuture<'_, Vec<(Described, Option<Origin>)>> {
         Box::pin(async move { self.describe(within).await.into_iter().map(|one| (one, None)).collect() })
     }
 
-    /// It is equal for two sources of which [`Self::describe`] says the same.
+    /// A hash that is equal for two sources if [`Self::describe`] returns the same for both.
     #[doc(hidden)]
     fn fingerprint(&self) -> u64 {
         0

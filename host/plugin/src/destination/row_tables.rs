@@ -20,7 +20,8 @@ pub(crate) struct RowTables(Mutex<Vec<Copied>>);
 struct Copied {
     table: RowTable,
     bytes: usize,
-    /// How many rows were read with each list of parameters. A template passes over the same rows for each of its sums.
+    /// How many rows were read with each list of parameters. It prevents counting a row twice, because a template reads the
+    /// same rows again for each of its sums.
     read: HashMap<Vec<(String, String)>, u64>,
 }
 

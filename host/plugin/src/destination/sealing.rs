@@ -1,4 +1,6 @@
-//! Compresses, signs and encrypts a job's file as its destination says, whoever made the file.
+//! Compresses, signs and encrypts a job's file as its destination requires, whether it was built or uploaded.
+//!
+//! The code calls these steps together "sealing" or "wrapping" the file.
 
 use std::io::{self, Read, Write};
 
@@ -12,7 +14,7 @@ use waybill_spool::{Follower, ScratchFile, Spool, SpoolError, SpoolFile};
 use crate::destination::Destination;
 use crate::sandbox::call_error::{CallError, LimitKind};
 
-/// So many of a file's first bytes show whether it is compressed or encrypted already.
+/// This many bytes at the start of a file are enough to tell whether it is already compressed or encrypted.
 pub(crate) const START_BYTES: usize = 32;
 
 /// Where a file comes from. A builder may have compressed or encrypted it already.
@@ -42,7 +44,7 @@ pub(crate) fn seals(destination: &Destination) -> bool {
     needs_name(destination) || destination.setting_is("compress", "gzip")
 }
 
-/// True if a layer around the file says what the file is called.
+/// True if the compression or encryption format stores the file's name, which must then be known in advance.
 pub(crate) fn needs_name(destination: &Destination) -> bool {
     uses_openpgp(destination) || destination.zips() || destination.zip_password.is_some()
 }
@@ -103,7 +105,7 @@ pub(crate) async fn seal_archive(
     .await
 }
 
-/// What a file is put into.
+/// The archive, compression or encryption that is applied to a file.
 enum Layers {
     Archive { entry: String },
     Envelope(Box<Envelope>),
@@ -225,12 +227,12 @@ fn failure(error: &SpoolError, stop: &CancellationToken) -> CallError {
 }
 
 impl Destination {
-    /// True if its files leave in ZIP archives.
+    /// True if its files are sent in ZIP archives.
     pub fn zips(&self) -> bool {
         self.setting_is("compress", "zip")
     }
 
-    /// True if its files leave encrypted, by OpenPGP or by an archive's password.
+    /// True if its files are sent encrypted, with OpenPGP or an archive's password.
     pub fn encrypts(&self) -> bool {
         self.setting("recipients").is_some() || self.zip_password.is_some()
     }

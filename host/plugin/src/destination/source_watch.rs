@@ -1,4 +1,5 @@
-//! Notes where the rows of a build come from, and stops a build whose period a replica has not reached.
+//! Records which databases a build reads from, and stops the build if a replica has not yet reached the end of the job's
+//! period.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,7 +21,7 @@ pub struct SeenSources {
     pub origins: BTreeMap<String, Origin>,
     /// The build was stopped, because a replica lacks a part of its period.
     pub lacks_period: bool,
-    /// The name of a query whose database has refused its login, with that error.
+    /// The name of a query whose database refused the credentials, and the error.
     pub refused_login: Option<(String, String)>,
     /// The name of a query whose address cannot be read or used.
     pub unusable_address: Option<String>,
@@ -90,7 +91,8 @@ impl OpenQuery for WatchedSource {
                 .iter()
                 .find(|(name, _)| name == end)
                 .and_then(|(_, text)| OffsetDateTime::parse(text, &Rfc3339).ok());
-            // No database has the whole of a period that has not ended.
+            // If the period has not ended yet, no database can have all of it. The replica then only has to have reached
+            // the time at which the job was created.
             let needed = end.filter(|end| *end <= origin.now + time::Duration::MINUTE).unwrap_or(self.created_at);
             if self.with_period.iter().any(|name| name == query)
                 && origin.replayed_until.is_some_and(|until| until < needed)

@@ -1,7 +1,8 @@
-//! One run of a query whose rows are read several times: by the parts of a split member, or behind a `row_key`.
+//! Runs a query once and stores its rows in the spool, so that ranges of them can be read several times. It is used for the
+//! parts of a split member, and for a query with a `row_key`.
 //!
-//! A range can be read many times, because a template passes over its rows for each count and sum, and a part that is
-//! too large is built again. So the rows go through the spool, in segments that are freed once their parts are built.
+//! A range may be read many times, because a template reads its rows again for each count and sum, and a part that is too
+//! large is built again. The rows are stored in segments, which are freed once their parts are built.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -27,7 +28,7 @@ pub(crate) struct SpooledQuery {
     source: Arc<dyn OpenQuery>,
     spool: Spool,
     state: Arc<Mutex<State>>,
-    /// A failure that is not the query's. It replaces whatever the builder reports.
+    /// A failure that was not caused by the query. It replaces whatever error the builder reports.
     fault: Arc<OnceLock<CallError>>,
 }
 
@@ -61,7 +62,7 @@ impl SpooledQuery {
         Self { name: name.to_owned(), source, spool, state: Arc::default(), fault }
     }
 
-    /// The destination's queries, of which this one has only these rows.
+    /// Returns the destination's queries, with this query limited to the given range of rows.
     pub fn with_rows(&self, rows: Range<u64>) -> Arc<dyn OpenQuery> {
         self.with_ranges(VecDeque::from([rows]))
     }

@@ -1,7 +1,8 @@
-//! Finds the rows on which a builder fails, by building halves of the rows until single ones are left.
+//! Finds invalid rows, meaning those on which a builder fails. It bisects: it builds each half of a failing range until
+//! single rows are left. The code calls them bad rows, after the setting `bad_rows`.
 //!
-//! So it works with every builder, also with one that stops at its first fault. The rows come from the spool, and the
-//! query runs only once.
+//! This works with every builder, even one that stops at its first error. The rows come from the spool, so the query runs
+//! only once.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -15,12 +16,12 @@ use super::stream::Filtering;
 use crate::destination::spooled_query::SpooledQuery;
 use crate::sandbox::call_error::{CallError, FailureKind};
 
-/// A build may have this many new bad rows, or a tenth of its rows if that is more.
+/// A build may have this many new invalid rows, or a tenth of its rows if that is more.
 const ALWAYS_ALLOWED: u64 = 10;
-/// The same for a build that has no good row.
+/// The limit on new invalid rows for a build that has no valid row.
 const ALLOWED_WITHOUT_GOOD_ROWS: u64 = 2;
 const MOST_BAD_ROWS: u64 = 1000;
-/// The time for naming the bad rows of a build that fails anyway.
+/// The time limit for identifying the invalid rows of a build that is going to fail anyway.
 const NAMING_WITHIN: Duration = Duration::from_secs(20);
 
 pub(super) struct Search<'a, B> {
@@ -47,21 +48,22 @@ impl<T, F: Future<Output = Result<T, CallError>>, B: Fn(VecDeque<Range<u64>>) ->
         };
         let Ok(count @ 1..) = self.rows.rows_at_least(u64::MAX).await else { return Err(error) };
         let query = &self.filtering.query;
-        let (holds, known) = (query.rule.holds_bad_rows, query.taker.known_bad_rows());
+        let (skips, known) = (query.rule.holds_bad_rows, query.taker.known_bad_rows());
         let most = (known + (count / 10).max(ALWAYS_ALLOWED)).min(MOST_BAD_ROWS);
         let found =
-            self.bisect(count, most, Instant::now() + if holds { within } else { within.min(NAMING_WITHIN) }).await?;
-        let rest = if holds && found.is_complete && !found.bad.is_empty() {
+            self.bisect(count, most, Instant::now() + if skips { within } else { within.min(NAMING_WITHIN) }).await?;
+        let rest = if skips && found.is_complete && !found.bad.is_empty() {
             Some((self.build)(all_but(&found.bad)).await)
         } else {
             None
         };
-        // If several rows are bad and none is good, the fault is likelier in the builder or its settings.
+        // If several rows fail and none succeeds, the cause is more likely in the builder or its settings than in the rows.
         let are_at_fault = found.has_good_rows || count <= known + ALLOWED_WITHOUT_GOOD_ROWS;
         let are_left_out = matches!(rest, Some(Ok(_))) && are_at_fault;
-        // Named rows count as known next time, so a build that holds rows names no more than its share. A few are named even
-        // without a good one, because nobody could mend them otherwise.
-        if (are_at_fault || count <= known + ALWAYS_ALLOWED) && (found.is_complete || !holds) {
+        // Rows that are recorded as invalid count as known in the next build, which raises that build's limit. So a build
+        // that skips invalid rows records them only if the search finished within its limits. A few rows are recorded even
+        // if none was valid, because otherwise nobody would know which rows to fix.
+        if (are_at_fault || count <= known + ALWAYS_ALLOWED) && (found.is_complete || !skips) {
             let named = self.named(&found.bad).await?;
             query.taker.note_bad_rows(&named, are_left_out).await.map_err(CallError::host)?;
         }
@@ -71,7 +73,7 @@ impl<T, F: Future<Output = Result<T, CallError>>, B: Fn(VecDeque<Range<u64>>) ->
                 Ok(built)
             }
             Some(Err(other)) if !may_be_a_row(&other) => Err(other),
-            _ if holds && !found.is_complete => Err(error.about(&format!(
+            _ if skips && !found.is_complete => Err(error.about(&format!(
                 "invalid rows were not skipped, because more than {most} of {count} are invalid, or finding them took \
                  too long; the first error"
             ))),
@@ -120,7 +122,8 @@ impl<T, F: Future<Output = Result<T, CallError>>, B: Fn(VecDeque<Range<u64>>) ->
     }
 }
 
-/// False also if the builder calls one of its settings invalid, as it does for a template with an unknown name.
+/// True if a row may have caused this error. It is false if the builder reports an invalid setting, as it does for a
+/// template with an unknown name.
 fn may_be_a_row(error: &CallError) -> bool {
     match error {
         CallError::Failed { kind: FailureKind::Invalid, text } => !is_about_a_setting(text),

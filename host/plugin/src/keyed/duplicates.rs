@@ -1,7 +1,7 @@
-//! Finds a key that occurs twice in one result, in bounded memory.
+//! Finds a row key that occurs twice in one result, in bounded memory.
 //!
-//! The record cannot do that, because it refuses both rows alike if the key has left before. So the keys are sorted in
-//! runs, which go to the spool and are merged at the end.
+//! The ledger cannot detect this: if the key was already sent, it simply filters out both rows. So the keys are sorted in
+//! runs, which are written to the spool and merged at the end.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

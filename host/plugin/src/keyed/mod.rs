@@ -1,7 +1,8 @@
-//! Withholds rows ahead of the builder, for the queries that have a `row_key`.
+//! Filters out rows that were already sent before the builder reads them, for the queries that have a `row_key`.
 //!
-//! The rows of such a query are offered to a [`RowTaker`] once in a build, and the builder sees only those that
-//! were taken, as often as it opens the query. So it needs to know nothing, and its counts and sums are right.
+//! Once in each build, the rows of such a query are offered to a [`RowTaker`], which represents the ledger. It "takes" the
+//! rows that belong in this file. The builder sees only those, however often it opens the query. So a builder needs no
+//! knowledge of the ledger, and its counts and sums are correct.
 
 mod bad_rows;
 mod duplicates;
@@ -48,7 +49,8 @@ impl RowFilter {
         destination.clone().with_source(Arc::new(queries))
     }
 
-    /// Builds from the rows that the record takes. If the builder fails on some of them, it finds out which.
+    /// Builds from the rows that the ledger selects. If the builder fails on some of them, this identifies the invalid
+    /// rows.
     pub async fn build<T, F: Future<Output = Result<T, CallError>>>(
         &self,
         destination: &Destination,
@@ -106,7 +108,8 @@ impl OpenQuery for FilteredSource {
                     [parameters.clone(), vec![(DELIVERED_UNTIL.to_owned(), watermark.to_owned())]].concat();
                 usual = Some(filtering.keys_of(self.source.open(name, &parameters).await?).await?);
             }
-            // The first of two values counts.
+            // If a parameter is given twice, the first value is used. So a value from the job or the builder takes
+            // precedence.
             parameters.push((DELIVERED_UNTIL.to_owned(), filtering.query.delivered_until.clone()));
             let rows = self.source.open(name, &parameters).await?;
             filtering.start(rows, has_own_start, usual, self.filter.spool.clone()).await

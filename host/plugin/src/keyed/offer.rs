@@ -1,4 +1,5 @@
-//! What the filter offers to the record of rows.
+//! The interface between the row filter and the ledger. The filter offers chunks of rows, and the ledger takes those to be
+//! sent.
 
 use std::sync::Arc;
 
@@ -7,17 +8,18 @@ use uuid::Uuid;
 use waybill_rules::rows::KeyedQuery;
 use waybill_source::{Batch, Column, Origin, RowSecret, key_columns};
 
-/// Decides which rows leave. An error says why the build cannot go on.
+/// Decides which rows are sent. An error says why the build cannot continue.
 pub trait RowTaker: Send + Sync {
-    /// Learns where the rows come from, and the types of their key, before it is offered any.
+    /// Receives the source database and the column types of the row key, before any rows are offered.
     fn open<'a>(&'a self, _origin: &'a Origin, _key_type: &'a str) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async { Ok(()) })
     }
 
-    /// Returns the positions of the rows that leave, in any order.
+    /// Returns the positions of the rows to send, in any order.
     fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>>;
 
-    /// The usual value of `:delivered_until`, if the query reaches further back for owed rows. Offers then say which rows are old.
+    /// The usual value of `:delivered_until`, if this build uses an earlier one in order to find owed rows. Each offer then
+    /// lists in [`RowOffer::old`] the rows that only the earlier value returns.
     fn watermark(&self) -> Option<&str> {
         None
     }
@@ -27,7 +29,7 @@ pub trait RowTaker: Send + Sync {
         0
     }
 
-    /// Learns of the rows on which the builder fails, and whether the file leaves without them.
+    /// Records the invalid rows, on which the builder fails, and whether the file is sent without them.
     fn note_bad_rows<'a>(&'a self, _rows: &'a [BadRow], _are_left_out: bool) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async { Ok(()) })
     }
@@ -47,7 +49,7 @@ pub struct BadRow {
     pub key: Uuid,
     /// The values of its key.
     pub words: Vec<String>,
-    /// What the builder says of a file with only this row.
+    /// The builder's error for a file that contains only this row.
     pub cause: String,
 }
 
@@ -59,7 +61,7 @@ pub struct RowOffer {
     pub keys: Vec<Uuid>,
     /// The digest of each row's values.
     pub digests: Vec<i64>,
-    /// The keys and digests of those rows that the query would not return from the watermark.
+    /// The keys and digests of the rows that the query would not return if it started at the usual watermark.
     pub old: (Vec<Uuid>, Vec<i64>),
     pub(super) batches: Vec<Batch>,
     pub(super) layout: Layout,
@@ -133,7 +135,7 @@ fn is_decimal(text: &str) -> bool {
     digits.splitn(2, '.').all(|part| (1..100).contains(&part.len()) && part.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Where a row has its key, its amount, its creation time and its search terms.
+/// The positions of the columns that contain a row's key, amount, creation time and search terms.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Layout {
     pub columns: usize,

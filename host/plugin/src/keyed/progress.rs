@@ -1,4 +1,7 @@
-//! Which rows of a result were taken.
+//! Tracks which rows of a query's result the ledger has selected ("taken") for the file.
+//!
+//! Rows are numbered in two ways. A position counts all rows of the result, and a builder's row number counts only the
+//! selected ones.
 
 use std::ops::Range;
 
@@ -33,7 +36,7 @@ impl QueryProgress {
         self.limit == Some(self.read.into())
     }
 
-    /// Takes back a row, which is counted as the builder got it. The later rows move up.
+    /// Removes a row from the selection, given the builder's row number. The numbers of later rows decrease by one.
     pub(super) fn leave_out(&mut self, row: u64) {
         let position = self.position_of(row);
         if let Some(word) = self.bits.get_mut(position as usize / 64) {
@@ -46,14 +49,15 @@ impl QueryProgress {
         self.bits.get(position as usize / 64).is_some_and(|word| word >> (position % 64) & 1 == 1)
     }
 
-    /// The positions in the whole result of these rows, which are counted as the builder got them. Ranges that
-    /// touch give ranges that touch, and together they cover the result.
+    /// Converts a range of the builder's row numbers to positions in the whole result. Adjacent ranges stay adjacent, so
+    /// together they cover the result, including the rows that were filtered out.
     pub fn positions(&self, rows: &Range<u64>) -> Range<u32> {
         let start = if rows.start == 0 { 0 } else { self.position_of(rows.start) };
         start..self.position_of(rows.end)
     }
 
-    /// Finds the positions of many rows, which are counted as the builder got them. A row that it did not get has none.
+    /// Returns a function that converts many of the builder's row numbers to positions efficiently. The function returns
+    /// `None` for a row that the builder did not get.
     pub fn into_position_finder(self) -> impl Fn(u64) -> Option<u32> {
         let mut rows_before = vec![0];
         rows_before.extend(self.bits.iter().scan(0, |rows, word| {

@@ -1,7 +1,7 @@
-//! Offers the rows of one result to the record, and passes on those that it takes.
+//! Offers the rows of one result to the ledger, and passes those that it selects to the builder.
 //!
-//! A task reads and hashes the next chunk while the record works on the last one, and while the builder writes the one
-//! before. It ends when the builder drops the rows.
+//! The work is pipelined: a task reads and hashes the next chunk while the ledger processes the current one and the builder
+//! writes the previous one. The task ends when the builder drops the rows.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -21,7 +21,7 @@ const CHUNK_ROWS: usize = 32_768;
 const CHUNK_BYTES: usize = 4 << 20;
 /// The rows that were taken are passed on in batches of about this size.
 const BATCH_BYTES: usize = 96 << 10;
-/// The record counts positions in 31 bits.
+/// The ledger stores positions in 31 bits.
 const MOST_ROWS: u32 = 2_000_000_000;
 
 /// One query during one build.
@@ -61,7 +61,8 @@ impl Filtering {
             .map_err(|fault: KeyFault| self.refuse(fault))
     }
 
-    /// `usual` is what [`Self::keys_of`] has found within the usual lookback, if these rows reach further back.
+    /// Starts to filter the rows. If they were read from before the usual watermark, `usual` has the keys that
+    /// [`Self::keys_of`] found with the usual watermark.
     pub async fn start(
         self: &Arc<Self>,
         rows: Box<dyn Rows>,
@@ -138,7 +139,7 @@ impl Filtering {
     }
 }
 
-/// The rows that were taken of each chunk. It ends with an empty list, so that a dead task cannot cause a short file.
+/// The selected rows of one chunk. An empty list marks the end, so that a task that dies cannot cause a truncated file.
 type Taken = Result<Vec<Batch>, SourceError>;
 
 struct Reader {

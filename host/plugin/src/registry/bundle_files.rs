@@ -38,7 +38,7 @@ impl BundleFiles {
         if let Some(part) = manifest.part.filter(|_| with_destinations) {
             return Err(BundleFault::OnePart { part });
         }
-        // The documents are read first, so that their faults are reported without waiting for the compiler.
+        // The documents are read first, so that their errors are reported without waiting for the compiler.
         let destinations_text = with_destinations.then(|| DestinationTexts::read(directory)).transpose()?;
         let read = |part, file| manifest.has(part).then(|| read_component(directory, file)).transpose();
         let builder = read(Part::Builder, &manifest.builder)?;

@@ -1,7 +1,7 @@
-//! Reads a bundle without compiling it, and collects all its faults.
+//! Reads a bundle without compiling it, and collects all its errors.
 //!
-//! A host refuses a bundle at its first fault, but an author wants to see them all. Only loading compares types, so a
-//! bundle that passes here can still be refused.
+//! A host refuses a bundle at its first error, but an author wants to see them all. The types of a plugin's imports and
+//! exports are compared only during loading, so a bundle that passes here can still be refused.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use waybill_bundle::{
     parse_with_files, read_component, read_text,
 };
 
-/// The contents and faults of a bundle.
+/// The contents and errors of a bundle.
 #[derive(Debug)]
 pub struct ExaminedBundle {
     /// The name of its directory.
@@ -30,9 +30,9 @@ pub struct ExaminedBundle {
     pub components: Vec<ExaminedComponent>,
     /// Their digests cover only the components that could be read.
     pub destinations: Vec<Destination>,
-    /// The faulty destinations, if others are left.
+    /// The destinations that have errors, provided that at least one other destination is valid.
     pub refused: Vec<RefusedDestination>,
-    /// The faults for which the whole bundle is refused.
+    /// The errors for which the whole bundle is refused.
     pub problems: Vec<BundleFault>,
 }
 
@@ -48,8 +48,8 @@ pub struct ExaminedComponent {
     pub imports: Vec<String>,
 }
 
-/// Examines every bundle of a partners directory, sorted by name. If two bundles claim the same partner or destination,
-/// the later one gets the fault. `most` holds the operator's limits.
+/// Examines every bundle of a partners directory, sorted by name. If two bundles claim the same partner or destination, the
+/// later one gets the error. `most` holds the operator's limits.
 pub fn examine_all(partners_dir: &Path, most: &Limits) -> Result<Vec<ExaminedBundle>, PluginError> {
     examine_preferring(partners_dir, most, None, None, |_| ())
 }
@@ -66,8 +66,8 @@ pub fn namesakes(directories: &[PathBuf]) -> Result<Vec<Vec<ExaminedBundle>>, Pl
     groups.map(|group| group.into_iter().map(|directory| examine(directory, true)).collect()).collect()
 }
 
-/// Like [`examine_all`], but in a conflict the bundle with the higher `rank` gets the fault. With a `database`, only
-/// its environment's destinations are read.
+/// Like [`examine_all`], but in a conflict the bundle with the higher `rank` gets the error. With a `database`, only its
+/// environment's destinations are read.
 pub fn examine_preferring<R: Ord>(
     partners_dir: &Path,
     most: &Limits,
@@ -171,7 +171,7 @@ pub fn examine_texts(
         match texts.and_then(|texts| parse_destinations(&texts, &described, database).map_err(BundleFault::Document)) {
             Ok(list) if list.entries.is_empty() => {
                 examined.problems.extend(list.refused.into_iter().map(|one| one.fault));
-                // A fault in [shared] is that of every destination.
+                // An error in `[shared]` is reported once for every destination, so the repeats are removed.
                 examined.problems.dedup_by_key(|fault| fault.to_string());
             }
             Ok(list) => {
@@ -187,7 +187,8 @@ pub fn examine_texts(
 }
 
 impl ExaminedBundle {
-    /// Adds the fault of its signatures, unless another fault may have kept some of its files from being read.
+    /// Verifies the signatures, and adds any error. This is skipped if another error may have prevented some files from
+    /// being read.
     fn verified(mut self, directory: &Path, policy: &SignaturePolicy, reads: &files::Reads) -> Self {
         if self.problems.is_empty() {
             let versions = self.destinations.iter().map(Destination::version);

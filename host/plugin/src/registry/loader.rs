@@ -30,7 +30,7 @@ use crate::sandbox::{engine, frozen_javascript, versions};
 
 /// The niceness of a host's threads that compile.
 const NICENESS: i32 = 10;
-/// How the refusal of a component begins if the compiler has failed, and if it has panicked.
+/// The start of the error message for a component if the compiler has failed, and if it has panicked.
 const NOT_COMPILABLE: &str = "cannot be compiled";
 const NOT_READABLE: &str = "could not be read";
 
@@ -38,8 +38,8 @@ const NOT_READABLE: &str = "could not be read";
 pub struct PluginSettings {
     /// Where compiled components are kept: private to this process's user, safe to delete.
     pub cache_dir: PathBuf,
-    /// The highest limits that a manifest may ask for. `None` allows any, as the commands for authors do. With no
-    /// deliveries to give way to, those also compile at the usual priority.
+    /// The highest limits that a manifest may ask for. `None` allows any, and is used by the commands for plugin authors.
+    /// Those commands also compile at normal priority, because they have no deliveries that could be delayed.
     pub most: Option<Limits>,
 }
 
@@ -113,7 +113,7 @@ impl Plugins {
         })
     }
 
-    /// A copy that loads only the destinations that this database takes.
+    /// A copy that loads only the destinations of this database's environment.
     #[must_use]
     pub fn for_database(&self, database: Arc<DatabaseFacts>) -> Self {
         Self { database: Some(database), ..self.clone() }
@@ -231,7 +231,7 @@ fn load_bundle(
 ) -> Result<(Bundle, DocumentTexts), BundleFault> {
     let name = directory.file_name().and_then(|name| name.to_str()).ok_or(BundleFault::DirectoryName)?;
     let read = || BundleFiles::read(directory, shared.most.as_ref(), database.as_deref(), with_destinations);
-    // No component is compiled or run before this point, so none that lacks its signatures ever is.
+    // No component is compiled or run before this point, so a component without the required signatures never runs.
     let BundleFiles { text, manifest, destinations_text, builder, destination, readers, others, list } =
         match signatures {
             Some(policy) => BundleFiles::verified(directory, policy, read)?,

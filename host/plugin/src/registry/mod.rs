@@ -1,7 +1,7 @@
-//! From the partners directory to the bundles that a host serves.
+//! Turns the partners directory into the bundles that a host serves.
 //!
 //! `scan` notices which directories changed. `bundle_files` reads one bundle, `loader` compiles it, and `settings_check`
-//! lets its plugins check their settings. `served` holds the result. `examine` reports all faults of a bundle without
+//! lets its plugins check their settings. `served` holds the result. `examine` reports all errors of a bundle without
 //! compiling it.
 
 mod bundle_files;

@@ -1,4 +1,5 @@
-//! Checks each reader of a bundle when it is loaded: its settings, the partner's public keys, and the meanings of its words.
+//! Checks each reader of a bundle when it is loaded: its settings, the partner's public keys, and the meanings of the
+//! partner's result codes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::sandbox::worlds::{CallIdentity, State, reader_settings};
 pub(super) const BOUNDS: Bounds<'static> =
     Bounds { timeout: Duration::from_secs(20), limit: "at load, whatever call_seconds says", stop: None };
 
-/// Gives each reader its meanings, or refuses the bundle.
+/// Gives each reader its table of result codes, or refuses the bundle.
 pub(super) async fn check(bundle: &mut Bundle, texts: &DocumentTexts) -> Result<(), BundleFault> {
     for index in 0..bundle.prepared.readers.len() {
         check_one(bundle, index, texts).await?;

@@ -1,4 +1,4 @@
-//! Takes single destinations out of a bundle.
+//! Refuses individual destinations of a bundle, so that the others can still be served.
 
 use uuid::Uuid;
 use waybill_bundle::{BundleFault, RefusedDestination};

@@ -39,7 +39,7 @@ struct Stamp {
 struct Read {
     stamp: Stamp,
     digest: Sha256,
-    /// Two reads under this stamp gave the same digest.
+    /// Two reads with the same file metadata gave the same digest.
     confirmed: bool,
     /// For a manifest, its `[files]` and shared components. For destinations, their calendars.
     names: Vec<String>,
@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plg_02_a_pipe_or_a_device_in_a_bundle_does_not_hold_the_scanner_up() {
+    fn plg_02_a_pipe_or_a_device_in_a_bundle_does_not_block_the_scanner() {
         let directory = tempfile::tempdir().unwrap();
         let bundle = directory.path().join("acme");
         std::fs::create_dir(&bundle).unwrap();

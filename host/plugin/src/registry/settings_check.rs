@@ -105,14 +105,15 @@ impl Bundle {
         of_members.map(|builder| &builder.declarations).all(|one| one.fault(name, value).is_some()).then_some(fault)
     }
 
-    /// What the plugins have against the manifest's own options, as every destination would get them that overrides
-    /// none. A fault that an operator's additions could cure, such as a missing setting, is returned as a sentence.
+    /// Has the plugins check the manifest's own options, as a destination that overrides none of them would get them. A
+    /// wrong option is an error. A problem that an operator's settings could still fix, such as a missing setting, is
+    /// returned as a message.
     pub fn check_options<'a>(&'a self, texts: &'a DocumentTexts) -> BoxFuture<'a, Result<Vec<String>, BundleFault>> {
         Box::pin(async move {
             let destination = self.sample_destination(Meter::default());
             let is_set = |name: &str| self.manifest.options.contains_key(name);
             let mut faults = Vec::from_iter(try_settings(self, &destination).await.err());
-            // A missing setting ends that check early, and must not hide a wrong one.
+            // A missing setting ends that check early, so each plugin is also checked separately to find any wrong setting.
             let has_members = !self.manifest.members().is_empty();
             for plugin in Part::ALL.into_iter().filter(|_| !has_members).filter_map(|part| plugin(self, part)) {
                 faults.extend(try_plugin(self, plugin, &destination).await.err());

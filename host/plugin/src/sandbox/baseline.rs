@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::sandbox::call_error::{CallError, LimitKind};
 
-/// A component below this size is optimised in a few seconds. An interpreter has over 10 MiB.
+/// A component below this size is optimised in a few seconds. One that contains an interpreter is larger than 10 MiB.
 pub(crate) const LARGE_BYTES: usize = 4 << 20;
-/// How the trap begins that ends a call at a test's limit on computing.
+/// The start of the trap's message when a call exceeds a test's limit on computing time.
 pub(crate) const STILL_COMPUTING: &str = "it was still computing after";
 
 /// Records whether the baseline compiler may have caused a failure. Clones share their state.

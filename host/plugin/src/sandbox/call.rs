@@ -30,7 +30,8 @@ const HANDLES: usize = 256;
 
 /// Limits concurrent calls to what the engine has room for. A call's timeout starts once it has a permit.
 static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(crate::sandbox::engine::calls_at_once()));
-/// `sign` has its own, because it runs while a call that holds a permit waits for its request. The pool has room for both.
+/// Calls to `sign` have their own permits, because `sign` runs while another call holds a permit and waits for the signed
+/// request. The pool has room for both.
 static SIGNING_PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(crate::sandbox::engine::calls_at_once()));
 
 /// A store for one call. The epoch's deadline is set before instantiation, because a start function runs then.

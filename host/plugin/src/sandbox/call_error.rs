@@ -29,7 +29,7 @@ pub enum CallError {
     /// The plugin returned something that the plugin interface or the manifest does not allow.
     #[error("{PLUGIN_VIOLATED} the plugin interface: {what}")]
     Broke { what: String },
-    /// The host could not do its part. The plugin is not at fault, however it reacted.
+    /// The host could not do its part. The plugin is not to blame, however it reacted.
     #[error("the host could not serve the plugin: {what}")]
     Host { what: String, remedy: Remedy },
 }

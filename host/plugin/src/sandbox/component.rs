@@ -68,7 +68,7 @@ pub struct ComponentIdentity {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Validation {
     Needed,
-    /// This engine has compiled the same bytes before, so they are valid.
+    /// This engine has already compiled the same bytes, so they are known to be valid.
     Done,
 }
 
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_webassembly_is_told() {
+    fn a_file_that_is_not_webassembly_is_refused() {
         let engine = Engine::default();
         let refused = |bytes: &[u8]| admit(&engine, bytes.to_vec(), World::Builder, Validation::Needed).err().unwrap();
         assert!(refused(b"MZ").contains("not WebAssembly"));
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_component_without_exports_is_told_what_is_missing() {
+    fn missing_exports_are_named() {
         let engine = Engine::default();
         let error =
             admit(&engine, b"\0asm\x0d\0\x01\0".to_vec(), World::Destination, Validation::Needed).err().unwrap();
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn another_version_is_told_with_those_that_are_served() {
+    fn an_unsupported_version_is_reported_with_the_supported_ones() {
         let version = |name: &str| version_of([name.to_owned()].iter());
         let error = version("waybill:partner/types@0.9.0").unwrap_err();
         assert!(error.contains("0.9.0") && error.contains("supports 0.1.0, 0.2.0"), "{error}");
@@ -358,13 +358,13 @@ mod tests {
     }
 
     #[test]
-    fn swapped_components_are_told_as_such() {
+    fn swapped_components_are_recognized() {
         let error = check_not_swapped(&names(exports_of(World::Destination)), World::Builder).unwrap_err();
         assert!(error.contains("is a destination plugin"), "{error}");
     }
 
     #[test]
-    fn an_import_beyond_the_world_is_told_by_name() {
+    fn an_import_outside_the_world_is_named() {
         for (name, world, part) in [
             ("wasi:http/outgoing-handler@0.2.0", World::Builder, "WASI"),
             ("acme:tools/net@1.0.0", World::Builder, "may import only"),

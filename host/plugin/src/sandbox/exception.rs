@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plg_07_the_exception_stands_before_its_stack_in_every_language() {
+    fn plg_07_the_exception_comes_before_its_stack_in_every_language() {
         let python = "Traceback (most recent call last):\n  File \"/0/builder.py\", line 9, in build\n    rows = pick(job)\n  File \"builder.py\", line 21, in pick\n    {}[\"a\"]\n    ~~^^^^^\nKeyError: 'a'";
         let shown = "KeyError: 'a'\n  File \"builder.py\", line 21, in pick\n  File \"builder.py\", line 9, in build";
         assert_eq!(exception_first(python), shown);

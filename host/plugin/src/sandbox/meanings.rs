@@ -1,4 +1,5 @@
-//! What the partner's words for results mean: the reader's own table, overridden by the lists under `[answers]`.
+//! Maps the partner's result codes, which the code calls words, to results such as accepted or refused. The reader has its
+//! own table, and the lists under `[answers]` override it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,13 +9,14 @@ use waybill_rules::answers::AnswerResult;
 use crate::sandbox::bindings::findings::{Meaning, Verdict};
 use crate::sandbox::reported::bounded;
 
-/// The words are in upper case.
+/// The meanings of the result codes, which are stored in upper case.
 #[derive(Default)]
 pub(crate) struct Meanings {
     all: BTreeMap<String, AnswerResult>,
     of_manifest: BTreeMap<String, AnswerResult>,
     notices: BTreeSet<String>,
-    /// Refusals are returns. A record then refuses nothing only if a word says so.
+    /// The refusals that this reader finds are a bank's returns. Only a result code can then show that a record refuses
+    /// nothing.
     pub reads_returns: bool,
 }
 
@@ -53,13 +55,13 @@ impl Meanings {
         Self { notices: terms.notices.clone(), reads_returns: terms.reads_returns, ..self }
     }
 
-    /// The meaning of a word that is listed by itself, and not only as `*`.
+    /// The meaning of a result code that is listed explicitly, and not only through `*`.
     pub fn of_listed_word(&self, word: &str) -> Option<AnswerResult> {
         self.all.get(&word.to_uppercase()).copied()
     }
 
-    /// A statement's result, and whether it is a notice. The bundle's lists come first, then what the reader says of this
-    /// statement, and then its table.
+    /// Returns the result of one statement in an answer, and whether it is a notice. The bundle's lists take precedence,
+    /// then the reader's verdict on this statement, and then the reader's table.
     pub fn of_statement(&self, word: &str, verdict: Option<Verdict>, is_notice: bool) -> (Option<AnswerResult>, bool) {
         let word = word.to_uppercase();
         if let Some(listed) = self.of_manifest.get(&word) {

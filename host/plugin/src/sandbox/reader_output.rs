@@ -1,4 +1,4 @@
-//! What a reader hands over. It outlives the reader's call, so that a person can see the text of an unreadable answer.
+//! The output of a reader. It outlives the reader's call, so that a person can see the text of an unreadable answer.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,10 +11,11 @@ use waybill_spool::{Draft, SpoolError, SpoolFile};
 
 #[derive(Clone)]
 pub struct ReaderOutput {
-    /// An empty chunk stands between two reports of an archive.
+    /// An empty chunk separates two reports of an archive.
     pub findings: Sender<Vec<Finding>>,
     pub text: ConvertedText,
-    /// It has the words of skipped records too, which are not passed on as findings.
+    /// The identifiers, codes and reasons that the reader reported. It includes those of skipped records, which are not
+    /// passed on as findings.
     pub words: Arc<Mutex<ReportedWords>>,
 }
 
@@ -30,7 +31,7 @@ impl ConvertedText {
         Self { draft: Arc::new(Mutex::new(Some(draft))), was_encrypted: Arc::default() }
     }
 
-    /// An encrypted answer is stored encrypted, and its text would undo that.
+    /// False for an encrypted answer. It is stored encrypted, so storing its plain text would defeat the encryption.
     pub fn may_be_stored(&self) -> bool {
         !self.was_encrypted.load(Ordering::Relaxed)
     }

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_guests_text_is_one_bounded_line() {
+    fn a_plugins_text_is_one_bounded_line() {
         assert_eq!(bounded("a\nb\u{1b}[31m"), "a b [31m");
         assert_eq!(bounded_lines("a\r\nb\u{1b}[31m"), "a \nb [31m");
         assert_eq!(bounded_name("a\nb"), "a b");

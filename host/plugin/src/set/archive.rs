@@ -1,4 +1,4 @@
-//! Packs all files of a set into one ZIP archive, which then leaves as an ordinary single file.
+//! Packs all files of a set into one ZIP archive, which is then sent as an ordinary single file.
 
 use waybill_envelope::FileLabel;
 

@@ -1,4 +1,4 @@
-//! Writes a member that lists the data files of its set, with the sizes and checksums of the bytes that leave.
+//! Writes a member that lists the data files of its set, with the sizes and checksums of the bytes that are sent.
 
 use std::sync::Arc;
 

@@ -41,7 +41,7 @@ pub struct SetOptions {
 pub struct BuiltSet {
     /// The members' files, in their order. Each has a name.
     pub members: Vec<OutgoingFile>,
-    /// Under `compress = "zip"`, the one file that leaves in their place.
+    /// With `compress = "zip"`, the archive that is sent instead of the members.
     pub archive: Option<OutgoingFile>,
     /// The values that the last builder received.
     pub handed: Arc<RedactionSet>,
@@ -52,9 +52,9 @@ struct SetBuild<'a> {
     bundle: &'a Bundle,
     job: &'a ClaimedJob,
     values: JobValues,
-    /// What the rows of the piece that is being built have in common.
+    /// The value of the `by` column that all rows of the current piece share.
     value: Option<String>,
-    /// Those of the next file.
+    /// The counters for the next file.
     counts: Counts,
     spool: &'a Spool,
     options: SetOptions,
@@ -176,7 +176,7 @@ impl<'a> SetBuild<'a> {
     fn accept(&mut self, member: &Member, part: Option<u32>, name: String, mut file: OutgoingFile) -> OutgoingFile {
         self.bytes_left = self.bytes_left.saturating_sub(file.file.bytes().max(file.content.bytes()));
         if let Some(next) = file.rows.map(|rows| self.counts.after(rows)) {
-            // An archive is one file of its day.
+            // All members of an archive are sent as one file, so they do not advance `day_serial`.
             self.counts = if self.is_archive { Counts { day_serial: self.counts.day_serial, ..next } } else { next };
         }
         if !self.options.keeps_content {
@@ -198,7 +198,7 @@ impl<'a> SetBuild<'a> {
         self.about(&format!("the member {}", member.name.as_str()), error)
     }
 
-    /// Says which file failed, and words the limits as those of the whole set.
+    /// Adds the failed file to the error, and rephrases a limit as that of the whole set.
     fn about(&self, subject: &str, error: CallError) -> CallError {
         let error = match error {
             CallError::TimedOut { seconds, limit } => CallError::Failed {

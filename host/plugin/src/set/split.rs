@@ -83,8 +83,9 @@ impl Part<'_> {
         Ok(BuiltPart { file, rows: known.min(end) - self.first_row, is_last: known <= end })
     }
 
-    /// Builds the part with other numbers of rows until it fits and is nearly full. Only the file that leaves tells its
-    /// size. The rows of the previous part are the first guess, which is usually right.
+    /// Rebuilds the part with different numbers of rows until it fits the size limit and is nearly full. The size is known
+    /// only after compression and encryption. The first guess is the previous part's number of rows, which is usually
+    /// right.
     pub async fn within(
         &self,
         build: &mut SetBuild<'_>,

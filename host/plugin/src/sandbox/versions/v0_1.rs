@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plg_01_what_a_job_is_told_as_in_an_earlier_version_says_the_same() {
+    fn plg_01_a_job_has_the_same_values_in_an_earlier_version() {
         let setting = |name: &str| types::Setting { name: name.to_owned(), value: format!("{name}'s") };
         let now = types::Job {
             id: "id".to_owned(),

@@ -71,14 +71,14 @@ pub(crate) struct State {
     /// Builders only.
     output: Option<output::Output>,
     queries: usize,
-    /// Builders only: a query that is not read to its end is a fault.
+    /// Builders only: the build fails if a query is not read to its end.
     reads_all: bool,
     /// The builder's name if it is built in. The builders `template` and `xlsx` are told what a `text` column really
     /// holds. Other builders keep the word `text` that they were written for.
     pub(crate) builtin_builder: Option<&'static str>,
     /// Queries that the plugin dropped before their end. They stay open and count towards the limit.
     dropped_early: Vec<crate::sandbox::resources::OpenRows>,
-    /// The first failed host call. A fault of the host replaces a fault of the data.
+    /// The first failed host call. A failure of the host replaces one that was caused by the data.
     fault: Option<HostCallFault>,
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct Output {
     draft: Draft,
     /// The size limit, if the plugin has hit it. The file is then incomplete, whatever the plugin reports.
     exceeded_bytes: Option<u64>,
-    /// The word in the file that the partner quotes in its answers.
+    /// The identifier in the file that the partner quotes in its answers.
     pub(crate) reference: Option<String>,
     labels: Option<LabelDraft>,
 }
@@ -129,7 +129,7 @@ impl HostFile for State {
     }
 }
 
-/// Blanks around a word do not count, as in an answer.
+/// True if the text is valid as a reference or a label. Surrounding blanks are ignored, as they are in an answer.
 fn is_quotable(word: &str) -> bool {
     (1..=MOST_REFERENCE_BYTES).contains(&word.trim().len()) && !word.contains(char::is_control)
 }

@@ -199,7 +199,7 @@ mod tests {
 
     /// If every occurrence were listed for every row, this test would need gigabytes.
     #[test]
-    fn plg_03_what_a_text_costs_does_not_grow_with_how_often_a_value_was_handed() {
+    fn plg_03_redaction_cost_does_not_grow_with_repeats_of_a_value() {
         let mut redaction = RedactionSet::default();
         redaction.remember(&[], &vec![vec![Value::Text("----".to_owned())]; MOST_BYTES / 4]);
         assert_eq!(redaction.values().count(), MOST_BYTES / 4);
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn plg_08_values_are_taken_out_of_a_guests_words_whole() {
+    fn plg_08_whole_values_are_redacted_from_a_plugins_text() {
         let redaction = redaction(&["Anna", "Anna Lindqvist", "anna@example.com", "SE"]);
         let text = "row 3: \"Anna Lindqvist\" <anna@example.com> of SE is not windows-1252";
         assert_eq!(redaction.without(text, &[]), "row 3: \"(a value)\" <(a value)> of SE is not windows-1252");

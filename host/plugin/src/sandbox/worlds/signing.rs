@@ -1,4 +1,5 @@
-//! The interface `signing`. Each function only notes a step of the recipe, and a handle is the number of its step.
+//! `signing`: lets a plugin describe how to sign a request, without access to the keys. Each function only records a step
+//! of that description (the recipe), and a handle is the number of its step.
 
 use wasmtime::component::Resource;
 use waybill_remote::{DigestAlgorithm, SigningStep, TextEncoding, UnsignedRequest};

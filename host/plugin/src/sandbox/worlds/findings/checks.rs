@@ -1,4 +1,4 @@
-//! Checks the form of one finding, and looks up what its result means.
+//! Validates one finding of a reader, and looks up what its result code means.
 
 use waybill_rules::answers::identifiers::mentioned_in;
 use waybill_rules::answers::returns::{Amount, BankEntry, EntryKind};
@@ -11,14 +11,14 @@ use crate::sandbox::bindings::findings::{self as reported, Place, Review, Verdic
 use crate::sandbox::meanings::{Meanings, result_of};
 
 pub(super) const MOST_KEY_COLUMNS: usize = 16;
-/// A longer word for a result is not repeated in a message, because it may be anything out of the file.
+/// A longer result code is not quoted in a message, because it could be arbitrary content from the file.
 const SHOWN_CODE_CHARACTERS: usize = 12;
 
 pub(super) fn by_the_reader(what: &str) -> String {
     format!("the reader reported {what}; correct the reader")
 }
 
-/// Where a finding stands. Messages name it, so it has no text of the reader's.
+/// The position of a finding. It appears in messages, so it contains no text from the reader.
 #[derive(Clone, Copy)]
 pub(super) enum Location {
     Reported(Place),

@@ -1,4 +1,4 @@
-//! Which bytes of an answer the reader has read. A refusal may be in any of the others.
+//! Tracks which bytes of an answer the reader has read, because the unread bytes could contain a refusal.
 
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 
 mod checks;
 mod coverage;
-// The library for Rust plugins cuts out words as `v0_5` does, and must get the same text.
+// The SDK for Rust plugins extracts values from an answer as `v0_5` does, and both must get the same text.
 #[path = "../../../../../../plugins/sdk/src/answers/decoding.rs"]
 mod decoding;
 mod pages;
@@ -30,12 +30,12 @@ use crate::sandbox::meanings::Meanings;
 use crate::sandbox::reader_output::ReaderOutput;
 
 const MOST_IN_A_CALL: usize = 4096;
-/// So many of the bytes that the reader has read last are searched for what its texts quote.
+/// How many of the most recently read bytes are kept, in order to redact them from the reader's messages.
 const REMEMBERED_BYTES: usize = 1 << 20;
 /// Shorter words are not redacted, as with a builder's values.
 const SHORTEST_REDACTED: usize = 4;
 
-/// What a call that reads an answer holds.
+/// The state of a call that reads an answer.
 pub(crate) struct Reading {
     /// The length of the answer and of its converted text.
     bytes: u64,
@@ -43,7 +43,7 @@ pub(crate) struct Reading {
     output: ReaderOutput,
     record: Arc<ReadingRecord>,
     count: u64,
-    /// So many of those are records that the settings skip.
+    /// How many of those are records that the settings skip.
     skipped: u64,
     pub coverage: Coverage,
     cutter: Cutter,
@@ -51,7 +51,7 @@ pub(crate) struct Reading {
     recent: Option<VecDeque<u8>>,
 }
 
-/// What is still known of a reading after its call has failed or was dropped.
+/// The part of that state that is still available after the call has failed or was dropped.
 #[derive(Default)]
 pub(crate) struct ReadingRecord {
     invalid: OnceLock<String>,
@@ -149,7 +149,7 @@ impl Reading {
         if found.len() > MOST_IN_A_CALL {
             return Err(by_the_reader("more than 4,096 findings in one call").into());
         }
-        // A statement takes at least a sign for its result and a separator.
+        // Each statement takes at least two bytes: one character for its result, and a separator.
         if self.count + found.len() as u64 > self.bytes.div_ceil(2) {
             return Err(by_the_reader("more findings than the file has room for").into());
         }
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_invalid_finding_stays_on_record_although_the_reader_goes_on() {
+    async fn an_invalid_finding_is_remembered_although_the_reader_continues() {
         for (found, why) in [
             (vec![row("OK"), row(" \0")], "at finding 2 is empty"),
             (vec![row(&"x".repeat(1025))], "more than 1024 bytes"),
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reader_of_an_earlier_version_points_to_its_words() {
+    async fn a_reader_of_an_earlier_version_reports_values_as_spans() {
         let pointing = |at, length| spans::Finding {
             delivery: None,
             subject: spans::Subject::Row(vec![spans::Span { at, length }]),

@@ -1,8 +1,9 @@
-//! Keeps the pages of an answer that were used last, so that cutting out a word rarely waits for the disk.
+//! Caches the most recently used pages of an answer, so that extracting a value rarely waits for the disk.
 
 use waybill_spool::{SpoolError, SpoolFile};
 
-/// The longest span, with the blanks around its word. Pages overlap by this much, so a span always lies within one.
+/// The longest span, including the blanks around its value. Pages overlap by this much, so a span always lies within one
+/// page.
 pub(super) const MOST_SPAN_BYTES: usize = 8 << 10;
 const PAGE_BYTES: usize = 128 << 10;
 const PAGES: usize = 16;

@@ -1,4 +1,5 @@
-//! The adapter for `findings` of 0.4.0 and 0.5.0, where a reader points to its words and the host cuts them out.
+//! The adapter for `findings` of 0.4.0 and 0.5.0. In these versions a reader reports each value as a span of the file, and
+//! the host extracts the text.
 
 use waybill_spool::SpoolFile;
 
@@ -61,7 +62,7 @@ pub(crate) fn set_notation(state: &mut State, notation: Notation) -> impl Future
     std::future::ready(Ok(set.ok_or_else(outside_of_a_reading)))
 }
 
-/// It checks each word as it cuts it out, so that a message names that word's offset.
+/// Extracts values from the answer. It checks each one as it does so, so that an error can name the value's offset.
 pub(super) struct Cutter {
     pages: Pages,
     notation: Option<Notation>,
