@@ -1,4 +1,4 @@
-//! Parses TOML documents that people write. Every fault names its file and line, what is wrong, and the fix.
+//! Parses TOML documents that people write. Every error names its file and line, what is wrong, and the fix.
 //!
 //! If a document may hold a secret by mistake, its messages never quote a value.
 
@@ -95,7 +95,7 @@ impl<'t> Document<'t> {
         }
     }
 
-    /// A fault at the value under a path of keys and array positions, or at the nearest part of it that exists.
+    /// An error at the value under a path of keys and array positions, or at the nearest part of it that exists.
     pub(crate) fn fault(&self, path: &[&str], what: impl Into<String>) -> DocumentError {
         self.at_offset(self.offset_of(path), what.into())
     }
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_key_is_told_with_its_line_and_the_nearest_known_one() {
+    fn a_misspelt_key_is_reported_with_its_line_and_the_nearest_known_one() {
         let error = fault("port = 22\npublishes_hole = true\n", true);
         assert_eq!(error.to_string(), "a.toml line 2: unknown key `publishes_hole`; did you mean `publishes_whole`?");
     }
@@ -370,12 +370,12 @@ mod tests {
     }
 
     #[test]
-    fn a_key_like_no_other_is_told_with_all_known_ones() {
+    fn a_key_like_no_other_is_reported_with_all_known_ones() {
         assert!(fault("colour = 1", true).what.contains("the known keys are publishes_whole, port"));
     }
 
     #[test]
-    fn a_missing_key_is_told() {
+    fn a_missing_key_is_reported() {
         assert_eq!(fault("port = 22", true).what, "the key `publishes_whole` is missing; add it");
     }
 
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_the_wrong_type_is_told_with_its_key_and_how_to_write_it() {
+    fn a_value_of_the_wrong_type_is_reported_with_its_key_and_a_fix() {
         const INNER: &str =
             "[inner]\nword = 'a'\nwords = ['a']\nflag = true\nid = '018f0000-0000-7000-8000-000000000001'\n";
         for (right, wrong, line, part) in [
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_is_written_as_a_list_is_told() {
+    fn a_table_that_is_written_as_a_list_is_reported() {
         let document = Document::parse("a.toml", "[a]\nx = 1\n[[a.b]]\nx = 1\n", true).unwrap();
         let error = document.is_one_table(&["a", "b"], "; and no more").unwrap_err();
         let told = "a.toml line 3: there can be only one `a.b` table: write `[a.b]`, with single brackets; and no more";
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_toml_is_told_with_its_line() {
+    fn invalid_toml_is_reported_with_its_line() {
         let error = Document::parse("a.toml", "x = 1\ny = \n", true).err().unwrap();
         assert_eq!(error.line, 2);
     }

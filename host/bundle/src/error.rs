@@ -1,4 +1,5 @@
-//! Why a bundle is refused: one sentence that tells its author the file, the line, the fault and what to do.
+//! Why a bundle is refused: one sentence that tells its author the file, the line, the error and what to do. Type and
+//! function names call such an error a fault.
 
 use crate::document::DocumentError;
 use crate::part::Part;
@@ -39,7 +40,7 @@ pub enum BundleFault {
     /// The bundle contradicts what is recorded about it, in the database or in its signatures.
     #[error("{what}")]
     OnRecord { what: String },
-    /// Another destination has this name. Unlike `OnRecord`, this fault ends when that destination is renamed.
+    /// Another destination has this name. Unlike `OnRecord`, this error goes away when that destination is renamed.
     #[error("{what}")]
     NameTaken { what: String },
 }

@@ -59,10 +59,10 @@ thread_local! {
 
 /// Runs `reading`, and also returns every file that it read on this thread.
 ///
-/// Signatures are verified against these bytes, because a file could be replaced before a second read. The record is
-/// made in [`read`], so that a new kind of file is covered without any change to its reader.
+/// Signatures are verified against these bytes, because a file could be replaced before a second read. Reads are recorded
+/// in [`read`], so that a new kind of file is covered without any change to its reader.
 pub fn recording<T>(reading: impl FnOnce() -> T) -> (T, Reads) {
-    /// Ends the record even after a panic, because the thread is used again.
+    /// Stops recording even after a panic, because the thread is reused.
     struct Ending;
     impl Drop for Ending {
         fn drop(&mut self) {

@@ -1,4 +1,5 @@
-//! Whether a destination's files are encrypted, signed and approved, and what a faulty bundle asks for in that respect.
+//! Whether a destination's files are encrypted, signed and approved. It also finds out which of these protections a bundle
+//! asks for when that bundle has errors and cannot be loaded.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -188,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wish_for_protection_is_found_in_spite_of_errors() {
+    fn requested_protection_is_found_in_spite_of_errors() {
         let (own, other) = (Uuid::from_u128(1), Uuid::from_u128(2));
         for (manifest, entry, asked) in [
             ("# recipients = 'a.asc'", "rules.approval = false", ""),

@@ -57,14 +57,14 @@ pub fn read_component(directory: &Path, component: &ComponentFile) -> Result<Com
     Ok(ComponentBytes { file: component.file.clone(), bytes, sha256 })
 }
 
-/// The texts of a bundle's documents, kept to find the line of a fault that only a plugin can detect.
+/// The texts of a bundle's documents, kept to find the line of an error that only a plugin can detect.
 pub struct DocumentTexts {
     pub manifest: String,
     pub destinations: DestinationTexts,
 }
 
 impl DocumentTexts {
-    /// A fault at the line of these keys within one reader's `[answers]`, or at the nearest that exists.
+    /// An error at the line of these keys within one reader's `[answers]`, or at the nearest that exists.
     pub fn answers_fault(&self, reader: usize, keys: &[&str], what: String) -> BundleFault {
         let manifest = Document::parse(manifest::FILE, &self.manifest, true);
         let at = reader.to_string();
@@ -72,7 +72,7 @@ impl DocumentTexts {
         BundleFault::Document(located.unwrap_or_else(|fault| fault))
     }
 
-    /// A fault at the line where the member with this index gets the setting `name`, or else at the member itself.
+    /// An error at the line where the member with this index gets the setting `name`, or else at the member itself.
     pub fn member_fault(&self, member: usize, name: &str, what: String) -> BundleFault {
         let located = Document::parse(manifest::FILE, &self.manifest, true).map(|manifest| {
             let at = member.to_string();
@@ -82,7 +82,7 @@ impl DocumentTexts {
         BundleFault::Document(located.unwrap_or_else(|fault| fault))
     }
 
-    /// A fault at the line where this destination, or else the manifest, has the setting `name`.
+    /// An error at the line where this destination, or else the manifest, has the setting `name`.
     pub fn setting_fault(&self, destination: Option<&DestinationVersion>, name: &str, what: String) -> BundleFault {
         if let Some((file, offset)) = destination.and_then(|one| Some((&one.file, *one.setting_offsets.get(name)?))) {
             return self.destinations.fault_at(file, offset, what);

@@ -41,7 +41,7 @@ pub struct JobValues {
 }
 
 impl JobValues {
-    /// A job that stands for all in the checks of a manifest. It has the parameters that the template needs.
+    /// A sample job for the checks of a manifest. It has the parameters that the template needs.
     fn sample(key: &str, template: &TextTemplate) -> Self {
         let (at, scope) =
             (time::macros::datetime!(2026-03-02 08:15:00 UTC), name_values::sample_scope([template.as_str()]));
@@ -108,7 +108,7 @@ impl TextTemplate {
         self.pieces.iter().map(starred).collect()
     }
 
-    /// The text for a job with this key, which stands for all jobs in the checks of a manifest.
+    /// The text for a sample job with this key, as used in the checks of a manifest.
     pub(crate) fn sample(&self, key: &str, own: &[(&str, String)]) -> Result<String, String> {
         // Each piece has another value, as each part has another number.
         let value = own.iter().find(|(name, _)| *name == "part").map(|(_, part)| ("value", part.clone()));

@@ -52,7 +52,7 @@ pub(super) fn rules(
     let each = shared.manifest.answers().iter().enumerate();
     let mut all: Vec<_> =
         each.map(|reader| of_reader(reader, written, shared, rows, has_serial, at)).collect::<Result<_, _>>()?;
-    // Which reader gets a file depends on all of them.
+    // Which reader gets a file depends on the settings of all readers, so they share one digest.
     if all.len() > 1 {
         let digest = canonical_digest(&all.iter().map(|one| &one.digest).collect::<Vec<_>>())
             .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
@@ -83,7 +83,8 @@ fn of_reader(
             with the columns that the partner quotes";
         return Err(at.fault(&["queries"], what));
     }
-    // A built-in reader counts by its name, so that hosts of different versions agree.
+    // A built-in reader is identified by its name instead of its bytes, so that hosts of different versions get the same
+    // digest.
     let reader = shared.readers.get(index).filter(|_| terms.reader.builtin().is_none());
     let key = (&written.decryption_key_file, &written.decryption_key_env);
     let passphrase = (&written.decryption_passphrase_file, &written.decryption_passphrase_env);

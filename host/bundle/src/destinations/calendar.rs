@@ -22,7 +22,7 @@ pub struct WrittenCalendar {
 }
 
 impl WrittenCalendar {
-    /// Reads the file, whose path starts at the bundle. An error has the key that is at fault, and the reason.
+    /// Reads the file, whose path starts at the bundle. An error has the invalid key, and the reason.
     pub fn read(&self, bundle: &Path) -> Result<DestinationCalendar, (&'static str, String)> {
         let weekend = self.weekend.clone().unwrap_or_else(|| [Weekday::Saturday, Weekday::Sunday].into());
         if weekend.len() == 7 {

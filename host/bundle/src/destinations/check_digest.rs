@@ -124,7 +124,7 @@ mod tests {
     const PLAIN: &str = "[names]\nfinal = '{key}.csv'\n";
 
     #[test]
-    fn plg_01_a_check_holds_for_the_server_the_account_and_the_names_that_it_was_made_with() {
+    fn plg_01_a_check_is_valid_only_for_the_same_server_account_and_names() {
         let digest = |more: &str, endpoint: Endpoint| digest(&manifest(more), &Account::plain(&endpoint)).unwrap();
         let made = digest(PLAIN, Endpoint::Sftp(sftp()));
         let same = [

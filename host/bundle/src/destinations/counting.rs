@@ -1,4 +1,4 @@
-//! Checks a counter that starts again against the names and digits that its numbers go into.
+//! Checks that a serial number counter that resets is compatible with the file names and digit counts that use it.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub(super) fn serial_digits(manifest: &Manifest, settings: &BTreeMap<String, Str
     placeholders.filter_map(|rest| rest.split_once('}')?.0.parse().ok()).min()
 }
 
-/// Refuses a counter that could not deliver once it has started again. The error says what to set.
+/// Refuses a counter with which deliveries would fail after a reset. The error says what to set.
 pub(super) fn check(
     first: u32,
     counting: Counting,
@@ -59,7 +59,8 @@ pub(super) fn check(
 
 /// Refuses `{day_serial}` where it has no value, and in a name that would come again on the next day.
 fn check_day_serial(manifest: &Manifest, settings: &BTreeMap<String, String>) -> Result<(), String> {
-    // The destination plugin also sends files that were built earlier, whose counts it is not told.
+    // The settings that are filled in during the build. Others cannot use the counts, because the destination plugin also
+    // sends files that were built earlier, and is not told their counts.
     const OF_THE_BUILD: [&str; 5] = ["name", "reference", "header", "trailer", "template"];
     let uses = |text: &str| text.contains("{day_serial");
     if let Some((name, _)) = settings.iter().find(|(name, text)| uses(text) && !OF_THE_BUILD.contains(&name.as_str())) {

@@ -1,4 +1,5 @@
-//! Finds the destinations in a bundle's files, and reads each by itself, so that a faulty one does not affect the others.
+//! Finds the destinations in a bundle's files, and reads each separately, so that an error in one does not affect the
+//! others.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
@@ -17,11 +18,11 @@ use crate::error::BundleFault;
 
 const SOURCE_KEYS: [&str; 3] = ["url", "url_file", "url_env"];
 
-/// What a database contributes to the choice of a bundle's destinations.
+/// The facts from Waybill's database that decide which destinations of a bundle are loaded.
 #[derive(Debug, Clone, Default)]
 pub struct DatabaseFacts {
     pub environment: Option<Environment>,
-    /// The tenant and name of each destination on record. They tell an original from a copy with the same id.
+    /// The stored tenant and name of each destination. They distinguish an original from a copy with the same id.
     pub names: HashMap<Uuid, (Uuid, String)>,
 }
 
@@ -32,7 +33,7 @@ pub struct DestinationList {
     pub refused: Vec<RefusedDestination>,
 }
 
-/// Reads the destinations that `database` takes, or else those of all environments. It fails only if
+/// Reads the destinations of the environment of `database`, or those of all environments if it is `None`. It fails only if
 /// `destinations.toml` as a whole cannot be read.
 pub fn parse(
     texts: &DestinationTexts,
@@ -180,8 +181,8 @@ impl FoundEntry<'_> {
         Err(self.fault("environment", what))
     }
 
-    /// Of several entries with one id, only that is taken which alone has the tenant and name on record. The order of
-    /// the files must not decide who gets a destination's rows.
+    /// Refuses an entry that shares its id with others, unless it is the only one with the tenant and name that the
+    /// database has for that id. The order of the files must not decide who gets a destination's rows.
     fn check_id(&self, id: Uuid, holders: &[&Self], database: Option<&DatabaseFacts>) -> Result<(), DocumentError> {
         let mut others = holders.iter().filter(|other| !std::ptr::eq(**other, self)).peekable();
         let Some(file) = others.peek().map(|other| other.file) else { return Ok(()) };
@@ -217,7 +218,7 @@ impl FoundEntry<'_> {
         values.any(|value| value.span().start < SHARED_OFFSET)
     }
 
-    /// `all_rows` states that the rows belong to one tenant, so no other may inherit it.
+    /// The error for a second tenant that inherits `all_rows`. That setting states that all rows belong to one tenant.
     fn rows_of_another_tenant(&self, query: &str) -> DocumentError {
         let what = format!(
             "the shared query {query:?} has `all_rows`, so several tenants would get the same rows; let it use :tenant instead, or give this destination its own database. If this tenant may see all those rows, write `all_rows = true` under [destination.queries.{query}]"

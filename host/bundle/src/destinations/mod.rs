@@ -64,7 +64,7 @@ pub struct DestinationEntry {
     /// Where the password of its ZIP archives is stored.
     pub zip_password: Option<waybill_remote::SecretRef>,
     pub digests: Digests,
-    /// The digests that the manifest has with either kind of line ends.
+    /// The manifest's digests with LF and with CRLF line ends.
     pub manifest_spellings: Vec<String>,
     pub version: DestinationVersion,
 }
@@ -165,7 +165,7 @@ fn destination(
     )?;
     let expected_files = one.expected_files(at, calendar.as_ref())?;
     let keeping = one.rules.keeping().map_err(|(key, why)| at.fault(&["rules", key], why))?;
-    // The numbers of pieces are unique, but arrive in any order.
+    // Serial numbers imply delivery in order, except for pieces, whose numbers are unique but arrive in any order.
     rules.in_order |= rules.serial.is_some() && shared.manifest.pieces().is_none();
     let mut rows = row_keys::read(&one, shared.manifest, &mut rules, at)?;
     pieces::apply(shared.manifest, &rules, keeping, one.rules.counting(), &mut rows, at)?;

@@ -1,4 +1,5 @@
-//! What `pieces` needs from a destination, and the rules that cannot be kept for files that leave independently.
+//! Checks a destination against the manifest's `pieces`. Pieces are sent independently, so rules such as `in_order` and
+//! `approval` are refused.
 
 use waybill_rules::counting::Counting;
 use waybill_rules::keeping::KeepingRules;
@@ -9,7 +10,8 @@ use crate::destinations::written::Position;
 use crate::document::DocumentError;
 use crate::manifest::Manifest;
 
-/// Also marks the query that is divided, so that only hosts with such a bundle build from it.
+/// Checks the destination. It also marks the query that is divided, so that only hosts whose bundle has `pieces` build from
+/// it.
 pub(super) fn apply(
     manifest: &Manifest,
     rules: &DestinationRules,

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use crate::error::BundleFault;
 
-/// Its id, tenant and name are absent if they cannot be read.
+/// A destination with an error. Its id, tenant and name are absent if they cannot be read.
 #[derive(Debug, Clone)]
 pub struct RefusedDestination {
     pub id: Option<Uuid>,
@@ -18,7 +18,8 @@ pub struct RefusedDestination {
 }
 
 impl RefusedDestination {
-    /// True if this is another version of a known destination. The fault may be in its id.
+    /// True if this may be another version of a known destination. The tenant and name are compared too, because the error
+    /// may be in the id.
     pub fn may_be(&self, id: Uuid, tenant: Uuid, name: &str) -> bool {
         self.id == Some(id) || (self.tenant == Some(tenant) && self.name.as_deref() == Some(name))
     }

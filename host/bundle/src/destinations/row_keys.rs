@@ -1,4 +1,4 @@
-//! Checks `row_key` and `send`, and everything else in a bundle that could make their promise false.
+//! Checks `row_key` and `send`, and refuses anything else in a bundle that could break the guarantee that they give.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
@@ -77,7 +77,7 @@ pub(super) fn read(
     Ok(rows)
 }
 
-/// An error has the key that is at fault, and the reason.
+/// An error has the invalid key, and the reason.
 fn keyed(query: &WrittenQuery) -> Result<Option<KeyedQuery>, (&'static str, &'static str)> {
     match (&query.row_key, query.send) {
         (None, None) => Ok(None),

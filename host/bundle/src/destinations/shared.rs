@@ -1,7 +1,8 @@
-//! Joins the `[shared]` table of `destinations.toml` with one `[[destination]]`.
+//! Merges the `[shared]` table of `destinations.toml` into one `[[destination]]`.
 //!
 //! The result is what the operator would have written without `[shared]`. Everything else, including every digest, is
-//! made from that, so it does not matter where a key stands. Each key keeps its position, for the lines of faults.
+//! derived from that result, so it does not matter where a key is written. Each key keeps its position, so that errors can
+//! name its line.
 
 use std::ops::Range;
 

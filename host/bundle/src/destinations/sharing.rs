@@ -6,7 +6,7 @@ use std::ops::Range;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// Besides its address and login, these keys stay with the destination.
+/// Besides its address and credentials, these keys stay with the destination.
 const OWN: [&str; 5] = ["id", "name", "tenant_name", "environment", "shared_names"];
 
 /// Returns the text with `[shared]`, or `None` unless it has exactly one `[[destination]]`. The caller must check that
@@ -15,7 +15,7 @@ pub fn with_shared_table(text: &str) -> Option<String> {
     let tree = DeTable::parse(text).ok()?;
     let [entry] = &tree.get_ref().get("destination")?.get_ref().as_array()?[..] else { return None };
     let keys = entry.get_ref().as_table()?;
-    // `all_rows` speaks of one tenant, so the two move together.
+    // `all_rows` is a statement about one tenant, so it moves to `[shared]` together with `tenant`.
     let mut queries = keys.get("queries").and_then(|all| all.get_ref().as_table()).into_iter().flatten();
     let has_all_rows = queries.any(|(_, query)| query.get_ref().get("all_rows").is_some());
     let stays = [&OWN[..], &waybill_remote::transport_keys()].concat();
@@ -52,7 +52,7 @@ pub fn with_shared_table(text: &str) -> Option<String> {
 /// What has to change in the text.
 struct Places<'t> {
     text: &'t str,
-    /// Headers such as `[destination.rules]`, which are renamed where they stand.
+    /// Headers such as `[destination.rules]`, which are renamed in place.
     headers: Vec<Range<usize>>,
     /// The lines directly below `[[destination]]`, which move.
     lines: Vec<Range<usize>>,

@@ -149,7 +149,7 @@ fn the_settings_digest_covers_what_matters_and_no_secret() {
 }
 
 #[test]
-fn each_fault_is_told_with_its_line_and_fix_and_without_the_value() {
+fn each_error_has_its_line_and_fix_and_omits_the_value() {
     let second = ONE.replace("Acme production", "Acme test");
     let keys = |list: &str| ONE.replace("['SHA256:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA']", list);
     let ftps =
@@ -230,7 +230,7 @@ fn each_fault_is_told_with_its_line_and_fix_and_without_the_value() {
 }
 
 #[test]
-fn an_example_that_was_copied_without_change_is_told_as_such() {
+fn an_unchanged_copy_of_the_example_is_recognized() {
     let template = include_str!("../../../src/cli/plugin/template/destinations.example.toml")
         .replace("@ID@", "018f0000-0000-7000-8000-000000000001")
         .replace("@ACCOUNT@", include_str!("../../../src/cli/plugin/template/account.toml"))

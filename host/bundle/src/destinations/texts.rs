@@ -61,7 +61,7 @@ impl DestinationTexts {
         self.others.insert(file, Ok(text));
     }
 
-    /// A fault at an offset within a destination that `file` has.
+    /// An error at an offset within one of the destinations in `file`.
     pub(crate) fn fault_at(&self, file: &str, offset: usize, what: String) -> BundleFault {
         match self.others.get(file) {
             Some(Ok(text)) if offset < SHARED_OFFSET => {

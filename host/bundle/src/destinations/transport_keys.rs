@@ -81,7 +81,7 @@ fn check_request_keys(account: &Account, manifest: &Manifest, at: &Position<'_>)
     }
 }
 
-/// The files of a set share their delivery key, so an API would take all but the first for repetitions.
+/// The files of a set share their delivery key, so an API would treat all but the first as duplicates.
 pub(crate) fn check_set(
     manifest: &Manifest,
     settings: &BTreeMap<String, String>,

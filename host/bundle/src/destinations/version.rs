@@ -29,7 +29,8 @@ pub const SINGLE_QUERY_BUILDERS: [&str; 6] = ["csv", "xml", "xlsx", "json-lines"
 /// A longer value is cut, and followed by its digest.
 const LONGEST_VALUE: usize = 120;
 
-/// The revision of `partner.toml` together with the destination's entry, and the shared components that it uses.
+/// One version of a destination: the revision of `partner.toml`, the destination's entry, and the shared components that it
+/// uses.
 #[derive(Debug, Clone, Default)]
 pub struct DestinationVersion {
     /// The comments and layout of the entry do not change it, nor does the version of this program.
@@ -51,7 +52,7 @@ pub struct DestinationVersion {
     pub query_parameters: BTreeMap<String, Vec<String>>,
     /// Each key of both files, such as `schedule.daily.cron`, with its value.
     pub description: BTreeMap<String, String>,
-    /// The files that are expected while this version is in force.
+    /// The files that are expected while this is the active version.
     pub expected_files: Option<ExpectedFiles>,
     /// Its days off, for its names and templates. Its schedules and expected files have their own copies.
     pub calendar: Option<DestinationCalendar>,
@@ -59,7 +60,7 @@ pub struct DestinationVersion {
     pub keeping: KeepingRules,
     /// The queries that have a `row_key`.
     pub rows: RowRules,
-    /// When its counter of serial numbers starts again.
+    /// When its counter of serial numbers resets.
     pub counting: Counting,
     /// The smallest N of any `{serial:N}` in its settings and members.
     pub serial_digits: Option<u8>,
@@ -67,7 +68,7 @@ pub struct DestinationVersion {
     pub builders_digest: Option<String>,
     /// The names of the members, as `partner.toml` writes them.
     pub member_names: Vec<String>,
-    /// How its answers are fetched and tied, for each reader.
+    /// The rules for fetching its answers and matching them to deliveries, for each reader.
     pub answers: Vec<AnswerRules>,
     pub decryption_key: Option<PrivateKey>,
     /// The digests of the readers that are files of the bundle.
@@ -79,14 +80,14 @@ pub struct DestinationVersion {
     pub signed: Option<Signed>,
     /// The key and the value of each path that decides where files go, or which server is trusted.
     pub(crate) trust_files: Vec<(String, String)>,
-    /// Where the operator has written each setting, for the line of a fault that a plugin finds.
+    /// Where the operator has written each setting, so that an error that a plugin finds can name its line.
     pub(crate) setting_offsets: BTreeMap<String, usize>,
 }
 
 /// What all destinations of a bundle share.
 pub struct BundleFacts<'a> {
     pub manifest: &'a Manifest,
-    /// The digests that the manifest has with either kind of line ends.
+    /// The manifest's digests with LF and with CRLF line ends.
     pub spellings: Vec<String>,
     pub builder: Sha256,
     pub destination: Sha256,

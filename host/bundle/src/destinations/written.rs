@@ -72,7 +72,7 @@ pub(crate) struct WrittenQuery {
     pub created: Option<String>,
     #[serde(default)]
     pub find_by: Vec<String>,
-    /// `false` states that nothing in its result counts or sums rows that another query withholds.
+    /// `false` states that the query does not count or sum rows that another query filters out as already sent.
     pub counts_withheld_rows: Option<bool>,
     pub url: Option<String>,
     pub url_file: Option<PathBuf>,
@@ -94,7 +94,7 @@ impl WrittenQuery {
     }
 }
 
-/// A document with one destination, for the line numbers of faults.
+/// A document with one destination, used to find the line numbers of errors.
 pub(crate) struct Position<'a> {
     pub document: &'a Document<'a>,
 }
@@ -123,7 +123,7 @@ impl Position<'_> {
         WrittenSecret::new(file, variable).password(name, bundle).map_err(|fault| self.locate(fault))
     }
 
-    /// Gives a fault the line of its key.
+    /// Adds the line of its key to an error.
     pub(crate) fn locate(&self, SettingFault { key, what }: SettingFault) -> DocumentError {
         self.fault(&key.split('.').filter(|part| !part.is_empty()).collect::<Vec<_>>(), what)
     }

@@ -10,8 +10,8 @@ use waybill_rules::policy::{DestinationRules, Rate, Serial, Window};
 use waybill_rules::schedule::Schedule;
 use waybill_rules::zone::Zone;
 
-/// The keys of [`DestinationRules`], [`KeepingRules`] and [`Counting`], and those for the record of rows. They are not
-/// flattened structs, because serde would then accept unknown keys.
+/// The keys of [`DestinationRules`], [`KeepingRules`] and [`Counting`], and those for the ledger. They are not flattened
+/// structs, because serde would then accept unknown keys.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is one setting")]
@@ -74,7 +74,7 @@ impl WrittenRules {
         self.serial.as_ref().map(|serial| Counting { last: serial.last, reset: serial.reset }).unwrap_or_default()
     }
 
-    /// An error has the key that is at fault, and the reason.
+    /// An error has the invalid key, and the reason.
     pub fn keeping(&self) -> Result<KeepingRules, (&'static str, String)> {
         let rules = KeepingRules {
             keep_seconds: self

@@ -56,7 +56,7 @@ impl Manifest {
                     ),
                 );
             }
-            if *key != "name" && !name.names_the_attempt() && !self.can_tie(name) {
+            if *key != "name" && !name.names_the_attempt() && !self.can_match(name) {
                 return fault(key, format!("such a file cannot be matched to a delivery: {}", self.naming_advice()));
             }
         }
@@ -93,7 +93,7 @@ impl Manifest {
             }
             (Some(_), true) | (None, false) => {}
         }
-        let tied = acknowledgment.name.as_ref().is_some_and(|name| self.can_tie(name));
+        let tied = acknowledgment.name.as_ref().is_some_and(|name| self.can_match(name));
         let names_our_file = acknowledgment.name.as_ref().is_some_and(|name| self.identifies_key(name, false));
         let names_the_attempt = acknowledgment.name.as_ref().is_some_and(NamePattern::names_the_attempt);
         for (key, expression) in expressions {
@@ -135,13 +135,13 @@ impl Manifest {
         Ok(())
     }
 
-    /// True if a name that matches this pattern can be about one delivery only. Whether a file's name or a serial number
-    /// really is that of one delivery is asked at each look.
-    fn can_tie(&self, name: &NamePattern) -> bool {
+    /// True if a name that matches this pattern can be matched to a single delivery. Whether a quoted file name or serial
+    /// number really belongs to only one delivery is decided at each check of the partner's server.
+    fn can_match(&self, name: &NamePattern) -> bool {
         let of = |variable| self.names.final_name.to_string().replace('*', variable).replace("{key}", variable);
         let quoted = |final_name: &str| name.quoted_name(Parts { final_name, ..Parts::default() });
         let (one, other) = (of("one"), of("other"));
-        // The final name of a set's member is a sample, in which nothing varies.
+        // For a member of a set, the final name here is a sample without variable parts, so `one` and `other` are equal.
         let quotes_what_varies = quoted(&one).is_some() && (one == other || quoted(&one) != quoted(&other));
         self.identifies_key(name, self.contract.names_reused)
             || name.names_the_serial()

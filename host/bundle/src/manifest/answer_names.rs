@@ -1,4 +1,4 @@
-//! Checks that no file of ours could be taken for one of the partner's answers.
+//! Checks that no file that Waybill sends could be mistaken for one of the partner's answers.
 
 use super::Manifest;
 use super::component_file::answers::AnswerTerms;

@@ -6,7 +6,7 @@ use super::Manifest;
 use super::component_file::ComponentFile;
 use crate::document::{Document, DocumentError};
 
-/// The terms of a contract that mean something without a folder.
+/// The contract terms that also apply to an API, which has no folders.
 const TERMS: [&str; 7] = ["agreement", "any_names", "settle_seconds", "empty", "small", "min_rows", "min_percent"];
 
 impl Manifest {

@@ -97,7 +97,8 @@ impl Manifest {
             return Ok(None);
         }
         let (made, allowed) = (template.with_stars(), pattern.to_string());
-        // A key can supply what the pattern asks for, as `a.csv` does for the name `{key}` and the pattern `*.csv`.
+        // The delivery key may supply the part that the pattern requires. For example, the key `a.csv` makes the name
+        // `{key}` match the pattern `*.csv`.
         let key_can_help = allowed.contains('*') || made.matches("{key}").count() != allowed.matches("{key}").count();
         let widened = |text: &str| parse(text.replace("{key}", if key_can_help { "*" } else { "{key}" })).ok();
         let can_match =

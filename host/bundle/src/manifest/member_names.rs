@@ -24,12 +24,12 @@ pub fn asks_for_zip<'a>(mut settings: impl Iterator<Item = (&'a String, &'a Stri
 }
 
 impl Manifest {
-    /// The files of each delivery, in the order in which they leave. It is empty if a delivery is a single file.
+    /// The files of each delivery, in the order in which they are sent. It is empty if a delivery is a single file.
     pub fn members(&self) -> &[Member] {
         &self.members
     }
 
-    /// The query whose rows leave in pieces, and how they are divided.
+    /// The query whose rows are sent in pieces, and how they are divided.
     pub fn pieces(&self) -> Option<(&str, &Split)> {
         let mut data = self.members().iter().filter_map(Member::data);
         data.find_map(|one| Some((one.query.as_str(), one.split.as_ref().filter(|split| split.makes_pieces)?)))

@@ -1,6 +1,6 @@
 //! Reads `partner.toml`, which describes a partner, and checks all of it before anything is compiled.
 //!
-//! An unknown key is a fault, because a misspelt contract term or limit would otherwise be ignored silently.
+//! An unknown key is an error, because a misspelt contract term or limit would otherwise be ignored silently.
 
 mod acknowledgment;
 mod answer_names;

@@ -13,7 +13,7 @@ use crate::manifest::{FILE, Manifest};
 /// The size limit of all files together. They are copied for each destination and each call of a plugin.
 const TOGETHER_BYTES: usize = 4 << 20;
 
-/// Reads a manifest and the files that it names. Also returns the digests that it has with either kind of line ends.
+/// Reads a manifest and the files that it names. Also returns its digests with LF and with CRLF line ends.
 pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<String>), DocumentError> {
     let plain = text.replace("\r\n", "\n");
     let (mut manifest, mut contents) = (Manifest::parse(&plain)?, String::new());

@@ -32,7 +32,7 @@ impl WrittenReaders {
     }
 }
 
-/// An untagged enum would lose the line and the cause of a fault.
+/// An untagged enum would lose the line and the cause of an error.
 impl<'de> Deserialize<'de> for WrittenReaders {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(OneOrSeveral).map(Self)

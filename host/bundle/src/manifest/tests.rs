@@ -13,7 +13,7 @@ fn with(more: &str) -> String {
 }
 
 #[test]
-fn the_least_manifest_promises_nothing_and_has_the_documented_defaults() {
+fn a_minimal_manifest_has_no_contract_terms_and_the_documented_defaults() {
     let manifest = Manifest::parse(LEAST).unwrap();
     assert_eq!(manifest.contract, Contract::default());
     assert_eq!(manifest.names.temporary.to_string(), ".{attempt}.part");
@@ -67,13 +67,13 @@ fn plg_02_answers_that_lie_in_a_folder_of_the_final_name_are_noted_and_not_refus
 }
 
 #[test]
-fn a_misspelt_promise_is_told_with_line_and_fix() {
+fn a_misspelt_contract_term_is_reported_with_line_and_fix() {
     let error = fault(&with("[contract]\npublishes_hole = true\n"));
     assert_eq!(error.to_string(), "partner.toml line 6: unknown key `publishes_hole`; did you mean `publishes_whole`?");
 }
 
 #[test]
-fn each_semantic_fault_is_told_with_its_line_and_fix() {
+fn each_semantic_error_is_reported_with_its_line_and_fix() {
     let cases: &[(String, usize, &str)] = &[
         (LEAST.replace("acme", "Acme GmbH"), 1, "a-z"),
         (LEAST.replace("revision = 1", "revision = 0"), 2, "raised"),
@@ -223,7 +223,7 @@ fn an_acknowledgment_may_quote_whatever_can_differ_between_deliveries() {
 }
 
 #[test]
-fn del_10_an_expression_that_the_manifest_accepts_can_be_used_at_each_look() {
+fn del_10_an_expression_that_the_manifest_accepts_can_be_used_at_each_check() {
     for accept in [r"(?P<sha256>\w{64})", r"^OK (?<key>\w{1,64}) (?<sha256>\w{64})$"] {
         let answered =
             format!("[contract.acknowledgment]\nname = '{{key}}.ack'\naccept = '{accept}'\nperiod_seconds = 60\n");

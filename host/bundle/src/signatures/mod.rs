@@ -167,7 +167,8 @@ fn compare(bundle: &Path, list: &FileList, reads: &Reads) -> Result<(), String> 
             Some(_) => unread.remove(&name),
         };
     }
-    // A host does not read the calendar of a destination that belongs to another environment.
+    // Listed files that were not read must be unchanged too. For example, a host does not read the calendar of a
+    // destination that belongs to another environment.
     for (name, signed) in unread {
         let path = bundle.join(&name);
         match files::read(&path, files::limit(&path)) {

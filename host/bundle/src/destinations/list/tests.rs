@@ -28,7 +28,7 @@ fn names(list: &DestinationList) -> Vec<&str> {
 }
 
 #[test]
-fn where_a_key_stands_changes_no_digest() {
+fn moving_a_key_to_shared_changes_no_digest() {
     let whole = entry(1, "a")
         + "time_zone = 'Europe/Berlin' # theirs\ncalendar.weekend = [\n'sunday']\nsettings = { header = 'no' }\n\
            [destination.queries.rows]\nsql = '''select :tenant /*\n[destination.rules]\n*/'''\nurl_env = 'CRM'\nrow_key = ['id']\nsend = 'once'\n\
@@ -55,7 +55,7 @@ fn a_destinations_own_keys_win() {
 }
 
 #[test]
-fn a_fault_refuses_one_destination_and_names_its_file_and_line() {
+fn an_error_refuses_one_destination_and_names_its_file_and_line() {
     let main = format!("{SHARED}[shared.rules]\nserial = 5\n{}rules.serial.first = 1\n", entry(1, "good"));
     let sound = entry(2, "b") + "rules.serial.first = 1\n";
     for (file, text, told) in [

@@ -11,7 +11,7 @@ use super::{ComponentFile, WrittenComponent};
 use crate::document::{Document, DocumentError};
 use crate::world::World;
 
-/// In a list of the partner's words, this stands for every word that has no other meaning.
+/// In a list of the partner's result codes, this stands for every code that has no other meaning.
 pub const EVERY_OTHER_WORD: &str = "*";
 
 const DAY_SECONDS: u64 = 86_400;
@@ -32,13 +32,13 @@ pub struct AnswerTerms {
     pub keep_seconds: u64,
     pub most_mib: u64,
     pub read_seconds: u64,
-    /// `None` allows every way.
+    /// The allowed ways to match an answer to a delivery. `None` allows all of them.
     pub tie_by: Option<Vec<TieBy>>,
     pub query: Option<String>,
     pub accepts_unnamed_rows: bool,
-    /// The partner's words in upper case. They add to the reader's, and take precedence.
+    /// The partner's result codes in upper case, with their meanings. They add to the reader's, and take precedence.
     pub meanings: BTreeMap<String, AnswerResult>,
-    /// Those of the words for an acceptance that a person must look at.
+    /// The result codes that mean acceptance but also need a person's attention.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub notices: BTreeSet<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]

@@ -11,7 +11,7 @@ pub struct Split {
     /// The most rows of one file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rows: Option<u64>,
-    /// The most bytes of one file as it leaves, after compression and encryption.
+    /// The most bytes of one file as it is sent, after compression and encryption.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
     /// The column for each of whose values there is a piece.
@@ -22,7 +22,7 @@ pub struct Split {
 }
 
 impl Split {
-    /// Checks a member's keys `split` and `pieces` against its name. An error has the key that is at fault.
+    /// Checks a member's keys `split` and `pieces` against its name. An error has the invalid key.
     pub(super) fn checked(
         split: Option<Self>,
         pieces: Option<Self>,
