@@ -1,7 +1,7 @@
-//! The keyed digests by which the record knows a row's key and its values: HMAC-SHA-256, cut to 128 and 64 bits.
+//! The keyed digests by which the ledger identifies a row's key and its values: HMAC-SHA-256, truncated to 128 and 64 bits.
 //!
-//! They are stored, so their form never changes. A value counts as the text that plugins get, without its type. So a
-//! person can type a key, and a column can change from `integer` to `bigint` or `text`.
+//! They are stored, so their form must never change. Each value is hashed as the text that plugins get, without its type.
+//! So a person can type a key, and a column can change from `integer` to `bigint` or `text`.
 
 use ring::hmac;
 use uuid::Uuid;
@@ -9,11 +9,11 @@ use uuid::Uuid;
 use crate::batch::Case;
 use crate::{Batch, Column};
 
-/// No text has these bytes, so they mark the end of a value and a null without doubt.
+/// UTF-8 never contains these bytes, so they mark the end of a value and a null unambiguously.
 const END: u8 = 0xff;
 const NULL: u8 = 0xfe;
 
-/// The secret of one record of rows.
+/// The HMAC key of one ledger.
 #[derive(Clone)]
 pub struct RowSecret(hmac::Key);
 
@@ -32,8 +32,8 @@ impl RowSecret {
         Uuid::from_bytes(first(mac.sign().as_ref()))
     }
 
-    /// The digest by which a row is found that has this value in a column of `find_by`. Case does not count, and a blank
-    /// value has none. No key has a null character, so it is no key's digest.
+    /// The digest under which a row is indexed for this value of a `find_by` column. Case is ignored, and a blank value has
+    /// no digest. It cannot collide with a key's digest, because its input has a null character and no key does.
     pub fn search_term(&self, column: &str, value: &str) -> Option<Uuid> {
         let value = value.trim().to_lowercase();
         (!value.is_empty()).then(|| self.key(["\0find", column, &value]))

@@ -1,4 +1,4 @@
-//! What each kind of database provides.
+//! The traits that the driver for each kind of database implements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(crate) trait Driver: Sync {
 pub(crate) trait Snapshot: Send + Sync {
     fn open<'a>(&'a self, query: &'a str, bound: BoundQuery) -> BoxFuture<'a, Result<StreamedRows, SourceError>>;
 
-    /// Finds what it can of the query's faults without reading its rows.
+    /// Describes the query, and finds those of its errors that can be detected without reading rows.
     fn describe<'a>(&'a self, query: &'a str, bound: BoundQuery) -> BoxFuture<'a, Result<Description, SourceError>>;
 
     /// Looks the query's columns up in the catalog.

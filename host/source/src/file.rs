@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn plg_06_a_fault_in_a_file_of_rows_is_told_with_its_line() {
+    fn plg_06_an_error_in_a_file_of_rows_is_reported_with_its_line() {
         for (text, line, what) in [
             (String::new(), 1, "it is empty"),
             ("{}".to_owned(), 1, "the first line must list the columns"),

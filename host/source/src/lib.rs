@@ -264,7 +264,8 @@ impl Queries {
         self
     }
 
-    /// A query is refused if its driver finds other parameters than these, on which the host has based its records.
+    /// Sets the parameters that were found in each query when its bundle was read. A query is refused if its driver finds
+    /// different ones, because the host has based its stored state on these.
     #[doc(hidden)]
     #[must_use]
     pub fn with_known_parameters(self, by_query: BTreeMap<String, Vec<String>>) -> Self {
@@ -340,7 +341,8 @@ impl Queries {
         self.by_name.keys().map(String::as_str)
     }
 
-    /// Within one process, this is equal for queries of which [`Self::describe`] says the same, whatever their tenants.
+    /// A hash that, within one process, is equal for queries for which [`Self::describe`] returns the same, whatever their
+    /// tenants.
     #[doc(hidden)]
     pub fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
@@ -358,7 +360,7 @@ impl Queries {
         Box::pin(async move { self.examine(within).await.into_iter().map(|(described, _)| described).collect() })
     }
 
-    /// Like [`Self::describe`], with what each query's database says of itself.
+    /// Like [`Self::describe`], and also returns each query's [`Origin`].
     #[doc(hidden)]
     pub fn examine(&self, within: Duration) -> BoxFuture<'_, Vec<(Described, Option<Origin>)>> {
         Box::pin(async move {

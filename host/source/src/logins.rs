@@ -1,6 +1,8 @@
-//! Builds that start together try a doubtful login one at a time, so that a wrong password does not lock the account.
+//! Makes concurrent builds try unconfirmed database credentials one at a time, so that a wrong password does not lock the
+//! account.
 //!
-//! This covers only the moment until the refusal is in Waybill's database. That stops all destinations which share the login.
+//! This covers only the short time until the refusal is recorded in Waybill's database. That record then stops all
+//! destinations which share the credentials.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,7 +13,7 @@ use tokio::time::Instant;
 use crate::SourceError;
 use crate::driver::Settings;
 
-/// For this long, the result of a login also counts for others. No build waits longer for its turn.
+/// How long the result of one login attempt also applies to other builds. It is also the longest that a build waits to try.
 const MOMENT: Duration = Duration::from_secs(3);
 
 struct Login {

@@ -2,7 +2,8 @@
 
 use time::OffsetDateTime;
 
-/// It is read before the snapshot, so the snapshot has at least what it says.
+/// Facts about a source database. They are read before the snapshot is taken, so the snapshot is at least as recent as they
+/// say.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origin {
     /// Names the database for people. It is stored and compared, so its form never changes.
@@ -13,9 +14,9 @@ pub struct Origin {
     pub replayed_until: Option<OffsetDateTime>,
     /// If replication has stopped on a server that may no longer need it: sentences with the cause and the remedy.
     pub stalled: Option<String>,
-    /// Sentences about what may lose rows, each with its remedy.
+    /// Warnings about conditions that may lose rows, each with its remedy.
     pub doubts: Vec<String>,
-    /// A sentence, if row-level security applies to a table of the query. Only a description of the query checks this.
+    /// A warning, if row-level security applies to a table of the query. It is checked only when the query is described.
     pub row_security: Option<String>,
     /// The type of each column, as far as it decides how a value is spelt. These are stored too.
     pub spellings: Vec<String>,

@@ -1,4 +1,4 @@
-//! What a partner quotes in place of a row's key, and the digest by which the record knows it.
+//! A row label, which a partner quotes in place of the row's key, and the digest under which the ledger stores it.
 
 use uuid::Uuid;
 
@@ -8,7 +8,7 @@ use crate::RowSecret;
 pub enum RowLabel<'a> {
     Word(&'a str),
     Line(u64),
-    /// A place in a list. The same place in a list of another length is another label.
+    /// A position in a list. The same position in a list of another length is a different label.
     Position {
         row: u64,
         of: u64,
@@ -16,7 +16,8 @@ pub enum RowLabel<'a> {
 }
 
 impl RowLabel<'_> {
-    /// It is stored, so its form never changes. No word of an answer has a null character, so it is no key's digest.
+    /// The digest is stored, so its form must never change. It cannot collide with a key's digest, because its input has a
+    /// null character and no identifier in an answer does.
     pub fn digest(self, secret: &RowSecret) -> Uuid {
         match self {
             Self::Word(word) => secret.key(["\0word", word.trim()]),

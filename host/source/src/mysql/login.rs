@@ -30,7 +30,7 @@ pub(super) struct Connection {
     pub wire: Wire,
     pub is_mariadb: bool,
     pub has_extended_types: bool,
-    /// The login worked only because the server remembered it.
+    /// The login succeeded only because the server had the password in its cache.
     pub is_login_cached: bool,
 }
 
@@ -101,7 +101,7 @@ async fn answer_challenges(wire: &mut Wire, password: &str, is_private: bool) ->
     }
 }
 
-/// What proves the knowledge of a password without showing it.
+/// The scrambled password, which proves knowledge of the password without revealing it.
 fn scrambled(method: &[u8], password: &str, nonce: &[u8]) -> Result<Vec<u8>, WireError> {
     let algorithm: &'static Algorithm = match method {
         NATIVE => &SHA1_FOR_LEGACY_USE_ONLY,

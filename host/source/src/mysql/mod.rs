@@ -1,15 +1,15 @@
 //! The driver for MySQL and MariaDB.
 //!
-//! These servers go on where PostgreSQL would fail, so the driver fails in their place: after a warning, at a date that
-//! does not exist, and after reading a table whose engine has no snapshots.
+//! These servers continue in cases where PostgreSQL would fail, so the driver raises the error itself: after a warning, at
+//! a date that does not exist, and after reading a table whose engine has no snapshots.
 //!
 //! They cannot share a snapshot between connections, and a connection carries one result at a time. So a build has one
 //! connection. If its builder may open several queries, each result is first read into the spool.
 //!
-//! Only the server's report of the session's state tells whether a query has read a table without snapshots, also through
-//! a view. Neither `mysql_async` nor sqlx asks for that report, so the driver speaks the few messages that it needs itself
-//! (`wire.rs`, `login.rs`, `statement.rs`). The crate `mysql` can ask for it, but it blocks a thread, so a stop request could
-//! not end a query. The price is that only two methods of login are supported.
+//! Only the server's report of the session's state tells whether a query has read a table without snapshots, also through a
+//! view. Neither `mysql_async` nor sqlx asks for that report, so the driver speaks the few messages that it needs itself
+//! (`wire.rs`, `login.rs`, `statement.rs`). The crate `mysql` can ask for it, but it blocks a thread, so a stop request
+//! could not end a query. The price is that only two methods of login are supported.
 
 mod address;
 mod failure;

@@ -1,4 +1,4 @@
-//! Asks MySQL or MariaDB whether it is a replica, and how far that has come.
+//! Asks MySQL or MariaDB whether it is a replica, and how far replication has progressed.
 
 use std::collections::BTreeMap;
 

@@ -164,7 +164,7 @@ struct Run {
 }
 
 impl Run {
-    /// Sends the full batches. Returns the last one if the server has nothing to say against the rows.
+    /// Sends the full batches. Returns the last one only if the server reports no problem with the result.
     async fn read(&self, connection: &mut Connection, batches: &BatchSender) -> Result<Batch, SourceError> {
         let (query, mut batch, mut done) = (self.query.as_str(), Batch::default(), 0);
         let ending = loop {

@@ -1,7 +1,7 @@
-//! A connection with a read-only transaction, in which nothing is left to the server's defaults that could lose rows.
+//! A connection with a read-only transaction. It overrides every server default that could lose rows.
 //!
-//! It runs in UTC. The server sends a `TIMESTAMP` as the clock shows it in the session's zone, which in other zones is
-//! ambiguous for an hour each year. And many servers know no zone by its name.
+//! The session runs in UTC. The server sends a `TIMESTAMP` as local time in the session's zone, which in other zones is
+//! ambiguous for an hour each year. Also, many servers have no tables of named time zones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,7 +76,7 @@ impl Session {
             // The server must wait for a slow builder, both within a result and between two queries.
             let seconds = limit.as_secs();
             settings.push_str(&format!(", net_write_timeout = {seconds}, wait_timeout = {seconds}"));
-            // A shorter timeout that the operator has set for the login is kept.
+            // A shorter timeout that the operator has set for the database user is kept.
             if !own_limit.parse().is_ok_and(|own: f64| own > 0.0 && own < limit.as_secs_f64()) {
                 settings.push_str(&format!(", {variable} = {}", seconds * per_second));
             }

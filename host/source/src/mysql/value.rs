@@ -1,4 +1,4 @@
-//! Converts the binary values of MySQL and MariaDB to what plugins get from the like types of PostgreSQL.
+//! Converts the binary values of MySQL and MariaDB to what plugins get from the corresponding types of PostgreSQL.
 
 use time::{Date, Month, PrimitiveDateTime};
 
@@ -68,8 +68,8 @@ pub(super) fn read_row(payload: &[u8], decoders: &[Decoder], batch: &mut Batch) 
 }
 
 impl Decoder {
-    /// An error is the name of an unsupported type. A column of a `row_key` is never padded, because the record knows the
-    /// rows that have left by their numbers.
+    /// Chooses the decoder for a column. An error is the name of an unsupported type. A column of a `row_key` is never
+    /// padded with zeros, because the ledger identifies the rows that were already sent by their unpadded numbers.
     pub fn of(column: &ColumnDefinition, is_key: bool) -> Result<Self, &'static str> {
         let integer = |bytes| match u8::try_from(column.width) {
             Ok(digits) if column.is_padded && !is_key => Self::Padded { bytes, digits },

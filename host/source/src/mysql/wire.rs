@@ -97,7 +97,8 @@ impl Wire {
         }
     }
 
-    /// Takes leave without waiting. If that fails, the server only counts an aborted connection.
+    /// Tells the server that the client is quitting, without waiting. If that fails, the server only counts an aborted
+    /// connection.
     pub fn quit(&mut self) {
         let _ = self.stream.write_all(&QUIT).now_or_never();
     }

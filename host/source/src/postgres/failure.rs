@@ -58,7 +58,7 @@ enum ErrorClass {
     /// The failure may pass: a conflict (40), a lack of resources (53), a cancellation or timeout (57, 25P04), an
     /// unavailable lock (55P03), an unpopulated view (55000), or the server's disk (58).
     Transient,
-    /// The login lacks a right (42501).
+    /// The database role lacks a privilege (42501).
     Forbidden,
 }
 

@@ -1,4 +1,4 @@
-//! Asks PostgreSQL which database it is, how far a standby has come, and whether times may be compared in a wrong zone.
+//! Asks PostgreSQL which database it is, how far a standby has replayed, and whether times may be compared in a wrong zone.
 
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Column, Error, SimpleQueryMessage};
@@ -8,12 +8,13 @@ use crate::query::{BoundQuery, is_in_word, is_time};
 
 const SERVER: &str =
     "SELECT current_database(), (extract(epoch FROM clock_timestamp()) * 1e6)::bigint, pg_is_in_recovery()";
-/// Every login sees whether a receiver runs. Only some see whether it is connected, and what the primary has written.
+/// Every database role can see whether a WAL receiver runs. Only some can see whether it is connected, and what the primary
+/// has written.
 const STANDBY: &str = "SELECT (extract(epoch FROM pg_last_xact_replay_timestamp()) * 1e6)::bigint, \
     (SELECT CASE WHEN pg_last_wal_replay_lsn() < greatest(pg_last_wal_receive_lsn(), latest_end_lsn) THEN 'behind' \
                  ELSE coalesce(status, 'hidden') END FROM pg_stat_wal_receiver)";
 const CLUSTER: &str = "system_identifier, EXISTS (SELECT FROM pg_subscription_rel) FROM pg_control_system()";
-/// Every login sees whether a subscription has a worker. Nobody sees here how far its publisher has come.
+/// Every database role can see whether a subscription has a worker. No role can see its publisher's position from here.
 const STALLED: &str = "SELECT min(quote_ident(subname)) FROM pg_stat_subscription \
     WHERE pid IS NULL AND subid IN (SELECT srsubid FROM pg_subscription_rel) AND NOT pg_is_in_recovery()";
 /// Preparing the query has locked its tables.

@@ -17,7 +17,8 @@ use crate::driver::CONNECT_WITHIN;
 /// connections between exports, and a changed password or setting soon takes effect.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// The idle connections of all destinations together. Hundreds may read one database in turn, and must not use up its logins.
+/// Limits the idle connections of all destinations together. Hundreds of them may read one database in turn, and must not
+/// use up its connection slots.
 static IDLE_PLACES: Semaphore = Semaphore::const_new(16);
 
 /// Dropping it closes the connection, which ends any query on it.

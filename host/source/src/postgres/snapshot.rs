@@ -94,7 +94,7 @@ impl Transactions {
 
     fn statements(&self, snapshot: Option<&str>) -> String {
         let literal = |text: &str| format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"));
-        // A shorter timeout that the operator has set for the login is kept.
+        // A shorter timeout that the operator has set for the database role is kept.
         let at_most = |name: &str, time: Duration| {
             format!(
                 "SELECT set_config('{name}', '{0}', true) WHERE current_setting('{name}', true)::interval NOT BETWEEN '1ms' AND '{0}ms'",
