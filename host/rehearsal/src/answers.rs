@@ -21,9 +21,9 @@ use super::ties::{self, Quotable};
 use super::{Options, RehearsalError, failed, findings, golden};
 
 const GOLDEN_ENDING: &str = ".findings";
-/// A sample is cut at the end of each of so many equal parts.
+/// A sample is divided into this many equal parts, and truncated at the end of each.
 const PARTS: usize = 8;
-/// A reader may compute for so many seconds, and one more for each [`BYTES_A_SECOND`] of the sample.
+/// A reader may compute for this many seconds, and one more for each [`BYTES_A_SECOND`] of the sample.
 const COMPUTE_SECONDS: u64 = 10;
 /// Far less than a reader in JavaScript or Python manages.
 const BYTES_A_SECOND: u64 = 10_000;
@@ -191,14 +191,14 @@ impl SampleRunner<'_> {
         let mut lengths: BTreeSet<usize> = (0..PARTS).map(|part| bytes.len() * part / PARTS).collect();
         let line_start = |end: usize| bytes.iter().take(end).rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
         lengths.extend(lengths.clone().into_iter().map(line_start));
-        // A file without a trailer looks whole if it is cut between two lines, and no reader can help that.
+        // A file without a trailer looks complete if it is cut between two lines, and no reader can detect that.
         let but_last_line = bytes.get(..line_start(bytes.trim_ascii_end().len())).unwrap_or_default();
         let ignores_trailer = self.read(name, but_last_line, calls).await?.in_words() == whole.in_words();
         let is_builtin = self.terms.reader.builtin().is_some();
         for &length in &lengths {
             let what = match self.read(name, bytes.get(..length).unwrap_or_default(), calls).await? {
                 Read::Crashed(why) => Some(why),
-                // Such an answer needs a person, and accepts no unnamed row.
+                // An answer with an unclear record needs a person, and does not accept any row that it does not name.
                 Read::Findings(found) if found.iter().any(|one| matches!(one.kind, RecordKind::Unclear { .. })) => None,
                 Read::Findings(found) => {
                     let is_new = |said: &String| known.as_ref().is_some_and(|known| !known.contains(said));
@@ -261,22 +261,23 @@ impl SampleRunner<'_> {
     async fn read(&self, name: &str, bytes: &[u8], calls: &mut Vec<CallMeasurement>) -> Result<Read, RehearsalError> {
         let mut draft = self.spool.create(u64::MAX)?;
         draft.write(bytes).await?;
-        // A packed sample does not tell how much there is to read.
+        // The size of a compressed sample does not show how much there is to read.
         let is_packed = bytes.starts_with(&[0x1f, 0x8b]) || bytes.starts_with(b"PK");
         let limit = (!is_packed).then(|| Duration::from_secs(COMPUTE_SECONDS + bytes.len() as u64 / BYTES_A_SECOND));
         let (file, meter) = (draft.finish().await?, Meter::with_compute_limit(limit));
         let destination = self.bundle.sample_destination(meter.clone());
         let (sender, mut receiver) = tokio::sync::mpsc::channel::<Vec<Finding>>(1);
-        // Only these find counts and notices that no setting asks for.
+        // Only these two readers report counts and notices that no setting asks for.
         let may_learn = self.terms.reader.builtin().is_some_and(|builtin| ["pain002", "x12"].contains(&builtin.name));
         let collecting = async {
             let mut found = Vec::new();
             while let Some(chunk) = receiver.recv().await {
-                // A bundle's golden files stay valid when a built-in reader learns to read more counts.
+                // Counts are left out, so that a bundle's golden files stay valid when a later version of the reader finds
+                // more of them.
                 let is_count = |one: &Finding| matches!(one.subject, Subject::Count(_) | Subject::Total(_));
                 found.extend(chunk.into_iter().filter(|one| !may_learn || !is_count(one)));
             }
-            // They also do when it learns that a word is a notice.
+            // Likewise, golden files must stay valid when a later version treats a result code as a notice.
             for one in found.iter_mut().filter(|_| may_learn) {
                 one.is_notice &= self.terms.notices.contains(&one.code.to_uppercase());
             }
@@ -325,7 +326,8 @@ impl Read {
     }
 }
 
-/// True for the count of no refusals that stands for a header without findings, unless the cut has changed its delivery.
+/// True for the finding "0 rows refused", which a reader reports for a header with no findings after it. It is false if the
+/// truncation has changed the delivery that the header names.
 fn only_names_the_delivery(finding: &Finding, whole: &Read, is_between_lines: bool) -> bool {
     let is_known = || matches!(whole, Read::Findings(all) if all.iter().any(|one| one.delivery == finding.delivery));
     finding.subject == Subject::Count(0) && finding.result == AnswerResult::Refused && (is_between_lines || is_known())

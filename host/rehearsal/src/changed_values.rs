@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use waybill_source::Value;
 
-/// A marker replaces at most so many letters and digits, and one change is looked for by as many characters.
+/// A marker replaces at most this many letters and digits, and a change is searched for by as many characters.
 const MARKER_CHARACTERS: usize = 6;
 /// A marker with fewer possible forms could be in a file by chance.
 const FEWEST_MARKERS: usize = 2000;
@@ -13,7 +13,7 @@ const FIRST_NUMBER: usize = 70_000;
 
 pub(super) struct Change {
     pub value: Value,
-    /// What a file has if it repeats the new value, in lower case.
+    /// The text, in lower case, that a file contains if it includes the new value.
     pub trace: String,
 }
 

@@ -1,4 +1,4 @@
-//! Delivers the files of a case under the faults, and makes the deliveries that follow at the same server: the next
+//! Delivers the files of a case under each fault. It then makes the deliveries that follow at the same server: the next
 //! file of a set, and a resend.
 
 use futures::StreamExt as _;
@@ -23,8 +23,8 @@ pub(super) struct Deliveries {
     pub calls: Vec<CallMeasurement>,
 }
 
-/// The first and the last file meet every fault. Those between them are sent by the same steps, so each is delivered
-/// once, without a fault.
+/// The first and the last file are delivered under every fault. Those between them are sent by the same steps, so each is
+/// delivered once, without a fault.
 pub(super) async fn deliver_all(
     runner: &CaseRunner,
     files: &[KeptBytes],
@@ -66,7 +66,7 @@ pub(super) async fn deliver_all(
         let has_looped = run.calls.iter().any(|call| is_endless(runner, call));
         all.calls.append(&mut run.calls);
         plain_runs.extend(is_whole.then_some(run));
-        // The test has failed, and each further delivery might take as long to say the same.
+        // The test has already failed, and each further delivery could take as long only to report the same failure.
         if has_looped {
             break;
         }
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
     use crate::loaded::{LoadedBundle, Waits};
 
-    /// No reply comes in no time, as none comes in two seconds on a machine that stands still.
+    /// A timeout of zero simulates a stalled machine, on which no reply arrives within the usual two seconds.
     #[tokio::test]
     async fn a_delivery_whose_replies_were_too_late_for_its_fault_is_made_again() {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/bundles/dunmore");

@@ -14,12 +14,12 @@ use super::{RehearsalError, rows};
 const NAME: &str = "every row";
 pub(super) const MANY_ROWS: usize = 5000;
 pub(super) const IF_MERGED: &str = "To leave rows out, filter them in the query. If the builder combines several rows into one, set merges_rows = true under [builder]";
-/// So many of the sample's rows can get builds of their own.
+/// At most this many of the sample's rows are tested with separate builds.
 const MOST_SAMPLE_ROWS: usize = 30;
-/// Of a large sample, fewer rows do, so that those builds have about so many rows together.
+/// For a large sample, fewer rows are tested that way, so that those builds have about this many rows in total.
 const MOST_BUILT_ROWS: usize = 10_000;
-/// Among many rows, these are tried first, by their index from 0. They stand around the end of a batch of the test's rows, and
-/// of the block sizes that builders usually have.
+/// Among many rows, these are tried first, by their index from 0. They lie around the end of a batch of the test's rows,
+/// and of the block sizes that builders usually have.
 const AROUND_ENDS: [usize; 10] = [258, 259, 499, 500, 998, 999, 1000, 1023, 1024, MANY_ROWS - 1];
 
 pub(super) async fn check(runner: &CaseRunner) -> Result<Vec<Check>, RehearsalError> {

@@ -1,4 +1,5 @@
-//! The faults that a rehearsal injects. One macro declares each enum and its list, so no fault can be left out.
+//! The faults that a rehearsal injects into a delivery over SFTP. One macro declares each enum together with the list of
+//! its variants, so no fault can be left out.
 
 use waybill_rules::job::contract::Contract;
 

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn plg_06_a_false_conclusion_is_wrong_at_once_and_by_a_later_look() {
+    fn plg_06_a_false_conclusion_is_wrong_at_once_and_after_a_later_check() {
         let whole = Truth { created: 1, whole: true, ..Truth::default() };
         let never = Conclusion::NotDelivered(NotDeliveredProof::NeverSent);
         let told = "NotDelivered(never_sent), which is false: the file was there, complete";

@@ -11,7 +11,7 @@ use super::kept_bytes::KeptBytes;
 use super::report::Check;
 use super::runner::{CaseRunner, written_names};
 
-/// Warns of a folder that nothing creates, and has the server provide such folders from now on. It is no failure,
+/// Warns about a folder that nothing creates, and has the server provide such folders from now on. This is not a failure,
 /// because a bucket needs no folders, and some partners create them.
 pub(super) async fn check(runner: &CaseRunner, files: &[KeptBytes]) -> Result<Option<Check>, RehearsalError> {
     let fixed = runner.fixed_beginnings();

@@ -118,7 +118,7 @@ fn listing(file: &[u8]) -> Option<Vec<u8>> {
     Some(listing)
 }
 
-/// Where two files differ, and what stands there.
+/// Describes where two files differ, and what each contains there.
 pub(super) fn difference(expected: &[u8], found: &[u8]) -> String {
     let same = expected.iter().zip(found).take_while(|(one, other)| one == other).count();
     let before = expected.get(..same).unwrap_or_default();
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plg_06_a_difference_is_told_with_its_place() {
+    fn plg_06_a_difference_is_reported_with_its_position() {
         let told = difference(b"a;b\n1;2\n3;4\n", b"a;b\n1;2\n3;5\n");
         assert_eq!(told, "at byte 10 (line 3): expected \"3;4\", found \"3;5\"");
         assert!(difference(b"a\n", b"a\nb\n").ends_with("expected the end, found \"b\""));

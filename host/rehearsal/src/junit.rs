@@ -1,5 +1,5 @@
-//! Writes a report as `JUnit` XML, with a suite for each case and a test for each check and fault. A bundle that could
-//! not be tested yields a failed test, so that a build server does not show a stale report.
+//! Writes a report as `JUnit` XML, with a suite for each case and a test for each check and fault. A bundle that could not
+//! be tested yields a failed test, so that a build server does not show a stale report.
 
 use std::time::Duration;
 

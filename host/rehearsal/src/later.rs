@@ -1,7 +1,7 @@
-//! Runs a look after a rehearsed attempt, with the reconciler's own observations and rules. It removes the temporary
-//! file if the contract and the rules allow that.
+//! Runs a later check of the partner's server (a "look" in the code) after a rehearsed attempt, with the reconciler's own
+//! observations and rules. It removes the temporary file if the contract and the rules allow that.
 //!
-//! It simulates a look after the contract's `settle` time and within `keeps`, without waiting for either.
+//! It simulates a check that is made after the contract's `settle` time and within `keeps`, without waiting for either.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use waybill_rules::job::verdict::{
 use super::record::MemoryRecord;
 use super::terms::{self, Hypothesis};
 
-/// What the later looks concluded.
+/// What the later checks concluded.
 pub(super) struct LaterLook {
     pub conclusion: Conclusion,
     /// Whether the temporary file was removed to settle the outcome.
@@ -33,7 +33,7 @@ pub(super) struct LaterLook {
     pub promised: Vec<Hypothesis>,
 }
 
-/// Looks once, and once more if it removed our temporary file.
+/// Checks the server once, and again if the temporary file was then removed.
 pub(super) async fn look(
     work: &AttemptContext,
     record: &MemoryRecord,
@@ -59,7 +59,7 @@ struct LookContext<'a> {
     session: &'a Session,
 }
 
-/// One look's observation, and the record as it was before that look.
+/// What one check observed, and what was recorded about the attempt before that check.
 struct LookResult {
     attempt: AttemptOnRecord,
     recorded: Recorded,

@@ -1,4 +1,5 @@
-//! Tests a bundle alone, with the same code that delivers. It needs no database, `destinations.toml` or network beyond
+//! Tests a bundle alone, with the same code that delivers. Such a test run is called a rehearsal.
+//! It needs no database, `destinations.toml` or network beyond
 //! loopback. Only [`record_session`] connects to a real server.
 //!
 //! `waybill plugin test DIR` calls [`rehearse`], which reads the bundle's cases (`tests/NAME.toml`), checks the builder

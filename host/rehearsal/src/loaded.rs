@@ -54,7 +54,7 @@ impl LoadedBundle {
         }
         options.faults()?;
         options.tell(Progress::Loading);
-        // The cases are read first, so that their faults are reported without waiting for the compiler.
+        // The cases are read first, so that their errors are reported without waiting for the compiler.
         let Selection { mut cases, samples, known } = select(directory, options)?;
         let needed = Arc::new(rows::needed(directory)?);
         let own = ScratchDirectory::make()?;
@@ -68,11 +68,11 @@ impl LoadedBundle {
         let mut bundle = bundle.map_err(RehearsalError::Bundle)?;
         bundle.manifest.contract.wait_before_publish.take_if(|_| waits == Waits::Skipped);
         let settle = &mut bundle.manifest.contract.settle;
-        // A longer time is left as it is: an attempt never waits for it, and leaves the outcome to a look.
+        // A longer time is left as it is, because an attempt never waits that long and leaves the outcome to a later check.
         if waits == Waits::Skipped && settle.is_some_and(|settle| settle <= attempt::LONGEST_SETTLE) {
             *settle = Some(Duration::ZERO);
         }
-        // Without a reader, the folder is the author's own.
+        // Without a reader, `tests/answers/` is not treated as samples, so a bundle without cases has nothing to test.
         if cases.is_empty() && bundle.manifest.answers().is_empty() {
             return Err(RehearsalError::NoCases { directory });
         }
@@ -139,7 +139,8 @@ fn select(directory: &Path, options: &Options) -> Result<Selection, RehearsalErr
     if cases.is_empty() && samples.is_empty() {
         return Err(RehearsalError::NoCases { directory: directory.to_owned() });
     }
-    // A case that an author adds to a new project is held to the same rule as the first one.
+    // If one case sets `require_every_row`, it applies to all, so that the cases which an author adds to a new project
+    // follow the same rule as the first.
     let requires_every_row = cases.iter().any(|case| case.requires_every_row);
     for case in &mut cases {
         case.requires_every_row = requires_every_row;

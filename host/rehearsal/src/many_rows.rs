@@ -1,7 +1,8 @@
-//! Builds a case again without rows, and with each row repeated. That shows a wrong count, and a builder that fails as data
-//! grows.
+//! Builds a case again without rows, and with each row repeated. This detects a wrong row count, and a builder that fails
+//! as the data grows.
 //!
-//! A builder may merge rows, or refuse repeated ones, and its partner may never get many. So only what cannot be meant fails.
+//! A builder may legitimately merge rows or refuse repeated ones, and its partner may never get many. So the test fails
+//! only on behaviour that cannot be intended.
 
 use std::time::Duration;
 

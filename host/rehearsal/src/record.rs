@@ -1,4 +1,4 @@
-//! The record of a rehearsed attempt, kept in memory in place of the store. Faults are timed by its phase.
+//! Records a rehearsed attempt in memory, in place of the database. The attempt's phase decides when a fault is injected.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -20,7 +20,7 @@ use waybill_rules::job::verdict::Conclusion;
 
 use super::kept_bytes::KeptBytes;
 
-/// How far the attempt came.
+/// How far the attempt has progressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     /// Nothing may be written yet.
@@ -33,7 +33,7 @@ pub(super) enum Phase {
     Answered,
 }
 
-/// The refusals that the record simulates in this run.
+/// The refusals by the database that are simulated in this run.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct RecordFaults {
     pub stop_requested: bool,
@@ -190,7 +190,7 @@ impl AttemptRecord for MemoryRecord {
         Box::pin(async { Ok(()) })
     }
 
-    /// A rehearsed delivery is the only one.
+    /// Only the rehearsed delivery can match, because there is no other.
     fn fits<'a>(&'a self, _: Uuid, quotes: &'a BTreeSet<Quote>) -> BoxFuture<'a, Result<Fits, RecordError>> {
         let (kept, serial) = (self.lock(), self.serial.map(|serial| serial.to_string()));
         let fits = kept
@@ -258,7 +258,7 @@ impl AttemptRecord for MemoryRecord {
         Box::pin(async { Ok(()) })
     }
 
-    /// Returns the proof as `waybill partner check` would have stored it before the fault.
+    /// Returns the result of the server check, as `waybill partner check` would have stored it before the fault.
     fn known<'a>(&'a self, _: &'a ServerFacts) -> BoxFuture<'a, Result<Option<KnownServer>, RecordError>> {
         Box::pin(async move { Ok(Some(KnownServer { proof: self.proof.clone(), seen: None })) })
     }

@@ -1,4 +1,4 @@
-//! What a rehearsal found, for people, scripts and tests.
+//! The report of a rehearsal, for people, scripts and tests.
 
 use std::collections::BTreeMap;
 
@@ -62,7 +62,7 @@ pub struct FaultReport {
     /// What really happened, by the server's own log.
     pub truth: String,
     pub judged: Judged,
-    /// What a later look concluded, where the outcome was unknown.
+    /// What a later check of the server concluded, if the outcome was unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub later: Option<LaterReport>,
     /// What the bundle did wrong. Empty if it passed.
@@ -92,7 +92,7 @@ pub struct SessionReport {
     pub wrong: Vec<String>,
 }
 
-/// A later look at an unknown outcome.
+/// The result of a later check of the server, for an unknown outcome.
 #[derive(Debug, Clone, Serialize)]
 pub struct LaterReport {
     pub concluded: String,
@@ -128,7 +128,8 @@ impl Check {
         Self::good("warning", says)
     }
 
-    /// A row that a host would record wrongly. It fails only the projects that have asked for that.
+    /// Reports a row that a host would record wrongly. It is a failure only if the project requires every row, and
+    /// otherwise a warning.
     pub(super) fn about_a_row(name: &'static str, says: String, is_required: bool) -> Self {
         if is_required {
             Self::bad(name, says)
@@ -178,7 +179,7 @@ impl CaseReport {
 }
 
 impl FaultReport {
-    /// True if the outcome stayed unknown even after a look, so that a person would have to ask the partner.
+    /// True if the outcome stayed unknown even after a later check, so that a person would have to ask the partner.
     pub fn is_left_unknown(&self) -> bool {
         let settled = self.later.as_ref().is_some_and(|later| later.judged != Judged::Open);
         self.excluded.is_none() && self.judged == Judged::Open && !settled

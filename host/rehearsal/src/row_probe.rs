@@ -1,7 +1,7 @@
 //! Finds out whether a row is in a file of any format, by changing the row and building the file again.
 //!
-//! A file that repeats a column's values shows all rows in one build, in which each row has a marker of its own. Only the
-//! rows whose markers are absent then need builds of their own.
+//! If the file contains a column's values verbatim ("repeats" them), one build covers all rows: each row gets a unique
+//! marker value in that column. Only the rows whose markers are absent then need separate builds.
 
 use std::collections::BTreeSet;
 
@@ -14,9 +14,9 @@ use super::rows::text_of;
 use super::runner::CaseRunner;
 use super::{RehearsalError, failed, golden};
 
-/// So many columns are tried in the search for one whose values the file repeats.
+/// At most this many columns are tried in the search for one whose values the file repeats.
 const MARKED_COLUMNS: usize = 3;
-/// The search ends once so many rows are known to be missing.
+/// The search ends once this many rows are known to be missing.
 const MOST_MISSING: usize = 3;
 
 pub(super) type Table = Vec<Vec<Value>>;
@@ -149,7 +149,8 @@ impl<'a> RowProbe<'a> {
         Ok(Some((trial, counts)))
     }
 
-    /// The first of these rows that are not in the file. With `must_be_used`, a file that has no row at all lacks them too.
+    /// The first few of these rows that are not in the file. With `must_be_used`, rows also count as missing if no row at
+    /// all affects the file.
     pub async fn missing(
         &mut self,
         trial: &Trial,
@@ -171,7 +172,8 @@ impl<'a> RowProbe<'a> {
         Ok(absent.into_iter().map(|(row, _)| row).take(MOST_MISSING).collect())
     }
 
-    /// A column that shows no other row either may simply be left out of the file.
+    /// True if these effects prove that the row is absent. A change without effect proves that only for a column that has
+    /// revealed another row, because the file may simply omit the column.
     fn proves_absence(&self, effects: &[(usize, Effect)]) -> bool {
         effects.iter().any(|(column, effect)| match effect {
             Effect::Nothing => self.telling.contains(column),

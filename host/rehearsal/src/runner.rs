@@ -1,4 +1,5 @@
-//! Delivers a case under one fault to a new simulated server, runs a later look, and collects what really happened.
+//! Delivers a case under one fault to a new simulated server, runs a later check of that server, and collects what really
+//! happened.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -37,10 +38,11 @@ use super::truth::Truth;
 pub(super) const FIRST_ATTEMPT: Uuid = Uuid::from_u128(0x0000_a77e_0000_7000_8000_0000_0000_0001);
 const JOB: Uuid = Uuid::from_u128(0x0000_0a0b_0000_7000_8000_0000_0000_0001);
 
-/// The time for any step with the simulated server. Only a busy machine makes it late, and that is no fault of a bundle.
+/// The timeout for any step with the simulated server. Only a busy machine can exceed it, which is not the bundle's fault.
 /// It is below the default of `call_seconds`, as a host's own timeouts are.
 const PATIENCE: Duration = Duration::from_secs(100);
-/// How long the host waits for the reply that never comes: at first, and each time that this proves too short for the others.
+/// How long the host waits for a reply that is never sent. The first value is tried first, and the next one whenever the
+/// ordinary replies were slower than that.
 const SILENCES: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(8), Duration::from_secs(32)];
 
 /// What all deliveries of one case share.
@@ -146,8 +148,8 @@ impl CaseRunner {
         self.run_within(fault, expected, silences).await
     }
 
-    /// Makes the delivery with each of these times for a reply, until it gets as far as its fault, or cannot have been ended
-    /// by that time.
+    /// Makes the delivery with each of these reply timeouts in turn. It stops once the fault has occurred, or once the run
+    /// was too short for the timeout to have ended it.
     pub async fn run_within(
         &self,
         fault: Fault,
@@ -231,7 +233,7 @@ impl CaseRunner {
         let concluded =
             kept.concluded.clone().unwrap_or(Outcome::Nothing { why: "the attempt did not finish".to_owned() });
         let later = match &kept.expected {
-            Some(expected) if wants_a_later_look(fault, &concluded) => {
+            Some(expected) if wants_later_check(fault, &concluded) => {
                 let session = waybill_remote::Session::open(&work.destination.account(), &limits(PATIENCE)).await?;
                 let later = later::look(&work, &record, expected, &session).await;
                 session.close().await;
@@ -440,8 +442,8 @@ async fn land(server: &SftpServer, placed: &Injection) -> Result<(), RehearsalEr
     Ok(())
 }
 
-/// An open outcome gets a look. So does the run without a fault, to test `observe`.
-fn wants_a_later_look(fault: Fault, concluded: &Outcome) -> bool {
+/// An unknown outcome gets a later check of the server. So does the run without a fault, to test `observe`.
+fn wants_later_check(fault: Fault, concluded: &Outcome) -> bool {
     match concluded {
         Outcome::By(Conclusion::Unknown(_)) | Outcome::Nothing { .. } => true,
         Outcome::By(Conclusion::Completed(_) | Conclusion::NotDelivered(_)) => {

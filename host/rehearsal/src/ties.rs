@@ -1,4 +1,5 @@
-//! Says which case's delivery the words in a sample answer name. A host decides this in its database, by the same words.
+//! Says which case's delivery a sample answer refers to, by the identifiers that it quotes. A host matches answers in its
+//! database, by the same identifiers.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,7 @@ use waybill_rules::job::quotes::stems;
 
 use super::runner::{self, CaseRunner};
 
-/// How many of a sample's different words are explained.
+/// How many of a sample's distinct identifiers are explained.
 const EXPLAINED: usize = 5;
 
 /// What a partner could quote of one delivered file.
@@ -54,7 +55,8 @@ impl Quotable {
     }
 }
 
-/// `quoted` has the words by which the findings name their deliveries, and `None` if one names none.
+/// Describes the matches. `quoted` has the identifiers by which the findings name their deliveries, and `None` if a finding
+/// names none.
 pub(super) fn in_words(quoted: &BTreeSet<Option<&str>>, terms: &AnswerTerms, deliveries: &[Quotable]) -> String {
     let ways = terms.ways_to_tie();
     let explain = |word: Option<&str>| {

@@ -1,4 +1,5 @@
-//! Makes a sample long by repeating one of its lines, which shows a reader that takes only the beginning of its input.
+//! Makes a sample long by repeating one of its lines, in order to detect a reader that reads only the beginning of its
+//! input.
 
 use waybill_plugin::CallMeasurement;
 use waybill_rules::answers::{Finding, Subject};
@@ -50,7 +51,7 @@ impl SampleRunner<'_> {
     }
 }
 
-/// True if the finding is about one row, and this line has its words.
+/// True if the finding is about one row, and this line contains its identifiers.
 fn states(line: &[u8], finding: &Finding) -> bool {
     let line = String::from_utf8_lossy(line);
     line.contains(&finding.code)

@@ -1,8 +1,8 @@
-//! The faults of a rehearsal against an API.
+//! The faults that a rehearsal injects into a delivery to an API.
 
 use waybill_rules::api::ApiTerms;
 
-/// What happens to the request that a fault meets.
+/// What happens to the request that a fault affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mishap {
     /// The request has no effect, and gets this status or none.
@@ -11,7 +11,7 @@ pub(super) enum Mishap {
     After(Option<u16>),
     /// The request has no effect, and gets the first status of `refused`.
     Refused,
-    /// The connection ends, and the request takes effect after the host has looked again.
+    /// The connection ends, and the request takes effect only after the host has checked the status again.
     LandsLate,
     /// The reply is a success, but an error page.
     Garbled,
@@ -19,7 +19,7 @@ pub(super) enum Mishap {
     Short,
 }
 
-/// Where a fault strikes. It meets only the first such request.
+/// Which request a fault affects. Only the first such request is affected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
     Nowhere,
@@ -88,7 +88,7 @@ pub(crate) struct ApiFault {
     pub(super) route: Option<String>,
 }
 
-/// The runs of an entry with these routes. There are none if it cannot happen there.
+/// The runs of an entry for an API with these routes. There are none if the fault cannot happen there.
 pub(super) fn runs(&(id, place, words): &Entry, terms: &ApiTerms) -> Vec<ApiFault> {
     let routes: Vec<Option<&String>> = match place {
         Place::Stage(Mishap::Short) => terms

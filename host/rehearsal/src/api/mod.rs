@@ -35,7 +35,7 @@ use crate::runner::{CaseRunner, Run};
 use crate::truth::{Judged, Truth};
 use crate::{Options, Progress, RehearsalError, findings, golden, later};
 
-/// The time for any step with the simulated API. Only a busy machine makes it late.
+/// The timeout for any step with the simulated API. Only a busy machine can exceed it.
 const PATIENCE: Duration = Duration::from_secs(100);
 
 pub(super) fn is_fault(name: &str) -> bool {
@@ -207,7 +207,8 @@ async fn deliver(
     let too_early = if kept.expected.is_some() { kept.requests_before } else { log.writes };
     let too_early = Vec::from_iter((too_early > 0).then(|| "a request was sent that changes something".to_owned()));
     Ok(Run {
-        // The shared report asks only whether this is the run without a fault.
+        // The report, which is shared with SFTP deliveries, uses this field only to tell whether this is the run without a
+        // fault.
         fault: Fault::Odd(if place == Place::Nowhere { Oddity::Plain } else { Oddity::AnswersLate }),
         names,
         expected,

@@ -1,4 +1,4 @@
-//! A simulated API that has the manifest's routes, keeps its word, and meets one fault.
+//! A simulated API that has the manifest's routes, behaves as the manifest describes, and injects one fault.
 //!
 //! It ignores the idempotency key, so that a second commit counts as a second delivery.
 
@@ -40,9 +40,9 @@ pub(super) struct Log {
     pub writes: usize,
     /// How many chunks of the file were in the requests that took effect, in their order.
     pub chunks: u32,
-    /// Those were all of them. A file that is sent whole is one chunk.
+    /// All chunks of the file have arrived. A file that is sent whole is one chunk.
     pub has_file: bool,
-    /// A commit is still on its way.
+    /// A delayed commit has not taken effect yet.
     pub is_landing: bool,
 }
 

@@ -113,7 +113,7 @@ pub(super) fn common(first: &str, second: &str) -> String {
     first.lines().map(line).collect()
 }
 
-/// Cuts a text into its values and the signs between them.
+/// Splits a text into its values and the separators between them.
 fn words(text: &str) -> impl Iterator<Item = &str> {
     let is_sign = |one: char| one.is_whitespace() || "\"',:;=&?<>{}[]\\".contains(one);
     text.split_inclusive(is_sign)

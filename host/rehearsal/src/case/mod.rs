@@ -1,4 +1,4 @@
-//! One case of a bundle's tests: `tests/NAME.toml` in the bundle, with the files that it names beside it.
+//! One test case of a bundle: `tests/NAME.toml` in the bundle, with the files that it names beside it.
 //!
 //! ```toml
 //! key = "K-1001"                          # the delivery key
@@ -27,7 +27,7 @@
 //! contacts = "rows/contacts.jsonl"
 //!
 //! [[acknowledgment]]                      # a file that the partner creates
-//! when = "published"                      # or "later": only when the host looks again
+//! when = "published"                      # or "later": only before a later check
 //! name = "ack/{key}.txt"                  # placeholders as in the manifest, and {sha256}; in the text too
 //! text = "accepted {key}"                 # without a text, the partner renames our file
 //!
@@ -42,7 +42,7 @@
 //! [server]                                # how the partner's server differs from OpenSSH
 //! hard_links = false                      # it has none, so that files are published by a rename
 //! collects = true                         # the partner takes our file at once
-//! collects_later = true                   # the partner takes it before the host looks again
+//! collects_later = true                   # the partner takes it before a later check
 //! hides = ["drop"]                        # folders whose contents it hides
 //!
 //! [replies.create]                        # what an API answers to this route of [api.stage] or [api.look]
@@ -52,10 +52,10 @@
 //!
 //! [expects]                               # what the host must conclude without a fault
 //! at_once = "Completed(checksum)"         # in full, or without what is in brackets
-//! later = "Unknown(partner_refused)"      # by a later look, from all that is there then
+//! later = "Unknown(partner_refused)"      # after a later check, from all that is there then
 //! ```
 //!
-//! Paths are relative to `tests/`. An unknown key is a fault, and every fault comes with its file and line.
+//! Paths are relative to `tests/`. An unknown key is an error, and every error comes with its file and line.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -128,7 +128,7 @@ impl Default for Server {
     }
 }
 
-/// What the simulated API answers to a route that prepares the commit, or only looks.
+/// What the simulated API replies to a route of `[api.stage]` or `[api.look]`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct RouteReply {

@@ -25,7 +25,7 @@ fn plg_06_a_case_is_read_with_its_defaults() {
 }
 
 #[test]
-fn plg_06_each_fault_of_a_case_is_told_with_file_and_line() {
+fn plg_06_each_error_in_a_case_is_reported_with_file_and_line() {
     for (text, told) in [
         ("key = 'K'\nfinalname = 'x'", "tests/one.toml line 2: unknown key `finalname`; did you mean `final_name`?"),
         ("[scope]\na = 1", "tests/one.toml line 1: the key `key` is missing; add it"),

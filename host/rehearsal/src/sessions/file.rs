@@ -31,7 +31,7 @@ pub(crate) struct Header {
     pub case: String,
     pub attempt: Uuid,
     pub server: RecordedServer,
-    /// What the host concluded at once, and by a later look if it made one.
+    /// What the host concluded at once, and after a later check if it made one.
     pub concluded: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub later: Option<String>,
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn plg_06_a_broken_session_is_told_by_its_line() {
+    fn plg_06_a_broken_session_is_reported_with_its_line() {
         let ids = Ids::fresh();
         let text = session(&ids).to_text(&ids, &Account::plain(&endpoint())).unwrap();
         for (text, told) in [

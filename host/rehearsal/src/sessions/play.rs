@@ -31,7 +31,7 @@ pub(super) struct SessionRun {
     pub took: Duration,
 }
 
-/// Delivers the case over the session: the server check, the attempt and the later look.
+/// Delivers the case over the session: the server check, the attempt and the later check.
 pub(super) async fn play(
     runner: &CaseRunner,
     session: &recorded::Session,
