@@ -92,7 +92,7 @@ impl Wire {
         }
         // Only the handle can contain these bytes, because they are not UTF-8.
         let Some(at) = asked.body.windows(BINARY_HANDLE.len()).position(|bytes| bytes == BINARY_HANDLE) else { return };
-        // Its length stands in the four bytes before it.
+        // Its length is in the four bytes before it.
         let Some(length) = at.checked_sub(4).and_then(|start| asked.body.get_mut(start..at)) else { return };
         let shorter = length.iter().fold(0_u32, |sum, byte| (sum << 8) | u32::from(*byte)) - 4;
         length.copy_from_slice(&shorter.to_be_bytes());
