@@ -1,7 +1,7 @@
-//! Checks the host's record against two sources that do not depend on the host.
+//! Checks what the host has recorded against two sources that do not depend on the host.
 //!
-//! One is the partners' servers: their files as OpenSSH's own client fetches them, and their logs. The other is
-//! PostgreSQL, which computes from the customers' data what each file must be.
+//! One is the partners' servers: their files as OpenSSH's own client fetches them, and their logs. The other is PostgreSQL,
+//! which computes from the customers' data what each file must be.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -35,7 +35,7 @@ pub struct ComputedFile {
 }
 
 impl CustomerDatabase {
-    /// The address with the login that the destinations' queries use.
+    /// The URL, with the database role that the destinations' queries use.
     pub fn url(&self) -> String {
         self.address.url("crm_reader", "crm")
     }

@@ -33,7 +33,7 @@ pub struct Installation {
     pub worker: Option<WorkerProcess>,
     pub servers: PartnerServers,
     pub customers: CustomerDatabase,
-    /// Reads the record. All changes go through the program's commands.
+    /// A read-only pool for Waybill's database. All changes go through the program's commands.
     pub reader: Pool,
     pub sign_in_link: Option<String>,
     destinations: Vec<Uuid>,

@@ -1,4 +1,4 @@
-//! A job of the demo: what is to become of it, and how the demo creates, changes and follows it.
+//! A job of the demo: its expected outcome, and how the demo creates, changes and follows it.
 
 use anyhow::ensure;
 use serde::Deserialize;

@@ -1,4 +1,4 @@
-//! What happens during the demo, in order. Every step waits for a fact, never for a time.
+//! The steps of the demo, in order. Each step waits for a condition, never for a fixed time.
 
 use anyhow::Context as _;
 use waybill_rules::job::status::EventKind;

@@ -1,4 +1,5 @@
-//! The payments and the set of a kept demo. All is done with the program's own commands, and the demo plays the bank.
+//! The payments and the set of files that `--keep` adds to the demo. They are sent with the program's own commands, and the
+//! demo plays the bank.
 
 use std::fs;
 use std::path::Path;
@@ -103,7 +104,7 @@ async fn token(program: &Program, name: &str, role: &str) -> anyhow::Result<Stri
     Ok(issued.get("token").and_then(Value::as_str).context("the response contains no token")?.to_owned())
 }
 
-/// Creates a job for the bank, and returns the checksum of its file once that waits.
+/// Creates a job for the bank, and returns the checksum of its file once the file waits for approval.
 async fn await_approval(demo: &Installation, key: &str) -> anyhow::Result<String> {
     const CHECKSUM: &str = "/recommended/action/checksum";
     demo.program.job::<Value>(ALDER, &["create", "--destination", "bank", "--key", key]).await?;
