@@ -1,4 +1,4 @@
-//! What both servers need of the operating system: signals, bounded waits, process trees, the end of a log.
+//! Process helpers that both servers use: signals, bounded waits, process trees, and reading the end of a log.
 
 use std::fs;
 use std::io::{self, Read, Seek, SeekFrom};

@@ -127,7 +127,7 @@ impl OpenSsh {
         self.settings.directory.join(configuration::CLIENT_KEY)
     }
 
-    /// The server's public key as it stands in a `known_hosts` line: algorithm and key.
+    /// The server's public key as a `known_hosts` line has it: algorithm and key.
     pub fn host_key(&self) -> Result<String, OpenSshError> {
         configuration::public_key(&self.settings.directory.join(configuration::HOST_KEY))
     }
