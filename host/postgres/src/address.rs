@@ -43,11 +43,11 @@ impl Address {
     }
 }
 
-/// Reads the URL of Waybill's own database. `login` takes the place of its user, or of `{login}` in that user, and of
-/// `{login}` in `sslcert` and `sslkey`.
+/// Reads the URL of Waybill's own database. `login` is a database role. It replaces the URL's user, or only `{login}` if
+/// the user contains that, and `{login}` in `sslcert` and `sslkey`.
 ///
-/// sqlx cannot bind a login to its TLS channel. So `channel_binding=require` makes it verify the server's certificate
-/// and name, which is the other way to keep out a server in the middle.
+/// sqlx does not support channel binding. So `channel_binding=require` makes it verify the server's certificate and name,
+/// which is the other way to prevent a man-in-the-middle attack.
 pub fn parse(text: &str, login: Option<&str>) -> Result<Address, AddressError> {
     let (hosts, mut parameters) = split(text)?;
     if let Some(login) = login {
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_replaces_the_user_unless_that_is_a_pattern() {
+    fn a_database_role_replaces_the_user_unless_that_is_a_pattern() {
         for (written, sent) in
             [("boss", "waybill_api"), ("{login}.ref", "waybill_api.ref"), ("%7Blogin%7D%40db", "waybill_api@db")]
         {

@@ -1,4 +1,5 @@
-//! Checks the certificate of a tenant's database as far as its address asks for. MySQL's addresses have the same levels.
+//! Verifies the certificate of a tenant's database as strictly as its address asks for. MySQL's addresses have the same
+//! levels.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -21,7 +22,8 @@ pub enum CertificateCheck {
     AuthorityAndName,
 }
 
-/// `root` is the file with the authorities; without it, the machine's count. `own` is the client's certificate and key.
+/// `root` is the file with the trusted authorities; without it, the machine's are used. `own` is the client's certificate
+/// and key.
 pub fn tls_client(
     check: CertificateCheck,
     root: Option<&str>,

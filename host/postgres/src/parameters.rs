@@ -18,7 +18,7 @@ impl AddressError {
     }
 }
 
-/// In a user's name or a certificate's path, this stands for each of the host's logins.
+/// In a user name or a certificate's path, this is replaced by each of the host's database roles.
 pub(crate) const LOGIN: &str = "{login}";
 
 pub(crate) struct Parameters(BTreeMap<String, String>);

@@ -1,4 +1,4 @@
-//! `target_session_attrs`: which of an address's servers will do.
+//! `target_session_attrs`: which of an address's servers are acceptable.
 
 use crate::parameters::{AddressError, Parameters};
 
@@ -37,7 +37,7 @@ impl Target {
         if self == Self::PreferStandby { vec![Self::Standby, Self::Any] } else { vec![self] }
     }
 
-    /// Why a server in this state will not do, or `None` if it will.
+    /// Why a server in this state is not acceptable, or `None` if it is.
     pub fn objection(self, is_standby: bool, is_read_only: bool) -> Option<&'static str> {
         match self {
             Self::ReadWrite | Self::Primary if is_standby => Some("it is a standby"),
