@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_database_error_loses_the_words_of_its_driver() {
+    fn a_database_error_loses_the_text_that_its_driver_adds() {
         let error = io::Error::other("error returned from database: disk full at line 3891");
         assert_eq!(error_chain(&error), "disk full");
     }

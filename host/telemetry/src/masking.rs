@@ -1,4 +1,5 @@
-//! Keeps content out of the log while the host works on it. That work spans several tasks, so a mask applies to the whole process.
+//! Keeps sensitive content out of the log while the host processes it. That work spans several tasks, so a mask applies to
+//! the whole process.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
