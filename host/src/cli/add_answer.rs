@@ -1,4 +1,4 @@
-//! `waybill answer add`: a person hands in an answer's file, or records what an answer says.
+//! `waybill answer add`: a person uploads an answer's file, or records what an answer says.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `waybill answer`: the files in which partners answer, and a person's decisions about those that fit no job.
+//! `waybill answer`: the files in which partners answer, and a person's decisions about those that match no job.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -254,7 +254,8 @@ async fn fetch_and_list(session: &Session, destination: &str, output: Output) ->
     let folder = async || anyhow::Ok(session.call(ShowDestination { destination: destination() }).await?.answers);
     let listed_at = async || anyhow::Ok(folder().await?.and_then(|folder| folder.listed_at));
     let fetched = async {
-        // A round begins with a listing, and rounds follow each other. So the second listing shows that the first round is over.
+        // Each round of fetching begins by listing the partner's folder, and rounds do not overlap. So a second listing
+        // proves that the first round has finished.
         for _ in 0..2 {
             let before = listed_at().await?;
             session.call(FetchAnswers { destination: destination() }).await?;
@@ -348,7 +349,8 @@ fn in_words(shown: &ShownAnswer, tenant: Option<&str>) -> String {
     lines.join("\n")
 }
 
-/// How to say what an unreadable or missing answer means. `rest` ends each command that decides something.
+/// The suggested commands for recording what an unreadable or missing answer means. `rest` is appended to each command that
+/// decides something.
 fn steps_without_reading(answer: &FetchedAnswer, tenant: &str, rest: &str) -> String {
     let (id, destination) = (answer.answer, answer.destination);
     let record = |said: &str| format!("waybill answer add --job JOB {said} --for {id}{rest}");
@@ -375,7 +377,7 @@ fn steps_without_reading(answer: &FetchedAnswer, tenant: &str, rest: &str) -> St
     )
 }
 
-/// One step for each reason why an answer that was read needs a person. `rest` ends each command.
+/// One suggested step for each reason why an answer that was read needs a person. `rest` is appended to each command.
 fn steps_after_reading(answer: &FetchedAnswer, parts: &[AnswerPart], rest: &str) -> Vec<String> {
     let part = if answer.untied_parts > 1 { " --part N" } else { "" };
     let can_be_tied = parts

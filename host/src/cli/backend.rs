@@ -1,4 +1,4 @@
-//! Where a command's requests go: to a host over the API, or to the database. The answers are the same.
+//! Where a command's requests go: to a host over the API, or directly to the database. The responses are the same.
 
 use std::sync::OnceLock;
 
@@ -27,7 +27,7 @@ use super::arguments::{By, Tenant, UsageError};
 use super::names::{self, Names};
 use super::profiles::{self, Profile};
 
-/// The operations whose answers are records or rows, which are printed as they are stored.
+/// The operations whose responses are records or rows, which are printed as they are stored.
 const RECORDS: [&str; 9] = [
     ReadRowValues::ROUTE.name,
     ListRefusedRows::ROUTE.name,
@@ -44,7 +44,7 @@ pub(super) struct Backend {
     pub config: Config,
     /// True if `--embedded` was given.
     pub embedded: bool,
-    /// True if the answers are printed for people, whose suggested commands get names in place of ids.
+    /// True if the responses are printed for people. Suggested commands then get names in place of ids.
     for_people: bool,
     profile: Option<String>,
     pool: OnceLock<Pool>,
@@ -71,7 +71,8 @@ impl Backend {
         self.open(O::ROUTE.login, tenant, by).await?.call(request).await
     }
 
-    /// `login` and `by` apply only if the command works directly on the database. Commands that write give `by`.
+    /// `login`, the database role, and `by` apply only if the command works directly on the database. Commands that write
+    /// pass `by`.
     pub async fn open(&self, login: Role, tenant: &Tenant, by: Option<&By>) -> anyhow::Result<Session> {
         if let Some(profile) = self.remote()? {
             let channel = Channel::Api(Client::new(&profile.server, &profile.token)?);

@@ -1,4 +1,4 @@
-//! `waybill config check`: finds the faults of a configuration and its bundles, without starting anything.
+//! `waybill config check`: finds the errors in a configuration and its bundles, without starting anything.
 
 mod plan;
 
@@ -59,7 +59,7 @@ struct Report {
     /// Null if only the defaults and the variables were checked.
     file: Option<String>,
     secrets_checked: bool,
-    /// Those of the configuration. Each bundle has its own.
+    /// The errors in the configuration. Each bundle has its own list.
     faults: Vec<String>,
     /// Null if they were not checked.
     bundles: Option<Vec<CheckedBundle>>,
@@ -109,7 +109,8 @@ async fn check_bundles(partners: &Path, config: &Config, compiled: Compiled) -> 
     Ok(Box::pin(check::bundles(partners, config, directory)).await?)
 }
 
-/// The directory for compiled plugins. A user without a cache gets one that ends with the second value.
+/// The directory for compiled plugins. A user without a cache gets a temporary one, which is deleted when the second value
+/// is dropped.
 fn cache(compiled: Compiled) -> anyhow::Result<(PathBuf, Option<tempfile::TempDir>)> {
     if let Some(directory) = compiled.directory() {
         return Ok((directory, None));

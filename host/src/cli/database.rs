@@ -1,4 +1,4 @@
-//! `waybill database`: after a restore or failover, which jobs are held back, and releasing them.
+//! `waybill database`: after a restore or failover, shows which jobs recovery mode has paused, and lets them continue.
 
 use waybill_api::requests::database;
 use waybill_api::requests::fields::Words;
@@ -151,7 +151,7 @@ fn show(state: &database::DatabaseState, output: Output) -> anyhow::Result<Ended
     Ok(Ended::Done)
 }
 
-/// A line for each job, to take to the partners.
+/// A line for each job, for checking with the partners.
 fn listed(jobs: &[waybill_store::HeldJob]) -> String {
     let line = |job: &waybill_store::HeldJob| {
         format!("\n  {}  {}  {}  key {}", job.job, job.status, job.destination_name, job.delivery_key)

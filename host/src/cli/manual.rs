@@ -1,4 +1,4 @@
-//! What the program writes about itself: completions, man pages, and the reference of its configuration.
+//! Generates shell completions, man pages, and the configuration reference.
 
 use std::path::PathBuf;
 

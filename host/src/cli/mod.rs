@@ -95,7 +95,7 @@ struct Common {
     profile: Option<String>,
 }
 
-// Help lists the commands in this order: those of every day, then those for running and setting up an installation.
+// Help lists the commands in this order: everyday commands first, then those for running and setting up an installation.
 #[derive(Debug, Subcommand)]
 enum Command {
     Status(status::Status),
@@ -201,7 +201,7 @@ pub fn main() -> ExitCode {
         Err(error) => return failed(output, &anyhow::Error::new(error).context("the runtime could not be started")),
     };
     let ended = runtime.block_on(run(&common, output, command));
-    // A call to a share that hangs blocks its thread, and must not keep the process from ending.
+    // A call to a hung network share blocks its thread, and must not keep the process from ending.
     runtime.shutdown_timeout(LEAVE_WITHIN);
     waybill_telemetry::trace::flush();
     match ended.or_else(|error| refused(output, error)) {
@@ -255,7 +255,8 @@ async fn run(common: &Common, output: Output, command: Command) -> anyhow::Resul
     ended
 }
 
-/// A configuration is read only if it is named. Scripts are told so only by the commands that are about the configuration.
+/// Mentions a `waybill.toml` in the current folder, which is not read unless it is named. Scripts are told so only by the
+/// commands that are about the configuration.
 fn mention_unread_config(common: &Common, output: Output, command: &Command) {
     const UNREAD: &str =
         "waybill.toml in this folder is not read; to use it, add --config waybill.toml or set WAYBILL_CONFIG";

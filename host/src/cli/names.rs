@@ -1,6 +1,8 @@
-//! Puts names into the commands that answers suggest to people, and leaves out `--tenant` where there is only one tenant.
+//! Replaces ids with names in the commands that responses suggest, and leaves out `--tenant` where there is only one
+//! tenant.
 //!
-//! Operations write commands with ids, which are right for every caller and stay right in stored text. `--json` keeps them.
+//! Operations write commands with ids, which are correct for every caller and stay correct in stored text. `--json` keeps
+//! them.
 
 use std::sync::LazyLock;
 
@@ -11,7 +13,7 @@ use waybill_api::requests::installation::Tenant;
 use waybill_operations::destinations::DestinationSummary;
 use waybill_operations::{OperationError, Segment, command_line};
 
-/// Finds a command that has the id of a destination or a tenant, or a sentence's words about a tenant.
+/// Matches a command that has the id of a destination or a tenant, or a phrase that mentions a tenant.
 #[expect(clippy::unwrap_used, reason = "a constant, which the tests use")]
 static WITH_IDS: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = "(?<command>waybill (?:status|row owed|job (?:create|list)|(?:destination|partner|schedule) [a-z-]+))\
@@ -19,13 +21,13 @@ static WITH_IDS: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&pattern.replace("ID", "[0-9a-f-]{36}")).unwrap()
 });
 
-/// The tenants that the caller sees, and the destinations of those that an answer is about.
+/// The tenants that the caller sees, and the destinations of those that a response is about.
 pub(super) struct Names {
     pub tenants: Vec<Tenant>,
     pub destinations: Vec<DestinationSummary>,
 }
 
-/// The texts of an answer or a refusal that names would improve.
+/// The texts of a response or a refusal that contain ids to replace.
 pub(super) fn texts_with_ids(result: &mut anyhow::Result<Value>) -> Vec<&mut String> {
     let mut texts = Vec::new();
     match result {

@@ -16,7 +16,7 @@ use super::backend::Backend;
 pub(super) struct NoticeList {
     answer: String,
     part: Option<u32>,
-    /// It also has the records that are no notices.
+    /// The list also includes the records that are not notices.
     #[serde(skip)]
     has_all: bool,
     #[serde(flatten)]
@@ -57,7 +57,8 @@ impl NoticeList {
     }
 }
 
-/// The answers are worth showing also to somebody who may not see the rows, or has given no name for the audit.
+/// Turns a missing permission, or a missing name for the audit log, into an explanation instead of an error. The answers
+/// are still worth showing without their rows.
 pub(super) fn why_not_shown(error: anyhow::Error) -> anyhow::Result<String> {
     match (error.downcast_ref(), error.downcast_ref()) {
         (Some(OperationError::Refused(refusal)), _) if refusal.kind == RefusalKind::Forbidden => {

@@ -1,4 +1,5 @@
-//! What commands print: text for people, JSON for scripts, one shape for errors.
+//! What commands print: text for people, JSON for scripts, and one format for all errors. An "answer" here is a command's
+//! result, not a partner's answer.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::sync::LazyLock;
@@ -75,7 +76,8 @@ impl Output {
         let _ = writeln!(std::io::stderr().lock(), "{text}");
     }
 
-    /// Prints one of many answers, each on its own line. False once the reader has gone: then there is no point in going on.
+    /// Prints one of many results, each on its own line. Returns false once the output has been closed, so that the caller
+    /// can stop.
     pub fn follow<T: Serialize>(self, value: &T, text: impl FnOnce() -> String) -> anyhow::Result<bool> {
         let text = if self.json { for_scripts(&document(value)?) } else { for_people(&text()) };
         match written(&text) {
@@ -138,7 +140,7 @@ pub(super) fn line(text: &str) -> anyhow::Result<()> {
 /// Prints JSON or a script, of which nothing may be left out.
 pub(super) fn exact_line(text: &str) -> anyhow::Result<()> {
     match written(&visible_json(text)) {
-        // The reader has gone, as `head` does; there is nobody to tell.
+        // The program that reads the output has exited, as `head` does. There is nowhere to report that.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         other => Ok(other?),
     }

@@ -1,4 +1,4 @@
-//! `waybill partner balance` and `waybill row owed`: what a destination owes.
+//! `waybill partner balance` and `waybill row owed`: the rows that are still owed to a destination.
 
 use std::time::Duration;
 

@@ -10,7 +10,8 @@ use waybill_store::{PasswordForm, read_secret};
 
 type Passwords = Vec<(Role, String)>;
 
-/// Returns each login's password. Missing ones are generated, and the lines that the file needs for them come second.
+/// Returns the password of each database role. Missing ones are generated, and the second value has the lines to add to the
+/// file for them.
 pub(super) fn complete(path: &Path) -> anyhow::Result<(Passwords, Option<String>)> {
     let text = match std::fs::read_to_string(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
@@ -46,7 +47,8 @@ pub(super) fn append(path: &Path, lines: &str) -> std::io::Result<()> {
     file.sync_all()
 }
 
-/// Refuses passwords with which a later installation would lock out an earlier one. For a rotation, it returns a warning.
+/// Refuses passwords with which a later installation would lock out an earlier one in the same cluster, which shares its
+/// database roles. For a rotation, it returns a warning.
 pub(super) async fn spare_neighbors(
     url: &str,
     passwords: &[(Role, String)],

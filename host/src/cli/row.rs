@@ -1,4 +1,4 @@
-//! `waybill row`: which file carried a row, and a person's decisions about the record of rows.
+//! `waybill row`: which file carried a row, and a person's decisions about the ledger.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! Saves downloads on the caller's machine.
 //!
-//! Each file is written under a hidden name, and all get their own names only once all have their checksums.
+//! Each file is written under a hidden name. The files are renamed only after all of their checksums have been verified.
 
 use std::path::{Path, PathBuf};
 
@@ -21,7 +21,7 @@ use waybill_rules::job::facts::Sha256;
 use super::arguments::UsageError;
 use super::output::{Ended, Output};
 
-/// A file that has its checksum, and not yet its name.
+/// A downloaded file whose checksum is verified, and that still has its hidden name.
 pub(super) struct HiddenFile {
     hidden: TempPath,
     path: PathBuf,

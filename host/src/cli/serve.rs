@@ -63,7 +63,7 @@ pub(super) async fn run(config: Config, options: Options, output: Output) -> any
         return Ok(Ended::Done);
     };
     let link = if embedded { host.sign_in_link().await? } else { None };
-    // People take the link as the sign that they can send, so it waits for the bundles that are still compiling.
+    // People take the link as the sign that they can send, so it is printed only after all bundles have been compiled.
     let compilation = if link.is_some() { host.compilation().await } else { None };
     output.say(host.summary().trim_end())?;
     let announcement = tokio::spawn(async move {
@@ -150,7 +150,8 @@ async fn signals(signals: Signals, shutdown: CancellationToken, reloads: Arc<Not
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
             _ = hangup.recv() => {
-                // A terminal sends SIGHUP when it is closed, and is no terminal afterwards. Its host must not run on unseen.
+                // When a terminal is closed, it sends SIGHUP and stops being a terminal. The host then stops instead of
+                // running on unnoticed.
                 if logs_to_terminal && !std::io::stderr().is_terminal() {
                     shutdown.cancel();
                 } else {

@@ -1,4 +1,4 @@
-//! `waybill destination standing-order`.
+//! `waybill destination standing-order`: the automatic retry of a destination's failed jobs.
 
 use waybill_api::requests::fields::Words;
 use waybill_api::requests::replacements;

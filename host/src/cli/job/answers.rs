@@ -43,7 +43,7 @@ struct Report {
     answered: AnswersOfJob,
     /// Null if no row is refused, undecided or invalid, or if the caller may not see them.
     rows: Option<ProblemRows>,
-    /// Why the source could not supply the values of some rows.
+    /// Why the source database could not supply the values of some rows.
     #[serde(skip_serializing_if = "Option::is_none")]
     values_not_shown: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,5 @@
-//! `waybill job approve`: lets a file leave that waits for a person. At a terminal, it first shows a file that was not named by its checksum.
+//! `waybill job approve`: approves a file that waits for a person, so that it is sent. At a terminal, it first shows the
+//! file unless the command names its checksum.
 
 use waybill_api::requests::fields::Words;
 use waybill_api::requests::holds::ApproveJob;

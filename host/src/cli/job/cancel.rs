@@ -1,4 +1,4 @@
-//! `waybill job cancel`: requests a cancellation, and says truthfully what came of it.
+//! `waybill job cancel`: requests a cancellation, and reports whether it took effect.
 
 use uuid::Uuid;
 use waybill_api::requests::job_changes::CancelJob;

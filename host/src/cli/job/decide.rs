@@ -1,4 +1,4 @@
-//! Before a person's decision about an outcome is written, they see the record and what the decision means.
+//! Shows a person what is recorded and what their decision about an outcome means, before the decision is written.
 
 use uuid::Uuid;
 use waybill_api::Operation;
@@ -31,7 +31,8 @@ pub(in crate::cli) struct Deciding {
 }
 
 impl Deciding {
-    /// Shows the record and what the step means, then has it written. `request` is given the attempt, and whether it is a dry run.
+    /// Shows what is recorded and what the decision means, and then writes it. `request` is given the attempt, and whether
+    /// it is a dry run.
     pub async fn run<O: Operation<Answer = Done<decisions::Decision>>>(
         &self,
         backend: &Backend,

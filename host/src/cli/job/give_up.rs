@@ -1,4 +1,4 @@
-//! `waybill job give-up`: a named person ends a delivery, and says what becomes of its rows.
+//! `waybill job give-up`: a named person abandons a delivery, and says what happens to its rows.
 
 use waybill_api::requests::fields::Words;
 use waybill_api::requests::owed::DismissJobs;

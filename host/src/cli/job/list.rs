@@ -98,8 +98,8 @@ impl List {
     }
 }
 
-/// A table in which nothing wraps. Without `wide`, a job's reason stands below its row, and so does its id if the key alone
-/// does not name it.
+/// A table in which nothing wraps. Without `wide`, a job's reason is printed below its row, and so is its id if the key
+/// alone does not name it.
 pub(super) fn listed(jobs: &[JobSummary], zone: &Zone, wide: bool) -> String {
     let (created, time) =
         (format!("created ({})", zone.name()), |at: Timestamp| zone.at(at.0).strftime("%F %R").to_string());

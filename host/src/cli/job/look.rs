@@ -1,6 +1,6 @@
-//! `waybill job look`: requests a look at the partner's server, and prints what it found.
+//! `waybill job look`: requests a check of the partner's server, and prints what it found.
 //!
-//! The command itself only makes the look due. A running host carries it out.
+//! The command itself only makes the check due. A running host carries it out.
 
 use serde_json::json;
 use waybill_api::requests::{job_changes, job_reads, partners};
@@ -54,7 +54,7 @@ impl Look {
             }
             tokio::time::sleep(super::watch::EVERY).await;
         }
-        // Read again: the look may have ended while the last answer was put together.
+        // Read again, because the check may have ended while the last response was being assembled.
         let mut after = read().await?;
         after.events.retain(|line| before.events.iter().all(|known| known.key != line.key));
         for line in &after.events {

@@ -1,6 +1,6 @@
 //! `waybill job`: what operators do with jobs.
 //!
-//! Each command has a file. It turns its arguments into a request for `waybill_api`, and prints the answer.
+//! Each command has a file. It turns its arguments into a request for `waybill_api`, and prints the response.
 
 mod answers;
 mod approve;

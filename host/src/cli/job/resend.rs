@@ -1,4 +1,4 @@
-//! `waybill job resend`: a named person's decision to send once more what has arrived, or may have.
+//! `waybill job resend`: a named person's decision to resend a file that has arrived, or may have.
 
 use waybill_api::requests::fields::Words;
 use waybill_api::verbs as api;

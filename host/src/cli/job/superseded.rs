@@ -57,7 +57,7 @@ impl Correct {
 }
 
 impl Deciding {
-    /// Settles an unknown outcome, or closes a job that is held back.
+    /// Settles an unknown outcome, or closes a job that recovery mode has paused.
     async fn reconcile(&self, backend: &Backend, found: Found, output: Output) -> anyhow::Result<Ended> {
         let request = |attempt, dry_run| ReconcileJob {
             outcome: found.into(),

@@ -1,4 +1,4 @@
-//! `--wait`, which every command has that creates a job.
+//! The option `--wait`, which is shared by all commands that create a job.
 
 use std::time::Duration;
 
@@ -26,7 +26,8 @@ impl Waiting {
         self.wait
     }
 
-    /// Prints the answer of a request that has created these jobs. Then it waits for each, or says how to follow a single one.
+    /// Prints the response to a request that has created these jobs. Then it waits for each, or says how to follow a single
+    /// one.
     pub async fn after(
         self,
         session: &Session,

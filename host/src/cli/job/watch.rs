@@ -81,7 +81,7 @@ fn has_ended(JobProgress { job, delivery, settled, .. }: &JobProgress) -> bool {
 /// Prints what is new about a delivery.
 struct Follower {
     output: Output,
-    /// True for `--wait`, which tells people no events, and ends as soon as a person is needed.
+    /// True for `--wait`, which prints no events for people, and ends as soon as a person is needed.
     only_waits: bool,
     printed: HashSet<(Uuid, String)>,
     last_status: String,
@@ -159,7 +159,7 @@ impl Follower {
         })
     }
 
-    /// Returns false once the reader has gone.
+    /// Prints the new events. Returns false once the output has been closed.
     fn print_news(&mut self, progress: &JobProgress, is_over: bool) -> anyhow::Result<bool> {
         let JobProgress { job, state, stands: status, .. } = progress;
         let is_quiet = self.only_waits && !self.output.is_json();

@@ -1,4 +1,4 @@
-//! `waybill doctor`, and acknowledging what it finds.
+//! `waybill doctor`, and snoozing its findings.
 
 use std::time::Duration;
 

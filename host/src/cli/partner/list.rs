@@ -67,7 +67,7 @@ fn told(bundles: &[PartnerSummary], directory: &str) -> String {
     bundles.sort_by_key(|one| one.problems.is_empty() && !one.destinations.iter().any(DestinationStatus::is_refused));
     for listed in &bundles {
         let bundle = listed.bundle.as_deref().unwrap_or("none");
-        let revision = revision_in_force(listed).map_or_else(String::new, |revision| revision.to_string());
+        let revision = active_revision(listed).map_or_else(String::new, |revision| revision.to_string());
         for one in &listed.destinations {
             let status = waybill_operations::destinations::status_word(&one.how);
             let whole = one.why.as_ref().map_or_else(|| status.to_owned(), |why| format!("{status}: {why}"));
@@ -89,8 +89,7 @@ fn told(bundles: &[PartnerSummary], directory: &str) -> String {
             below.push(format!("{bundle}: {told}"));
         }
     }
-    if let Some(revisions) = table.column_mut(1).filter(|_| bundles.iter().all(|one| revision_in_force(one).is_none()))
-    {
+    if let Some(revisions) = table.column_mut(1).filter(|_| bundles.iter().all(|one| active_revision(one).is_none())) {
         revisions.set_constraint(ColumnConstraint::Hidden);
     }
     if is_shortened {
@@ -102,8 +101,8 @@ fn told(bundles: &[PartnerSummary], directory: &str) -> String {
     format!("{table}\n{}", below.join("\n"))
 }
 
-/// A bundle that no host has served yet shows its own.
-fn revision_in_force(listed: &PartnerSummary) -> Option<i64> {
+/// The active revision. For a bundle that no host has served yet, it is the bundle's own revision.
+fn active_revision(listed: &PartnerSummary) -> Option<i64> {
     let in_database = listed.destinations.iter().filter_map(|one| one.in_database).max();
     in_database.map(i64::from).or(listed.revision).filter(|revision| *revision > 0)
 }

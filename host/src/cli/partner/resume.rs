@@ -1,6 +1,6 @@
-//! `waybill partner resume`: lets a destination's jobs go on, or says which statement they still wait for.
+//! `waybill partner resume`: lets a destination's jobs continue, or says which confirmation they still wait for.
 //!
-//! Each statement has its own option. So a command that was meant for one wait never ends another one.
+//! Each confirmation has its own option, so a command that was meant for one wait never ends another.
 
 use waybill_api::requests::fields::Words;
 use waybill_api::requests::rows::YesOrNo;
@@ -109,7 +109,7 @@ impl Resume {
         }
         let done = session.call(request).await?;
         verbs::print(output, &done)?;
-        // A recorded statement is a success, even if the jobs still wait for another.
+        // Recording a confirmation is a success, even if the jobs still wait for another one.
         let is_blocked = done.about.more.get("is_blocked") == Some(&true.into());
         Ok(if is_blocked && !is_statement { Ended::Refused } else { Ended::Done })
     }

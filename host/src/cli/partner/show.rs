@@ -81,7 +81,7 @@ fn summary(details: &PartnerDetails) -> String {
     lines.join("\n")
 }
 
-/// Says why the bundle's version of a destination is not in force.
+/// Says why the bundle's version of a destination is not the active version.
 fn change(status: &DestinationStatus) -> Option<String> {
     let why = status.why.as_ref().filter(|_| status.is_not_in_force())?;
     Some(format!(

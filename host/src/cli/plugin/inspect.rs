@@ -23,7 +23,7 @@ checks the names of its imports and exports.\n\nExit code 0: a host would serve 
 const UNKNOWN: &str =
     "\nNot checked: the queries and columns that the plugins read. `waybill plugin test` checks those.";
 
-/// Introduces a fault that the operator may still cure.
+/// Introduces an error that the operator's settings may still fix.
 const UNLESS: &str = "a host would refuse it, unless the settings in destinations.toml fix this";
 
 #[derive(Debug, clap::Args)]
@@ -60,7 +60,7 @@ impl Inspect {
         let mut warnings: Vec<_> = examined.destinations.iter().flat_map(|one| one.schedule_warnings(now)).collect();
         let mut serves_others = false;
         if examined.problems.is_empty() {
-            // Some faults show only when the components are linked.
+            // Some errors show only when the components are linked.
             let own = tempfile::tempdir().context("no temporary directory for compiled components could be created")?;
             let cache_dir = self.compiled.directory().unwrap_or_else(|| own.path().join("compiled"));
             let plugins = Plugins::open(&PluginSettings::new(cache_dir))?;

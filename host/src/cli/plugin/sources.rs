@@ -1,4 +1,4 @@
-//! A bundle's sources beside the components that were built from them.
+//! Compares a bundle's sources with the components that were built from them.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_component_that_is_missing_or_older_than_its_sources_is_told() {
+    fn a_component_that_is_missing_or_older_than_its_sources_is_reported() {
         let bundle = tempfile::tempdir().unwrap();
         let path = |name: &str| bundle.path().join(name);
         assert_eq!(outdated(bundle.path()), Vec::<String>::new(), "without sources there is nothing to build");

@@ -230,7 +230,8 @@ impl Draft {
             "# Only the query's results are sent. Jobs cannot upload a file of their own.\nfiles = false\n"
         };
         let balance = self.query.as_ref().filter(|_| withholds).map(|query| {
-            // Nobody has vouched for a proposed column, and an import can fill it with times from years ago.
+            // A watermark column that was only proposed has not been confirmed by anybody, and an import can fill it with
+            // times from years ago. So the balance then covers ten years.
             let days = if query.has_proposed_watermark { 3650 } else { 90 };
             format!("# A daily check searches this far back for rows that were missed.\nbalance = \"{days}d\"\n")
         });

@@ -1,4 +1,4 @@
-//! Asks about the contract. Only a person's answer becomes a promise, never a finding of the server check.
+//! Asks about the contract. A term is written only if a person states it, never because the server check observed it.
 
 use toml::Value;
 

@@ -1,8 +1,8 @@
-//! What an example's template must know about the sender or the receiver, and which values it takes.
+//! The details about the sender or the receiver that an example's template needs, and their valid values.
 
 use iban::{BaseIban, Iban, ParseIbanError};
 
-/// Something that the template has a sample of. No file may leave with the sample.
+/// A value for which the template contains a sample. No file may be sent with the sample still in it.
 pub(super) struct Detail {
     pub option: &'static str,
     pub what: &'static str,

@@ -1,6 +1,6 @@
-//! `waybill partner add --bundle`: a further destination for a bundle, in a small file of its own.
+//! `waybill partner add --bundle`: adds another destination to an existing bundle, in a small file of its own.
 //!
-//! It is read together with the bundle as a host would read it, and checked, before any host can see it.
+//! Before any host can see the file, it is read together with the bundle as a host would read it, and checked.
 
 use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
@@ -119,7 +119,7 @@ impl Add {
         bail!(OperationError::conflict("Exists", Message::new(text)))
     }
 
-    /// Returns the lines for the server and the login.
+    /// Returns the lines for the server and the credentials.
     async fn address(&mut self, files: &mut NewFiles, prompt: Prompt) -> anyhow::Result<String> {
         self.endpoint.has_routes = true;
         self.endpoint.ask_for_address(prompt, !self.no_check).await?;
@@ -134,7 +134,7 @@ impl Add {
         Ok(lines(&entries))
     }
 
-    /// Returns the tables that give each shared query this destination's database, and its word about all rows.
+    /// Returns the tables that give each shared query this destination's database and its `all_rows`.
     fn own_query_keys(
         &mut self,
         texts: &DestinationTexts,
@@ -295,7 +295,7 @@ fn nothing_shared(bundle: &ExaminedBundle) -> OperationError {
     OperationError::conflict("NothingShared", Message::new(text))
 }
 
-/// Returns the new destination, if a host would take it and all that it took before.
+/// Returns the new destination, if a host would accept it and would still accept all earlier ones.
 fn accepted<'a>(examined: &'a ExaminedBundle, before: &ExaminedBundle, id: Uuid) -> anyhow::Result<&'a Destination> {
     let refused = examined.refused.iter().find(|one| before.refused.iter().all(|known| known.id != one.id));
     if let Some(fault) = examined.problems.first().or(refused.map(|one| &one.fault)) {

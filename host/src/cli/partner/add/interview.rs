@@ -1,7 +1,7 @@
-//! Takes the steps of `partner add`. At a terminal, each answer is checked at once, and a step that fails is taken again
-//! while all other answers stay. Without a terminal, the first failure ends the command.
+//! Runs the steps of `partner add`. At a terminal, each answer is checked at once, and a step that fails is repeated while
+//! all other answers are kept. Without a terminal, the first failure ends the command.
 //!
-//! A login that the server has refused is repeated only if the person asks for that.
+//! Credentials that the server has refused are tried again only if the person asks for that.
 
 use std::collections::BTreeSet;
 use std::path::Path;

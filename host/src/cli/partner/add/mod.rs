@@ -1,7 +1,7 @@
-//! `waybill partner add`: from an address and a query to a bundle that delivers.
+//! `waybill partner add`: creates a working bundle from an address and a query.
 //!
-//! The bundle is put together under a hidden name, which hosts ignore, and gets its own only after the host's reader,
-//! the server, the query's database and a rehearsal have accepted it. It needs no database of Waybill's.
+//! The bundle is assembled under a hidden name, which hosts ignore. It is renamed only after the host's own parser, the
+//! partner's server, the query's database and a rehearsal have accepted it. The command does not need Waybill's database.
 
 mod access;
 mod address;
@@ -179,7 +179,7 @@ fn refuse_existing(name: &str, config: &Config) -> Result<(), OperationError> {
     Err(OperationError::conflict("Exists", Message::new(text)))
 }
 
-/// The command without which no database takes a destination of this environment.
+/// The command that assigns this environment to a database. Until it is run, no database serves the destination.
 fn naming(environment: Environment, embedded: &str) -> String {
     format!("waybill migrate{embedded} --environment {environment}    # once, and only on the {environment} database")
 }

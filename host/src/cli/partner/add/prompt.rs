@@ -45,7 +45,8 @@ impl Prompt {
         self.reply(&in_words(error));
     }
 
-    /// The words with which a refusal gives up. At a terminal there are none, because the dialogue goes on.
+    /// The closing words of an error that ends the command. At a terminal they are left out, because the dialogue
+    /// continues.
     pub const fn giving_up(self, words: &str) -> &str {
         if self.interactive { "" } else { words }
     }

@@ -1,14 +1,15 @@
 //! Writes the queries that `partner add` proposes.
 //!
-//! The ledger keeps a row from being sent twice, so a watermark only saves reading. A wrong one loses rows. It is therefore
-//! added only to a query that reads a whole table, where a row is due from the moment when it is created.
+//! The ledger keeps a row from being sent twice, so a watermark only saves reading, while a wrong one loses rows. A
+//! watermark is therefore added only to a query that reads a whole table, where a row is due from the moment when it is
+//! created.
 
 use regex::Regex;
 use waybill_rules::schedule::PERIOD;
 use waybill_source::{ColumnKind, Dialect, Layout, LayoutColumn};
 
-/// The usual names of a row's time of creation, without underscores. A date of the business, such as `ordered_at`, can lie
-/// long before that, so it counts only if its default is the current time.
+/// The usual names of a row's creation time, without underscores. A business date, such as `ordered_at`, can be long before
+/// that, so it counts only if its default is the current time.
 const CREATION_TIMES: [&str; 8] =
     ["createdat", "created", "createdon", "createtime", "createdtime", "creationtime", "datecreated", "insertedat"];
 

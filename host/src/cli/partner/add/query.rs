@@ -174,7 +174,7 @@ impl QueryOptions {
             Err(error) => bail!(UsageError(error.to_string())),
         };
         let row_key: Vec<_> = self.row_key.iter().map(|column| column.trim().to_owned()).collect();
-        // A payment must never leave twice.
+        // A payment must never be sent twice.
         let of_example = example.and_then(|example| example.currency).map(|_| vec!["id".to_owned()]);
         let row_key = (!row_key.is_empty()).then_some(row_key).or(of_example);
         let send = self.send.as_deref().unwrap_or("once");
@@ -187,7 +187,7 @@ impl QueryOptions {
         Ok(true)
     }
 
-    /// A query without `:tenant` needs a person's word that it reads no other tenant's rows.
+    /// For a query without `:tenant`, a person must confirm that it reads no other tenant's rows.
     pub fn confirm_all_rows(&mut self, query: &Query, prompt: Prompt) -> anyhow::Result<()> {
         let question = "The query does not use :tenant. Do all its rows belong to this one tenant? [yes/no]";
         let advice = match query.dialect {
@@ -224,7 +224,7 @@ impl QueryOptions {
         (self.from, self.from_env, self.from_file) = (None, None, None);
     }
 
-    /// The word about all rows is forgotten too, because it was about that query.
+    /// The confirmation of `all_rows` is cleared too, because it was about that query.
     pub fn forget_sql(&mut self) {
         (self.table, self.sql, self.sql_file, self.all_rows) = (None, None, None, false);
     }

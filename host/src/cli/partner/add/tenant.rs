@@ -1,4 +1,4 @@
-//! Whose data a new partner gets: a tenant of the bundles that are there, or a new one.
+//! Chooses the tenant whose data a new partner gets: one that the existing bundles use, or a new one.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -64,7 +64,7 @@ pub(super) async fn write(
     .into())
 }
 
-/// Takes the plugin's message out of the report of a failed test, where it stands in quotes.
+/// Takes the plugin's message out of the report of a failed test, where it is in quotes.
 fn plugins_own_words(report: &str) -> Option<String> {
     serde_json::from_str(report.split_once(PLUGIN_FAILED)?.1.split_once("): ")?.1).ok()
 }

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_optional_is_not_asked_of_it() {
+    fn optional_packages_do_not_restrict_the_node_version() {
         let lock = r#"{"packages": {
             "": {"engines": {"node": ">=21"}},
             "node_modules/a/node_modules/@b/c": {"engines": {"node": ">=22"}},

@@ -1,4 +1,4 @@
-//! What a build does to the digests by which `partner.toml` pins its components.
+//! Updates the digests by which `partner.toml` pins its components, after a build.
 
 use std::path::{Path, PathBuf};
 

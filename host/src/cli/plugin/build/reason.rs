@@ -47,7 +47,7 @@ mod tests {
     const STACK: &str = "\nCaused by:\n    SomeError\nStack backtrace:\n   0: <anyhow::Error>::msg\n   1: _start\n             at ./csu/libc-start.c:360:3";
 
     #[test]
-    fn of_a_python_compiler_the_guests_own_words_are_left() {
+    fn only_the_plugins_own_error_is_kept_of_the_python_compilers_output() {
         let said = |guests: &str| {
             format!(
                 "Traceback (most recent call last):\n  File \"<string>\", line 1, in <module>\nAssertionError: {guests}{STACK}"

@@ -1,4 +1,4 @@
-//! Running the languages' own tools: a line that says what is under way, and their output only when they fail.
+//! Runs each language's build tools. It shows a line for the current step, and a tool's output only if that tool fails.
 
 use std::io::IsTerminal as _;
 use std::os::unix::process::ExitStatusExt as _;

@@ -87,7 +87,7 @@ fn row(fault: &FaultReport, final_name: &str) -> [String; 6] {
     };
     let later = fault.later.as_ref().map_or_else(String::new, |later| {
         let removed = if later.removed_temporary { ", the temporary file removed" } else { "" };
-        // A look at an outcome that is settled changes no state.
+        // A later check does not change an outcome that is already settled.
         let is =
             if fault.judged != Judged::Open && later.judged == Judged::Open { "alerts" } else { judged(later.judged) };
         format!("{}: {is}{removed}", later.concluded)

@@ -7,7 +7,7 @@ use super::compiler::{BARE, Compiler, WASI};
 /// How the imports begin that only a browser can serve.
 const BROWSER_IMPORTS: &str = "__wbindgen_placeholder__";
 
-/// Why cargo failed, if another's crate is at fault.
+/// Why cargo failed, if a third-party crate is the cause.
 pub(super) async fn in_failure(compiler: Compiler, sources: &Path, said: &str) -> Option<String> {
     if said.contains(BROWSER_IMPORTS) {
         return for_a_browser(compiler, sources).await;
@@ -44,8 +44,8 @@ async fn explained(compiler: Compiler, sources: &Path, name: &str, reason: &str)
     ))
 }
 
-/// The crates from the author's dependency down to `name`, in a tree whose lines begin with their depth. A crate from a
-/// folder has no way, because the compiler's errors are then about the author's own sources.
+/// The chain of crates from the author's dependency down to `name`, in a tree whose lines begin with their depth. It is
+/// `None` for a crate from a local folder, because the compiler's errors are then about the author's own sources.
 fn way_to<'a>(tree: &'a str, name: &str) -> Option<Vec<&'a str>> {
     let mut way = Vec::new();
     for line in tree.lines().skip(1) {
