@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::files::copy;
 use crate::{built_plugin, program, repository};
 
-/// A program's name, and the shell script that stands for it.
+/// A program's name, and the shell script that replaces it.
 pub type Tool<'a> = (&'a str, &'a str);
 
 /// A bundle in a directory of its own.
@@ -111,7 +111,7 @@ impl BundleDirectory {
         self.component("destination", destination)
     }
 
-    /// A component that our set-up built, as this part of the bundle.
+    /// Copies a component that the test set-up has built into the bundle, as this part.
     pub fn component(&self, part: &str, guest: &str) -> anyhow::Result<()> {
         let built = built_plugin(guest);
         std::fs::copy(&built, self.path().join(format!("{part}.wasm")))

@@ -1,4 +1,4 @@
-//! Certificates of a private authority, as a company signs them for a store of its own.
+//! Certificates from a private authority, such as a company uses for its own object store.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{ALL_VERSIONS, RootCertStore, ServerConfig, SupportedProtocolVersion};
 
-/// Longer than any test is run.
+/// A validity period that covers any time at which tests are run.
 const LONG: Range<OffsetDateTime> = datetime!(2020-01-01 0:00 UTC)..datetime!(2120-01-01 0:00 UTC);
 
-/// Who signs.
+/// A certificate authority.
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 /// A server's certificate and its key.
@@ -31,7 +31,7 @@ impl Authority {
         Ok(Self(CertifiedIssuer::self_signed(parameters, KeyPair::generate()?)?))
     }
 
-    /// Its own certificate.
+    /// The authority's own certificate.
     pub fn pem(&self) -> String {
         self.0.pem()
     }
@@ -49,7 +49,7 @@ impl Authority {
 }
 
 impl Identity {
-    /// Signed by nobody else.
+    /// A self-signed certificate.
     pub fn self_signed(names: &[&str]) -> anyhow::Result<Self> {
         let key = KeyPair::generate()?;
         let certificate = parameters(names, &LONG)?.self_signed(&key)?;
@@ -64,12 +64,12 @@ impl Identity {
         self.key.serialize_pem()
     }
 
-    /// For a server that shows it.
+    /// The TLS configuration of a server that presents this certificate.
     pub fn serving(&self) -> anyhow::Result<Arc<ServerConfig>> {
         self.serving_only(ALL_VERSIONS)
     }
 
-    /// For a server that also demands a certificate of its clients, which this authority has signed.
+    /// The same, for a server that also requires client certificates signed by this authority.
     pub fn serving_clients_of(&self, authority: &Authority) -> anyhow::Result<Arc<ServerConfig>> {
         let (mut roots, provider) = (RootCertStore::empty(), Arc::new(waybill_tls::provider()));
         roots.add(authority.0.der().clone())?;
@@ -82,7 +82,7 @@ impl Identity {
         Ok(Arc::new(config))
     }
 
-    /// For one that speaks these versions of TLS only.
+    /// The same, for a server that supports only these versions of TLS.
     pub fn serving_only(&self, versions: &[&'static SupportedProtocolVersion]) -> anyhow::Result<Arc<ServerConfig>> {
         let key = PrivatePkcs8KeyDer::from(self.key.serialize_der());
         let config = ServerConfig::builder_with_provider(Arc::new(waybill_tls::provider()))

@@ -1,7 +1,8 @@
-//! A database a test: a clone of a migrated template, with the logins of the host's roles.
+//! One database for each test: a clone of a migrated template, with the host's database roles.
 //!
-//! The template is named by a hash of `migrations/` and `sql/`, and built once, by whichever test process is first, under an
-//! advisory lock. A clone takes some 30 ms. It is dropped with its handle; what killed runs left is swept by the next.
+//! The template is named by a hash of `migrations/` and `sql/`. The first test process that needs it builds it, under an
+//! advisory lock. A clone takes about 30 ms, and is dropped with its handle. Clones that a killed run has left behind are
+//! removed by the next run.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -19,7 +20,7 @@ use waybill_store::{ConnectOptions, Pool, connect};
 use crate::proxy::{Proxy, mutants};
 use crate::{clock, repository, services, wait};
 
-/// One of the numbers that PostgreSQL's advisory locks are named by; it only must be the same in all test processes.
+/// The key of an advisory lock. Its value is arbitrary, but must be the same in all test processes.
 const TEMPLATE_LOCK: i64 = 0x7761_7962_696c_6c01;
 const SWEEP_LOCK: i64 = 0x7761_7962_696c_6c02;
 const CLONE_PREFIX: &str = "waybill_test_";
@@ -28,12 +29,12 @@ const POOL_SIZE: u32 = 8;
 #[derive(Debug)]
 pub struct Database {
     name: String,
-    /// Where tests connect: the server, or a line before it.
+    /// Where tests connect: the server, or a proxy in front of it.
     address: Address,
     server: Address,
-    /// It belongs to a server of the test's own, and goes with that.
+    /// The database is on a server that the test has started, and is removed with that server.
     goes_with_server: bool,
-    /// Of `make mutants-sql` only.
+    /// The proxy, which only `make mutants-sql` uses.
     line: Option<Proxy>,
 }
 
@@ -73,12 +74,12 @@ impl Database {
         Self::of(name, &shared.address)
     }
 
-    /// An empty database that checks no text, as old ones often are.
+    /// An empty database with the encoding `SQL_ASCII`, which validates no text. Old databases often have it.
     pub async fn sql_ascii() -> anyhow::Result<Self> {
         Self::empty("SQL_ASCII").await
     }
 
-    /// A database of this encoding without any table, in a cluster that has the host's logins.
+    /// A database of this encoding without any table, in a cluster that has the host's database roles.
     pub async fn empty(encoding: &str) -> anyhow::Result<Self> {
         let shared = Box::pin(shared()).await?;
         let name = clone_name();
@@ -95,7 +96,7 @@ impl Database {
         Ok(Self { name, address, server: server.clone(), goes_with_server: false, line })
     }
 
-    /// A database that is there, at a server of the test's own.
+    /// An existing database, on a server that the test has started.
     pub fn of_server(server: &Address, name: &str) -> Self {
         let (name, address) = (name.to_owned(), server.clone());
         Self { name, server: address.clone(), address, goes_with_server: true, line: None }
@@ -110,7 +111,7 @@ impl Database {
         &self.address
     }
 
-    /// The address that the host's configuration carries; each pool puts its role's login in.
+    /// The URL for the host's configuration. Each pool fills in its own database role.
     pub fn url(&self) -> String {
         self.address.url(SUPERUSER, &self.name)
     }
@@ -144,7 +145,7 @@ impl Database {
             .with_context(|| format!("logging in to {} as {role}", self.name))
     }
 
-    /// The superuser, for set-up that no role of the host may do.
+    /// A superuser's pool, for set-up that the host's roles may not do.
     pub async fn admin(&self) -> anyhow::Result<PgPool> {
         self.pool(SUPERUSER).await
     }
@@ -180,7 +181,7 @@ impl Drop for Database {
             return;
         }
         let (address, name) = (self.server.clone(), self.name.clone());
-        // A runtime of its own: the test's may be ending, and a drop cannot await.
+        // This needs its own runtime, because the test's may be shutting down and a drop cannot await.
         let dropped = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(drop_database(&address, &name))
@@ -197,7 +198,7 @@ struct Shared {
     template: String,
 }
 
-/// Once a test process: the server, the template, and the sweep.
+/// Runs once in each test process: finds the server, builds the template, and removes leftover clones.
 async fn shared() -> anyhow::Result<&'static Shared> {
     static SHARED: OnceCell<Shared> = OnceCell::const_new();
     SHARED
@@ -213,7 +214,8 @@ async fn shared() -> anyhow::Result<&'static Shared> {
         .await
 }
 
-/// Builds the template unless a process before us did. It gets its name last, so that a template is whole.
+/// Builds the template unless another process has done so. It is renamed last, so a template with that name is always
+/// complete.
 async fn template(connection: &mut PgConnection, address: &Address, has_clock: bool) -> anyhow::Result<String> {
     let name = format!("waybill_template_{}{}", schema_hash()?, if has_clock { "_clock" } else { "" });
     sqlx::query("SELECT pg_advisory_lock($1)").bind(TEMPLATE_LOCK).execute(&mut *connection).await?;
@@ -254,7 +256,7 @@ async fn run_script(address: &Address, database: &str, script: String) -> anyhow
     Ok(connection.close().await?)
 }
 
-/// Drops the clones of test processes that are gone. One process at a time; the others have better things to do.
+/// Drops the clones of test processes that have ended. Only one process does this at a time, and the others skip it.
 async fn sweep(connection: &mut PgConnection) -> anyhow::Result<()> {
     let ours: bool =
         sqlx::query_scalar("SELECT pg_try_advisory_lock($1)").bind(SWEEP_LOCK).fetch_one(&mut *connection).await?;
@@ -295,7 +297,7 @@ fn options(address: &Address, role: &str) -> PgConnectOptions {
         .username(role)
 }
 
-/// Names and contents: a changed file is another template.
+/// Hashes the names and contents of the files, so that any change gives a new template.
 fn schema_hash() -> anyhow::Result<String> {
     let mut hash = Sha256::new();
     let folders = ["migrations", "sql"].map(|name| walkdir::WalkDir::new(repository().join(name)).sort_by_file_name());
@@ -310,7 +312,7 @@ fn schema_hash() -> anyhow::Result<String> {
     Ok(digest.get(..16).unwrap_or_default().to_owned())
 }
 
-/// Carries the process id, by which the sweep knows whose it was.
+/// The name contains the process id, by which the sweep finds out whether the clone is still in use.
 fn clone_name() -> String {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed);

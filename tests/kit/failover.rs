@@ -1,8 +1,8 @@
-//! A PostgreSQL of a test's own, and a copy of it that is promoted: what a restore, or a failover to a standby that lagged,
-//! leaves behind.
+//! A test's own PostgreSQL server, and a copy of it that can be promoted. This simulates a restore, or a failover to a
+//! lagging standby.
 //!
-//! The copy is made by `pg_basebackup` while the primary runs. It replays what it has and goes on under a timeline of its
-//! own, so whatever the primary commits after the copy was made is lost to it, as in a real loss.
+//! The copy is made by `pg_basebackup` while the primary runs. It replays what it has and continues on a new timeline, so
+//! it lacks whatever the primary commits after the copy was made, as in a real data loss.
 
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use crate::Database;
 /// The database that both servers hold.
 const DATABASE: &str = "waybill";
 
-/// A running server. It ends when this is dropped, before its directory goes.
+/// A running server. When this is dropped, the server is stopped before its directory is removed.
 pub struct Server {
     postgres: Postgres,
     directory: TempDir,
@@ -75,8 +75,8 @@ impl Server {
             .await
             .context("running pg_basebackup")?;
         ensure!(output.status.success(), "pg_basebackup: {}", String::from_utf8_lossy(&output.stderr).trim());
-        // Archive recovery without an archive: it replays what was copied, and ends on a new timeline. Nobody gets in before
-        // that, so that what answers may be written to.
+        // This is archive recovery without an archive: the server replays what was copied, and ends on a new timeline. It
+        // accepts no connections before that, so it is writable as soon as it responds.
         append(&data.join("postgresql.auto.conf"), "restore_command = 'false'\nhot_standby = off\n")?;
         std::fs::write(data.join("recovery.signal"), "")?;
         Ok(Copy(copy))

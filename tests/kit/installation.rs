@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use crate::in_process_host::compiled;
 use crate::{CommandOutput, Database, Process, Sshd, program, programs};
 
-/// All that is on the PATH beside the program.
+/// The only tools on the PATH besides the program.
 const TOOLS: [&str; 13] =
     ["cat", "curl", "cp", "mkdir", "mv", "rm", "sed", "script", "psql", "pg_dump", "sftp", "ssh", "ssh-keygen"];
 
@@ -31,7 +31,7 @@ pub struct Installation {
 impl Installation {
     pub fn new() -> anyhow::Result<Self> {
         let installation = Self { directory: tempfile::tempdir()?, environment: Vec::new() };
-        // Under root a private PostgreSQL has an account of its own, which must get there.
+        // Under root, a private PostgreSQL runs under another account, which must be able to enter this directory.
         fs::set_permissions(installation.path(""), fs::Permissions::from_mode(0o755))?;
         fs::create_dir(installation.path("bin"))?;
         symlink(program::path(), installation.path("bin/waybill"))?;
@@ -105,7 +105,7 @@ fn location(tool: &str) -> PathBuf {
     newest.unwrap_or_else(|| Path::new(&programs()).join(tool))
 }
 
-/// Options of `partner add` for the login's own directory on this server, without its host key.
+/// Options of `partner add` for the account's own directory on this server, without its host key.
 pub fn login(server: &Sshd) -> String {
     format!("--to sftp://{}@127.0.0.1:{} --key-file {}", server.user(), server.port(), server.client_key().display())
 }

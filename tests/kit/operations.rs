@@ -1,5 +1,5 @@
-//! What a client did at an SFTP server, in the server's own words: one vocabulary for OpenSSH's log and for the
-//! simulated server's.
+//! Parses OpenSSH's log into the operations that the simulated server logs too, so that tests can check both in the same
+//! way.
 
 pub use waybill_simulated::operations::{Answer, Done, Mode, Operation};
 

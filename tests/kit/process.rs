@@ -1,10 +1,10 @@
-//! What a test's own process is told and allowed.
+//! The environment variables and resource limits of a test's own process.
 #![expect(clippy::disallowed_methods, reason = "switches of the tests; the host never reads them")]
 
 use anyhow::Context as _;
 use rustix::process::{Resource, Rlimit, setrlimit};
 
-/// A number that a make target hands over in the environment.
+/// A number that a make target passes in the environment.
 pub fn switch(name: &str, default: u64) -> anyhow::Result<u64> {
     std::env::var(name)
         .map_or(Ok(default), |text| text.parse().with_context(|| format!("{name} is no number: {text:?}")))

@@ -69,7 +69,7 @@ impl RealServers {
         Ok(())
     }
 
-    /// Adds a partner, checks it, and sends `content` as `NAME.dat`. Returns the job's story.
+    /// Adds a partner, checks it, and sends `content` as `NAME.dat`. Returns the job's explanation.
     pub async fn deliver(&self, name: &str, options: &str) -> anyhow::Result<CommandOutput> {
         self.add(name, options).says(0, &[]);
         self.serves(name).await?;

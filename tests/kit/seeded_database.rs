@@ -62,7 +62,7 @@ impl SeededDatabase {
         pool(&self.database, role).await
     }
 
-    /// A bare connection of a role, for what a test holds open or tries on its own.
+    /// A plain connection for a role, for transactions that a test keeps open or statements that it runs itself.
     pub async fn login(&self, role: Role) -> anyhow::Result<PgConnection> {
         Ok(self.database.options(role.login()).connect().await?)
     }
@@ -134,7 +134,7 @@ impl SeededDatabase {
         self.create(&self.new_job()).await
     }
 
-    /// What a worker claims a job with.
+    /// The arguments with which a worker claims a job.
     pub fn claim(job: Uuid, version: i32) -> Claim {
         Claim { job, version, attempt: Uuid::new_v4(), worker: "worker-1".to_owned(), lease: LEASE, digests: digests() }
     }
@@ -153,7 +153,7 @@ impl SeededDatabase {
         self.attempt(self.queued().await?).await
     }
 
-    /// What the attempt asks to deliver: a name of its own.
+    /// The file that the attempt asks to deliver. Its name is unique to the job.
     pub fn delivery(of: Attempt) -> FileToAuthorize {
         let name = format!("contacts-{}.csv", of.job);
         FileToAuthorize {
@@ -190,7 +190,7 @@ impl SeededDatabase {
         Ok(store::intend_publish(&self.worker, of.job, of.attempt, PublishForm::Rename).await?)
     }
 
-    /// What a worker ends a delivery with.
+    /// The arguments with which a worker finishes a delivery.
     pub fn ending(of: Attempt, outcome: DeliveryOutcome) -> Finish {
         Finish {
             job: of.job,
@@ -357,8 +357,8 @@ impl SeededDatabase {
         Ok(pid)
     }
 
-    /// An uncommitted event of this kind: the statement that writes it for real does all its other work, then waits for
-    /// the unique index. So a test can stop a single statement just before its commit.
+    /// Inserts an event of this kind without committing. The statement that really writes that event then does all its
+    /// other work, and waits on the unique index. So a test can pause a single statement just before its commit.
     pub async fn hold_event(&self, of: Attempt, kind: EventKind) -> anyhow::Result<OpenTransaction> {
         let mut connection = self.login(Role::Worker).await?;
         sqlx::query("BEGIN").execute(&mut connection).await?;
@@ -410,10 +410,10 @@ impl OpenTransaction {
     }
 }
 
-/// What a check of a destination is kept with here.
+/// The digest under which these tests store a destination's server check.
 pub const CHECKED: &str = "as it is";
 
-/// A finished check that met a server of this fingerprint.
+/// A finished server check that found a server with this fingerprint.
 pub fn check_of(destination: Uuid, fingerprint: &str, proof: serde_json::Value) -> FinishedCheck {
     FinishedCheck {
         destination,

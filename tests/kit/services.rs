@@ -1,10 +1,11 @@
-//! Where the tests' servers live, and the one PostgreSQL that all test processes share.
+//! The directories of the tests' servers, and the one PostgreSQL that all test processes share.
 //!
-//! `tests/setup.sh services` starts that PostgreSQL; without it, the first test process does, under a file lock, and
-//! leaves it running for the others. `make test` stops it at the end, `make clean-services` at any time. Both sides
-//! find each other by `target/services/directory`, which names the directory in use: the script prefers memory, below
-//! `/dev/shm`, and the server's account may be unable to enter the repository (one below /root, say), so that it lives
-//! below the temporary directory.
+//! `tests/setup.sh services` starts that PostgreSQL. Otherwise the first test process does, under a file lock, and leaves
+//! it running for the others. `make test` stops it at the end, and `make clean-services` at any time.
+//!
+//! The file `target/services/directory` tells the script and the tests which directory is in use. The script prefers
+//! memory, below `/dev/shm`. The directory can also be below the temporary directory, because the server's account may be
+//! unable to enter the repository, for example one below `/root`.
 
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -52,7 +53,8 @@ async fn start(directory: PathBuf) -> Result<Postgres, PostgresError> {
     Postgres::start(&settings).await
 }
 
-/// A directory for one fixture of this test process: `target/services/<kind>/<process>-<number>`. It goes when dropped.
+/// A directory for one fixture of this test process: `target/services/<kind>/<process>-<number>`. It is removed when
+/// dropped.
 #[derive(Debug)]
 pub struct TestDirectory(PathBuf);
 
@@ -97,7 +99,7 @@ pub fn left_behind(kind: &str) -> anyhow::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Two sweeping processes may meet; what the other removed is as good as removed.
+/// Two processes may sweep at once, so a directory that is already gone is not an error.
 pub fn remove(directory: &Path) -> anyhow::Result<()> {
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {

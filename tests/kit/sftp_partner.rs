@@ -26,7 +26,8 @@ pub const REUSED: &str = "names_reused = true\noverwrites_last = 'their mail'";
 /// The options that a person's decision requires.
 pub const DECIDED: &str = "--reason asked --evidence ticket";
 
-/// A configuration with short intervals. The doctor's checks cost the database more than all the rest, so they are rarer.
+/// A configuration with short intervals. The doctor's checks cost the database more than all the rest, so they run less
+/// often.
 const IMPATIENT: &str = "
 plugins = { every_seconds = 1 }
 worker = { lease_seconds = 60, renew_seconds = 1, first_backoff_seconds = 1, longest_backoff_seconds = 1 }
@@ -132,12 +133,13 @@ impl SftpPartner {
         self.edit("waybill.toml", "checks_every_seconds = 20", "checks_every_seconds = 2");
     }
 
-    /// From now on the partner's server is looked at only when a person asks.
+    /// From now on, the host makes later checks of the partner's server only when a person asks.
     pub fn no_looks(&self) {
         self.edit("waybill.toml", "wait_seconds = 1", "wait_seconds = 3600");
     }
 
-    /// Starts a host, and has the server checked, so that no scratch file meets a fault.
+    /// Starts a host and runs the server check at once, so that a fault which the test injects later cannot hit its scratch
+    /// files.
     pub async fn host(&self) -> anyhow::Result<Process> {
         let host = self.serve(&["acme"]).await?;
         self.ok("waybill partner check acme");
@@ -197,8 +199,8 @@ impl SftpPartner {
         reached.await.with_context(|| self.explain(job).said)
     }
 
-    /// Pauses between two explanations, each of which costs about as much as a delivery. For two seconds at most, it also
-    /// waits while the job's row shows that it is under way, and not yet in this state.
+    /// Pauses between two calls of `job explain`, each of which costs about as much as a delivery. It also waits for up to
+    /// two seconds while the job is still under way and not yet in this state.
     async fn pause_until_moved(&self, job: &str, state: &str) {
         const UNDER_WAY: &str = "SELECT EXISTS (SELECT FROM export_jobs WHERE $1 IN (id::text, delivery_key) \
             AND status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown') AND NOT starts_with($2, status))";

@@ -39,7 +39,8 @@ impl Pair {
         [&self.primary, &self.standby].map(|server| server.address().socket_directory.display().to_string())
     }
 
-    /// From now on both servers ask these logins for their passwords. `all` stands for each login but the superuser.
+    /// From now on both servers ask these database roles for their passwords. `all` stands for every role but the
+    /// superuser.
     pub async fn require_passwords(&self, logins: &[&str]) -> anyhow::Result<()> {
         let rules = format!(
             "local all,replication {SUPERUSER} trust\nlocal all {} scram-sha-256\nlocal all all trust\n",
@@ -119,7 +120,7 @@ impl Pair {
         Ok((Box::pin(former).await?, promoted))
     }
 
-    /// The logins, other than the superuser's, that have a session at the standby.
+    /// The database roles, other than the superuser, that have a session at the standby.
     pub async fn logins_at_standby(&self) -> anyhow::Result<Vec<String>> {
         let mut connection = self.standby.maintenance().await?;
         let logins = sqlx::query_scalar("SELECT usename::text FROM pg_stat_activity WHERE usename <> current_user")

@@ -1,4 +1,4 @@
-//! Waiting for something that another task, process or server does: by looking again until it is so, within a bound.
+//! Waits for something that another task, process or server does, by polling with a time limit.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub async fn clear_of_new_year() {
     }
 }
 
-/// Looks until `look` finds something, and returns it. `what` ends the sentence "waited in vain for …".
+/// Polls until `look` returns a value, and returns that. `what` ends the sentence "waited in vain for …".
 pub async fn until<T, Look>(what: &str, look: Look) -> anyhow::Result<T>
 where
     Look: AsyncFnMut() -> anyhow::Result<Option<T>>,
@@ -40,7 +40,7 @@ where
         if start.elapsed() > bound {
             bail!("waited in vain for {what} ({} s)", bound.as_secs());
         }
-        // The pause grows with the wait, so that looking does not take the processor from what is awaited.
+        // The pause grows with the wait, so that polling does not take the processor from the awaited work.
         tokio::time::sleep((start.elapsed() / 8).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
     }
 }

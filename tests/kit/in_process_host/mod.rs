@@ -1,8 +1,8 @@
 //! [`InProcessHost`]: the parts of `waybill serve` inside the test's own process.
 //!
 //! Nothing is faked: the API's role creates jobs, wake-ups go through outbox and broker, and the CSV plugin builds files
-//! from rows in PostgreSQL. The parts are put together here and not by `waybill_service`, because tests need what a
-//! configuration cannot say: times below a second, a proxy before one pool, and one run of recovery at a time.
+//! from rows in PostgreSQL. The parts are assembled here and not by `waybill_service`, because tests need what a
+//! configuration cannot express: times below a second, a proxy in front of one pool, and one run of recovery at a time.
 
 mod upkeep;
 
@@ -39,7 +39,7 @@ pub struct Plan {
     pub manifest: String,
     /// Lines of the destination's entry in `destinations.toml`, without endpoint and secret.
     pub destination: String,
-    /// Components by the crate that builds them.
+    /// Components are named by the crate that builds them.
     pub builder: &'static str,
     pub plugin: &'static str,
     pub rows: i32,
@@ -51,7 +51,7 @@ pub struct Plan {
     pub first_backoff: Duration,
     /// How long its workers wait for the partner's server.
     pub limits: SessionLimits,
-    /// Where the destination's query runs instead of the host's own database, and what it asks.
+    /// Another database and query for the destination, in place of the default query on the host's own database.
     pub query: Option<PlannedQuery>,
 }
 
@@ -122,16 +122,16 @@ impl Drop for Task {
     }
 }
 
-/// The folder of the built guests.
+/// The folder of the built test plugins.
 pub fn plugins() -> anyhow::Result<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("target").join("plugins");
     anyhow::ensure!(folder.is_dir(), "the guests are not built ({} is missing); run `make plugins`", folder.display());
     Ok(folder)
 }
 
-/// Compiled components, shared by all tests of this target directory: a Python guest takes seconds to compile. Its files
-/// are named by their content, so what one test writes serves every other. It lies where `waybill plugin` looks for it when
-/// `XDG_CACHE_HOME` is `target/cache`.
+/// The cache of compiled components, shared by all tests of this target directory because a Python plugin takes seconds to
+/// compile. Its files are named by their content, so what one test writes serves every other. It is where `waybill plugin`
+/// looks for it when `XDG_CACHE_HOME` is `target/cache`.
 pub fn compiled() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("target").join("cache/waybill/compiled")
 }
@@ -206,7 +206,7 @@ impl InProcessHost {
         self.directory.path().join("partners")
     }
 
-    /// What keeps its registry in step with its partners directory, one run at a time.
+    /// The registrar, which updates the registry from the partners directory. The test runs it one pass at a time.
     pub async fn registrar(&self) -> anyhow::Result<Registrar> {
         registrar(&self.database, &self.partners(), &compiled(), &self.registry).await
     }
@@ -227,7 +227,7 @@ impl InProcessHost {
         Ok(id)
     }
 
-    /// A job for its destination with nothing of interest.
+    /// A job for its destination, with default values.
     pub fn new_job() -> NewJob {
         let id = Uuid::now_v7();
         NewJob {
@@ -305,7 +305,7 @@ impl InProcessHost {
         .await
     }
 
-    /// Moves delays into the past until the destination has been unreachable so many times in a row.
+    /// Moves delays into the past until the destination has been unreachable this many times in a row.
     pub async fn until_unreached(&self, times: i32) -> anyhow::Result<()> {
         wait::until("the destination to be tried in vain", async || {
             self.pass_time().await?;
@@ -338,7 +338,7 @@ impl InProcessHost {
         .await
     }
 
-    /// Waits until a person has to mend its destination, and says what.
+    /// Waits until the destination needs a person's attention, and returns the reason.
     pub async fn until_attention(&self) -> anyhow::Result<String> {
         wait::until("the destination to need attention", async || {
             let state = store::destination_state(&self.api, DESTINATION).await?;
@@ -347,7 +347,7 @@ impl InProcessHost {
         .await
     }
 
-    /// A worker of its own name, with its own pools and sessions.
+    /// A worker with a unique name, and its own pools and sessions.
     pub async fn worker(&self) -> anyhow::Result<Task> {
         self.worker_named(&format!("worker-{}", Uuid::new_v4().simple())).await
     }
@@ -413,7 +413,8 @@ impl InProcessHost {
         Ok(Task { shutdown, task })
     }
 
-    /// A connection on which the guards are off, for what only time could do. Only the superuser may switch them off.
+    /// A connection on which the database's guards are off, for simulating the passage of time. Only the superuser may
+    /// switch them off.
     pub async fn unguarded(&self) -> anyhow::Result<PgConnection> {
         let mut connection = self.admin.acquire().await?.detach();
         sqlx::query("SET session_replication_role = replica").execute(&mut connection).await?;

@@ -1,4 +1,5 @@
-//! Recovery and reconciler of an [`InProcessHost`], one run at a time, each under its own login.
+//! Recovery and the reconciler of an [`InProcessHost`]. Tests run them one pass at a time, each under its own database
+//! role.
 
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ impl InProcessHost {
         self.reconciler_with(Duration::from_secs(60)).await
     }
 
-    /// A reconciler whose looks have a lease of this length.
+    /// A reconciler whose checks of the partner's server have a lease of this length.
     pub async fn reconciler_with(&self, lease: Duration) -> anyhow::Result<Reconciler> {
         let settings = ReconcilerSettings {
             owner: format!("reconciler-{}", Uuid::new_v4().simple()),
@@ -45,7 +46,8 @@ impl InProcessHost {
         Inspector::new(self.registry.clone(), SessionLimits::default())
     }
 
-    /// Whether looking at a job's attempt has ended, and who holds its look.
+    /// Reads the job's row in `looks`, the table of later checks of the partner's server. Returns whether those checks have
+    /// ended, and who has claimed the current one.
     pub async fn look_of(&self, job: Uuid) -> anyhow::Result<(bool, Option<String>)> {
         Ok(sqlx::query_as("SELECT ended_at IS NOT NULL, owner FROM looks WHERE job_id = $1")
             .bind(job)
@@ -53,7 +55,7 @@ impl InProcessHost {
             .await?)
     }
 
-    /// Makes a job's next look due, as time would.
+    /// Makes a job's next check of the partner's server due now.
     pub async fn look_is_due(&self, job: Uuid) -> anyhow::Result<()> {
         sqlx::query("UPDATE looks SET next_at = clock_timestamp() - interval '1 second' WHERE job_id = $1")
             .bind(job)
@@ -62,7 +64,7 @@ impl InProcessHost {
         Ok(())
     }
 
-    /// Makes what was recorded of a job's attempts as much older, as time would: fence and events.
+    /// Moves the times of a job's publish fence and attempt events back by this duration.
     pub async fn ages(&self, job: Uuid, by: Duration) -> anyhow::Result<()> {
         let mut connection = self.unguarded().await?;
         for statement in [

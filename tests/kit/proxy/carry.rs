@@ -1,4 +1,4 @@
-//! One connection, both ways. Whichever side ends it, or a cut, ends both.
+//! Relays one connection in both directions. If either side closes it, or a fault cuts it, both sides are closed.
 
 use std::io;
 
@@ -13,7 +13,7 @@ use super::wire::{self, Message};
 
 /// The codes of a first message that asks for encryption: TLS and GSSAPI.
 const ENCRYPT: [u32; 2] = [80_877_103, 80_877_104];
-/// Answers collected before they are passed on, where more stand in the buffer.
+/// How many bytes of responses are collected before they are passed on, while more are waiting in the buffer.
 const TOGETHER: usize = 64 << 10;
 
 pub async fn carry(
@@ -32,7 +32,7 @@ pub async fn carry(
     }
     to_server.write_all(&first.bytes).await?;
     let under_way = UnderWay::default();
-    // The start is answered like a statement, up to the first `ReadyForQuery`.
+    // The server responds to the startup message as it does to a statement, up to the first `ReadyForQuery`.
     orders::sent(&under_way, None);
     tokio::select! {
         ended = requests(from_client, to_server, orders, &under_way, rewrite.as_ref()) => ended,
@@ -65,7 +65,7 @@ async fn requests(
                     order => orders::sent(under_way, order),
                 }
             }
-            // Parts of a batch that is sent on when it is whole.
+            // These are parts of a batch, which is forwarded once it is complete.
             b'P' | b'B' | b'D' | b'E' | b'C' => continue,
             _ => {}
         }
@@ -94,6 +94,6 @@ async fn answers(
         }
         to.write_all(&std::mem::take(&mut out)).await?;
     }
-    // What the server said last, such as why it ends.
+    // Forward the server's last messages, such as the reason why it is closing.
     to.write_all(&out).await
 }

@@ -1,9 +1,13 @@
-//! A line between the host and PostgreSQL that is cut at a chosen statement, on either side of its commit.
+//! A proxy between the host and PostgreSQL that cuts the connection at a chosen statement, before or after its commit.
+//! Variables call the proxy a `line`.
 //!
-//! It speaks the frontend/backend protocol far enough to know which statement is run: by the comment on its first line,
-//! `-- store::NAME`, also where a prepared statement is only named. What is sent is passed on a batch at a time (up to
-//! Sync or a simple query), so that a cut before it reaches nothing; an answer is withheld up to `ReadyForQuery`, which
-//! the server sends after the commit. It runs on a thread of its own and knows no TLS. Texts may be rewritten as they pass.
+//! It parses enough of the frontend/backend protocol to know which statement is run. A statement is identified by the
+//! comment on its first line, `-- store::NAME`, even when the client only names a prepared statement.
+//!
+//! Requests are forwarded a batch at a time (up to Sync or a simple query), so after a cut before a statement, none of its
+//! batch has reached the server. For a cut after it, the response is held back up to `ReadyForQuery`, which the server
+//! sends after the commit. The proxy runs on its own thread and does not support TLS. It can rewrite statements as they
+//! pass.
 
 mod carry;
 pub mod mutants;
@@ -25,13 +29,13 @@ use waybill_store::{ConnectOptions, Pool, connect};
 
 use crate::{Database, wait};
 
-/// Another text in place of a statement's; `None` leaves it as it is.
+/// Returns a replacement for a statement's text, or `None` to leave it as it is.
 pub type Rewrite = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 /// Forwards connections until it is dropped.
 #[derive(Debug)]
 pub struct Proxy {
-    /// Of the pools through it.
+    /// The statement timeout of the pools that connect through the proxy.
     pub statement_timeout: Duration,
     address: Address,
     orders: Arc<orders::Orders>,
@@ -41,9 +45,9 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Before PostgreSQL at this address.
+    /// Starts a proxy in front of the PostgreSQL at this address.
     pub fn start(server: &Address, rewrite: Option<Rewrite>) -> anyhow::Result<Self> {
-        // A socket's path is short, which paths below the repository may not be.
+        // A socket's path must be short, and a path below the repository may be too long.
         let directory = tempfile::Builder::new().prefix("waybill-line-").tempdir()?;
         let listener = std::os::unix::net::UnixListener::bind(socket(directory.path(), server.port))
             .context("listening between host and database")?;
@@ -66,17 +70,17 @@ impl Proxy {
         Ok(Self { statement_timeout: Duration::from_secs(30), address, orders, stop, _directory: directory })
     }
 
-    /// Before a test's database.
+    /// Starts a proxy in front of a test's database.
     pub fn before(database: &Database) -> anyhow::Result<Self> {
         Self::start(database.address(), None)
     }
 
-    /// Where it is reached: the database server's address, one step ahead.
+    /// The proxy's address, which clients use in place of the database server's.
     pub fn address(&self) -> &Address {
         &self.address
     }
 
-    /// The host's own pool of a role, through this line.
+    /// The host's own pool for a role, connected through this proxy.
     pub async fn store(&self, database: &Database, role: Role) -> anyhow::Result<Pool> {
         let url = self.address.url(SUPERUSER, database.name());
         let options = ConnectOptions {
@@ -87,12 +91,12 @@ impl Proxy {
         connect(role, &options).await.with_context(|| format!("opening the pool of {} on the line", role.login()))
     }
 
-    /// Orders a fault at the next execution of the statement `-- store::<statement>`.
+    /// Injects a fault at the next execution of the statement `-- store::<statement>`.
     pub fn at(&self, statement: &str, fault: Fault) -> Struck {
         self.at_nth(statement, 1, fault)
     }
 
-    /// Orders a fault at its `nth` execution from now on, counted from 1.
+    /// Injects a fault at its `nth` execution from now on, counted from 1.
     pub fn at_nth(&self, statement: &str, nth: usize, fault: Fault) -> Struck {
         self.orders.add(statement, nth, fault)
     }

@@ -1,5 +1,5 @@
-//! What `make mutants-sql` asks of the kit, by two environment variables: that a statement or function is run in another text, and
-//! that the statements of each test are written down.
+//! Support for `make mutants-sql`, controlled by two environment variables. One replaces a statement or function with a
+//! mutated text, and the other records which statements each test runs.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,9 +11,9 @@ use waybill_embedded::postgres::Address;
 
 use super::{Proxy, Rewrite};
 
-/// Names a file with the text of a statement and another one in its place.
+/// Names a file with the text of a statement and its mutated replacement.
 const MUTANT: &str = "WAYBILL_SQL_MUTANT";
-/// Names a folder.
+/// Names the folder in which the statements of each test are recorded.
 const COVERAGE: &str = "WAYBILL_SQL_COVERAGE";
 
 #[derive(Deserialize)]
@@ -23,7 +23,7 @@ struct Mutant {
     mutated: String,
 }
 
-/// The line before a test's database, where one was asked for.
+/// A proxy in front of a test's database, if the variables ask for one.
 pub fn line(server: &Address) -> anyhow::Result<Option<Proxy>> {
     if let Some(Mutant { original: Some(original), mutated }) = mutant()? {
         let rewrite: Rewrite = Arc::new(move |sql| (sql == original).then(|| mutated.clone()));
@@ -43,7 +43,7 @@ fn mutant() -> anyhow::Result<Option<Mutant>> {
     Ok(Some(serde_json::from_str(&text)?))
 }
 
-/// Writes down what passed the line, under the name that nextest gives the test.
+/// Records the statements that passed through the proxy, under the name that nextest gives the test.
 #[expect(clippy::disallowed_methods, reason = "only nextest knows the name of the test")]
 pub fn record(line: &Proxy) -> anyhow::Result<()> {
     let Some(folder) = asked(COVERAGE) else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! What the test wants to happen, and what has happened.
+//! The faults that a test has requested from the proxy (its "orders"), and whether they have happened.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,7 +13,7 @@ use crate::wait;
 pub enum Moment {
     /// The request is kept from the server: nothing of it is committed.
     Before,
-    /// The server has answered, so it has committed; the client has seen none of the answer.
+    /// The server has responded, so it has committed, but the client has seen none of the response.
     After,
 }
 
@@ -32,7 +32,7 @@ impl Fault {
         Self { moment, cut: true, refuse: false, gate: None }
     }
 
-    /// It waits until the gate is opened, and goes on as if nothing had been.
+    /// The statement waits until the gate is opened, and then continues normally.
     pub const fn hold(moment: Moment, gate: Gate) -> Self {
         Self { moment, cut: false, refuse: false, gate: Some(gate) }
     }
@@ -50,12 +50,12 @@ impl Fault {
     }
 }
 
-/// Tells whether an ordered fault has happened.
+/// Tells whether a requested fault has happened.
 #[derive(Debug, Clone)]
 pub struct Struck(watch::Receiver<bool>);
 
 impl Struck {
-    /// Until it has happened: for a held one, until its gate was opened.
+    /// Waits until the fault has happened. For a fault with a gate, that is after the gate was opened.
     pub async fn happened(&self) -> anyhow::Result<()> {
         tokio::time::timeout(wait::BOUND, self.0.clone().wait_for(|struck| *struck)).await??;
         Ok(())
@@ -75,7 +75,7 @@ pub struct Order {
     struck: watch::Sender<bool>,
 }
 
-/// The orders of one line.
+/// The pending faults of one proxy.
 #[derive(Debug, Default)]
 pub struct Orders {
     open: Mutex<Vec<Order>>,
@@ -118,12 +118,12 @@ impl Orders {
         self.refusing.load(Ordering::SeqCst)
     }
 
-    /// Does what was ordered; true if the connection is to end.
+    /// Injects the fault. Returns true if the connection is to be closed.
     pub async fn obey(&self, order: &Order) -> bool {
         if let Some(gate) = &order.fault.gate {
             gate.pass().await;
         }
-        // Before the client can notice, so that its next connection is refused already.
+        // This happens before the client can notice the cut, so that its next connection is already refused.
         if order.fault.refuse {
             self.refuse(true);
         }
@@ -136,7 +136,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Shared by the two directions of a connection: what is under way at the server, in order.
+/// The batches to which the server has not yet responded, in order. Both directions of a connection share it.
 pub type UnderWay = Arc<Mutex<std::collections::VecDeque<Option<Order>>>>;
 
 /// Adds what the server is about to answer.
@@ -144,12 +144,12 @@ pub fn sent(under_way: &UnderWay, order: Option<Order>) {
     lock(under_way).push_back(order);
 }
 
-/// True if the answer that comes next is to be withheld.
+/// True if the next response is to be held back from the client.
 pub fn withholds(under_way: &UnderWay) -> bool {
     lock(under_way).front().is_some_and(Option::is_some)
 }
 
-/// What the server has answered in full.
+/// Removes the batch to which the server has now fully responded, and returns its fault.
 pub fn answered(under_way: &UnderWay) -> Option<Order> {
     lock(under_way).pop_front().flatten()
 }

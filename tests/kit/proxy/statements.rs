@@ -14,7 +14,8 @@ pub struct Statements {
 }
 
 impl Statements {
-    /// Takes a message of the client's in, rewrites its text if it has one, and names the statement that it executes.
+    /// Processes a client's message, rewrites its statement text if it has one, and returns the name of the statement that
+    /// it executes.
     pub fn take(&mut self, message: &mut Message, rewrite: Option<&Rewrite>) -> io::Result<Option<String>> {
         match message.tag {
             b'P' => {

@@ -4,7 +4,7 @@ use std::io;
 
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// A message as it stands on the wire.
+/// A message as it is sent on the wire.
 pub struct Message {
     /// 0 for the first message of a connection, which has none.
     pub tag: u8,
@@ -12,7 +12,7 @@ pub struct Message {
 }
 
 const LENGTH: usize = 4;
-/// Far above what a test sends; a wrong length would otherwise be believed.
+/// Far more than any test sends. Without a limit, a corrupt length would be trusted.
 const LONGEST: usize = 64 << 20;
 
 /// The next message, or `None` at the end of the connection.

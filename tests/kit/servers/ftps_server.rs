@@ -1,4 +1,4 @@
-//! FTPS servers for one test each: their makers' own programs on loopback, before a directory of the test's own.
+//! An FTPS server for one test: a real third-party server on loopback, which serves the test's own directory.
 
 use std::fs;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ use crate::{SftpServer, ssh, wait};
 /// Between choosing a free port and binding it, another process may take it.
 const PORTS_TO_TRY: u32 = 8;
 
-/// A server whose user is `ftp`. It ends before its directory goes, in the order of these fields.
+/// A server whose user is `ftp`. The order of the fields ensures that it stops before its directory is removed.
 #[derive(Debug)]
 pub struct FtpsServer {
     _server: Child,

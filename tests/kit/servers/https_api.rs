@@ -22,7 +22,7 @@ use waybill_simulated::{Gate, When};
 use crate::Installation;
 use crate::certificates::Authority;
 
-/// The password, the token and the client secret. It is easily found where it does not belong.
+/// The password, the token and the client secret. It is distinctive, so that tests can search for leaks.
 pub const SECRET: &str = "canary-api-4d2e";
 
 /// The routes for an upload in chunks.
@@ -59,7 +59,7 @@ pub enum Fault {
     Cut,
     /// The reply has this status, and quotes our credentials.
     Status(u16),
-    /// The reply is 429, and asks to wait for so many seconds.
+    /// The reply is 429, and asks to wait for this many seconds.
     RetryAfter(u32),
     Wait(Gate),
     Reply(Reply),
@@ -151,7 +151,7 @@ impl HttpsApi {
         self.state.lock().unwrap().hooks.clear();
     }
 
-    /// Injects a fault into the next request with this method whose target ends so.
+    /// Injects a fault into the next request with this method whose target has this ending.
     pub fn once(&self, when: When, (method, end): (&'static str, &'static str), fault: Fault) {
         let mut fault = Some(fault);
         self.hook(move |now, request| {

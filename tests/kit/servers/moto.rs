@@ -1,7 +1,8 @@
-//! Moto's S3 server, for one test each: a store that others wrote, over TLS, which checks signatures with botocore's code and
-//! lets its account do what `docs/guides/partners/directories-and-buckets.md` asks for and nothing more.
+//! Moto's S3 server, for one test. It is a third-party store, served over TLS, which checks signatures with botocore's
+//! code. Its account has only the permissions that `docs/guides/partners/directories-and-buckets.md` asks for.
 //!
-//! `tests/setup.sh` installs it. What lies in it is seen and put there by rclone: neither end of that is ours.
+//! `tests/setup.sh` installs it. Tests read and write its objects with rclone, so that the checks do not depend on
+//! Waybill's code.
 
 use std::fs;
 use std::io::Write as _;
@@ -17,7 +18,7 @@ use crate::object_store::{ACCESS_KEY, BUCKET, KeyFiles, PREFIX, REGION, SECRET_K
 use crate::services::{self, TestDirectory};
 use crate::{partner_server, wait};
 
-/// A server with one bucket, empty at first. It ends before its files go, in the order of these fields.
+/// A server with one bucket, empty at first. The order of the fields ensures that it stops before its files are removed.
 #[derive(Debug)]
 pub struct Moto {
     _server: Child,
@@ -52,7 +53,7 @@ impl Moto {
             .kill_on_drop(true)
             .spawn()
             .context("running setpriv, which is in Debian's util-linux")?;
-        // It says its port once it listens there.
+        // It prints its port once it is listening.
         let said = server.stdout.take().context("it has no output")?;
         let mut port = String::new();
         tokio::time::timeout(wait::BOUND, BufReader::new(said).read_line(&mut port))
@@ -88,17 +89,17 @@ impl Moto {
         Ok(listed.lines().map(str::to_owned).collect())
     }
 
-    /// Empty where there is none: rclone takes the name for a folder's.
+    /// The result is empty if the object does not exist, because rclone then treats the name as a folder.
     pub fn read(&self, name: &str) -> anyhow::Result<Vec<u8>> {
         self.rclone(&["cat"], name, b"")
     }
 
-    /// As somebody else puts an object there.
+    /// Writes an object as a third party would.
     pub fn put(&self, name: &str, content: &[u8]) -> anyhow::Result<()> {
         self.rclone(&["rcat"], name, content).map(drop)
     }
 
-    /// It waits for a process of its own, and the test with it.
+    /// Runs rclone, and blocks the test until it ends.
     fn rclone(&self, what: &[&str], name: &str, input: &[u8]) -> anyhow::Result<Vec<u8>> {
         let mut rclone = std::process::Command::new("rclone")
             .args(what)
@@ -121,7 +122,7 @@ impl Moto {
             .stderr(Stdio::piped())
             .spawn()
             .context("running rclone")?;
-        // Closed with this statement, so that rclone sees the end.
+        // Standard input is closed at the end of this statement, so that rclone sees the end.
         rclone.stdin.take().context("it has no input")?.write_all(input)?;
         let done = rclone.wait_with_output()?;
         anyhow::ensure!(done.status.success(), "rclone {what:?}: {}", String::from_utf8_lossy(&done.stderr));

@@ -1,7 +1,7 @@
 //! Debian's MariaDB for one test, or the MySQL whose programs are in the directory `TEST_MYSQL`.
 //!
-//! It has the database `crm`, which the login of [`MysqlServer::url`] can only read. Like many real servers, it does not
-//! run in UTC and knows no zone by its name.
+//! It has the database `crm`, which the user of [`MysqlServer::url`] can only read. Like many real servers, it does not run
+//! in UTC and knows no zone by its name.
 
 use std::fs;
 use std::path::PathBuf;

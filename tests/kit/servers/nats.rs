@@ -44,7 +44,7 @@ impl NatsServer {
         self.restart_with("-js=false").await
     }
 
-    /// As on a new machine.
+    /// Restarts it without its files, as on a new machine.
     pub async fn restart_empty(&mut self) -> anyhow::Result<()> {
         self.kill().await?;
         self.directory = TestDirectory::new("nats")?;

@@ -1,7 +1,7 @@
-//! SFTP servers of other makers, for one test each: their own programs on loopback, before a directory of the test's own.
+//! A third-party SFTP server for one test. It runs on loopback, and serves the test's own directory.
 //!
-//! `tests/setup.sh` installs them. None is a service of the machine: each runs with a configuration written here, and ends
-//! with its handle, or with the thread that started it.
+//! `tests/setup.sh` installs these servers. None runs as a system service: each gets a configuration that is written here,
+//! and stops when its handle is dropped or the thread that started it ends.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -23,7 +23,7 @@ const PORTS_TO_TRY: u32 = 8;
 /// `ssh::PASSWORD` as crypt(3) hashes it, for `ProFTPD`'s list of accounts.
 const HASHED_PASSWORD: &str = "$5$waybill$m2yRHhaBc6eE8zeza7EF00xsOVo6CsywB8wPM3yJL74";
 
-/// Whose server.
+/// Which server program runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Product {
     /// With `mod_sftp`, and `AllowOverwrite` as Debian has it.
@@ -31,11 +31,12 @@ pub enum Product {
     AsyncSsh,
     /// The stub server that Paramiko's own tests began with, as the package `sftpserver` has it.
     ParamikoStub,
-    /// `rclone serve sftp`, before a local directory.
+    /// `rclone serve sftp`, serving a local directory.
     Rclone,
 }
 
-/// A server with the directory that it serves. It ends before its directory goes, in the order of these fields.
+/// A server with the directory that it serves. The order of the fields ensures that it stops before its directory is
+/// removed.
 #[derive(Debug)]
 pub struct PartnerServer {
     _server: Child,
@@ -163,7 +164,7 @@ fn proftpd(own: &Path, files: &Path, port: u16) -> anyhow::Result<PathBuf> {
     Ok(configuration)
 }
 
-/// Waits for the server's greeting. False: it ended before it gave one.
+/// Waits for the server's greeting. Returns false if the server ended before it sent one.
 async fn greets(server: &mut Child, port: u16) -> anyhow::Result<bool> {
     wait::until("the server's greeting", async || {
         if server.try_wait()?.is_some() {
@@ -186,7 +187,7 @@ async fn make_host_key(own: &Path) -> anyhow::Result<String> {
     Ok(text.split_whitespace().take(2).collect::<Vec<_>>().join(" "))
 }
 
-/// A file for its owner's eyes only.
+/// Writes a file that only its owner can read.
 pub(crate) fn private(path: &Path, text: &str) -> anyhow::Result<()> {
     fs::write(path, text)?;
     Ok(fs::set_permissions(path, fs::Permissions::from_mode(0o600))?)

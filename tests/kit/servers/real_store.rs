@@ -1,4 +1,5 @@
-//! Azurite or MinIO for one test, on loopback. curl shows and writes what lies in it, so neither end of that is ours.
+//! Azurite or MinIO for one test, on loopback. Tests read and write its objects with curl, so that the checks do not depend
+//! on Waybill's code.
 
 use std::fs;
 use std::io::Write as _;
@@ -34,7 +35,8 @@ const AZURE_CREDENTIALS: [(&str, &str); 4] = [
     ),
 ];
 
-/// A server with one bucket or container, empty at first. It ends before its files go, in the order of these fields.
+/// A server with one bucket or container, empty at first. The order of the fields ensures that it stops before its files
+/// are removed.
 #[derive(Debug)]
 pub struct RealStore {
     _server: Child,
@@ -122,7 +124,7 @@ impl RealStore {
         self.curl(&object_path(name), "", None)
     }
 
-    /// As somebody else puts an object there.
+    /// Writes an object as a third party would.
     pub fn put(&self, name: &str, content: &[u8]) -> anyhow::Result<()> {
         self.curl(&object_path(name), "", Some(content)).map(drop)
     }
@@ -141,7 +143,7 @@ impl RealStore {
             curl.args(["-X", "PUT", "-H", "content-type: application/octet-stream", "--data-binary", "@-"]);
         }
         let mut curl = curl.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-        // Closed with this statement, so that curl sees the end.
+        // Standard input is closed at the end of this statement, so that curl sees the end.
         curl.stdin.take().context("it has no input")?.write_all(content.unwrap_or_default())?;
         let done = curl.wait_with_output()?;
         anyhow::ensure!(done.status.success(), "{url}: {}", String::from_utf8_lossy(&done.stderr));

@@ -1,4 +1,4 @@
-//! A server that answers each request with the very bytes that a test wrote.
+//! A scripted SFTP server, which responds to each request with the exact bytes that a test supplies.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ pub fn version() -> Vec<u8> {
     packet(request::VERSION, &3_u32.to_be_bytes())
 }
 
-/// What a test wrote: the bytes that answer a request. An empty answer is silence.
+/// Returns the bytes of the response to a request. If they are empty, nothing is sent.
 pub type Script = Arc<dyn Fn(&Request) -> Vec<u8> + Send + Sync>;
 
 /// Serves a stream by a script until it ends.

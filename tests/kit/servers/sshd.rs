@@ -8,7 +8,8 @@ use waybill_embedded::openssh::{OpenSsh, Settings, end_left_behind};
 use crate::operations::{Done, parse_openssh};
 use crate::services::{self, TestDirectory};
 
-/// The server with the directory that it serves. It ends before its directory goes, in the order of these fields.
+/// The server with the directory that it serves. The order of the fields ensures that it stops before its directory is
+/// removed.
 #[derive(Debug)]
 pub struct Sshd {
     server: OpenSsh,
@@ -62,12 +63,12 @@ impl Sshd {
         Ok(self.server.fetch(remote).await?)
     }
 
-    /// The partner's outage: no server, no sessions.
+    /// Simulates an outage at the partner: stops the server and all its sessions.
     pub async fn stop(&mut self) -> anyhow::Result<()> {
         Ok(self.server.stop().await?)
     }
 
-    /// And its end: the same port, keys and files.
+    /// Ends the outage: restarts the server with the same port, keys and files.
     pub async fn start_again(&mut self) -> anyhow::Result<()> {
         Ok(self.server.start_again().await?)
     }

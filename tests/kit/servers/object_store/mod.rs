@@ -1,9 +1,10 @@
-//! An object store in this process: as much of S3 as a delivery asks for, over HTTP on loopback, or over TLS.
+//! An object store in this process. It implements as much of S3 as a delivery needs, over HTTP on loopback or over TLS.
 //!
-//! It checks the signature of every request and the digest of every body by itself, remembers what it was asked, keeps the
-//! condition of a create or ignores it, and breaks where it is told. A connection serves one request.
+//! It verifies each request's signature and each body's digest with its own code, and logs every request. It can honour or
+//! ignore the condition of a conditional create, and injects the faults that a test asks for. A connection serves one
+//! request.
 //!
-//! In its log and for its faults, the steps of an upload in parts have the methods `BEGIN`, `PART`, `JOIN` and `ABORT`.
+//! In its log and for its faults, the steps of a multipart upload have the methods `BEGIN`, `PART`, `JOIN` and `ABORT`.
 
 mod s3;
 mod signature;
@@ -22,38 +23,38 @@ use crate::partner_server::private;
 
 pub const BUCKET: &str = "deliveries";
 pub const REGION: &str = "us-east-1";
-/// The part of the bucket that a destination is.
+/// The prefix in the bucket under which the destination's files are stored.
 pub const PREFIX: &str = "in";
-/// Both keys are easily found where they do not belong.
+/// Both keys are distinctive, so that tests can search for leaks.
 pub const ACCESS_KEY: &str = "canary-access-5f1e";
 pub const SECRET_KEY: &str = "canary-secret-9b7c";
 
-/// What becomes of one request.
+/// A fault that is injected into one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// It is done, and the connection ends without an answer.
+    /// The request takes effect, and the connection ends without a response.
     CutAfter,
-    /// It was read whole, is not done, and the connection ends without an answer.
+    /// The request is read completely but has no effect, and the connection ends without a response.
     CutBefore,
-    /// It is not done, because its content is said to have stopped coming.
+    /// The request has no effect, and the store claims that its content stopped arriving.
     Stalled,
-    /// It is not done, and the store asks with 503 for a wait of so many seconds.
+    /// The request has no effect, and the store responds with 503 and asks for a wait of this many seconds.
     RetryAfter(u32),
-    /// It is not done; this is the answer.
+    /// The request has no effect, and gets this status.
     Answer(u16),
-    /// It is done; this is the answer.
+    /// The request takes effect, and gets this status.
     AnswerAfter(u16),
-    /// It is done and answered, and the partner takes the object at once.
+    /// The request succeeds, and the partner removes the object at once.
     Collected,
 }
 
-/// How a store is.
+/// How the store behaves.
 #[derive(Debug, Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a habit of its own")]
 pub struct Manners {
-    /// It keeps `If-None-Match: *`.
+    /// It honours `If-None-Match: *`.
     pub keeps_condition: bool,
-    /// It also keeps it when it joins parts.
+    /// It also honours that header when it completes a multipart upload.
     pub keeps_condition_of_parts: bool,
     pub may_list: bool,
     pub has_bucket: bool,
@@ -65,16 +66,16 @@ impl Default for Manners {
     }
 }
 
-/// One request, in the order of their ends.
+/// One logged request. The log is in the order in which requests ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Asked {
     pub headers: std::collections::BTreeMap<String, String>,
     pub method: String,
     /// Empty for the bucket itself.
     pub key: String,
-    /// It said `If-None-Match: *`.
+    /// The request had `If-None-Match: *`.
     pub conditional: bool,
-    /// None: no answer was sent.
+    /// `None` if no response was sent.
     pub status: Option<u16>,
 }
 
@@ -97,10 +98,10 @@ struct State {
     objects: BTreeMap<String, Object>,
     /// The parts of each unfinished upload, by its id.
     uploads: BTreeMap<String, BTreeMap<u32, Vec<u8>>>,
-    /// What happens to the first request of this method for a key that ends so.
+    /// The fault for the first request that has this method and a key with this ending.
     faults: Vec<(&'static str, String, Fault)>,
     log: Vec<Asked>,
-    /// Its clock counts writes.
+    /// The number of writes, which serves as the store's clock.
     writes: u64,
 }
 
@@ -178,7 +179,7 @@ impl ObjectStore {
         Ok(Self { port, secure, state, keys, serving })
     }
 
-    /// By name where a certificate has one.
+    /// The URL. With TLS it has a host name, to match the certificate.
     pub fn url(&self) -> String {
         let (scheme, host) = if self.secure { ("https", "localhost") } else { ("http", "127.0.0.1") };
         format!("{scheme}://{host}:{}", self.port)
@@ -197,7 +198,7 @@ impl ObjectStore {
         self.state().manners = manners;
     }
 
-    /// Breaks the first request of this method for a key that ends so.
+    /// Injects a fault into the first request that has this method and a key with this ending.
     pub fn once(&self, method: &'static str, key_ends: &str, fault: Fault) {
         self.state().faults.push((method, key_ends.to_owned(), fault));
     }
@@ -211,12 +212,12 @@ impl ObjectStore {
         self.state().objects.get(key).map(|object| object.content.clone())
     }
 
-    /// As somebody else puts an object there.
+    /// Writes an object as a third party would.
     pub fn put(&self, key: &str, content: &[u8]) {
         self.state().write(key, content.to_vec());
     }
 
-    /// Requests of this method for a key that ends so.
+    /// The requests that had this method and a key with this ending.
     pub fn asked(&self, method: &str, key_ends: &str) -> Vec<Asked> {
         let fits = |one: &&Asked| one.method == method && one.key.ends_with(key_ends);
         self.log().iter().filter(fits).cloned().collect()
@@ -238,7 +239,7 @@ impl Drop for ObjectStore {
     }
 }
 
-/// Every change under this lock is whole, so a panic elsewhere leaves the state usable.
+/// Ignores poisoning, because no change under this lock can be left half done.
 fn whole(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }

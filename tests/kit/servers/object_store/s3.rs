@@ -1,4 +1,4 @@
-//! One request over one connection: read, checked, done, answered.
+//! Serves one S3 request over one connection: reads it, verifies it, performs it and responds.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -39,7 +39,7 @@ struct Answer {
     status: u16,
     headers: Vec<(&'static str, String)>,
     body: Vec<u8>,
-    /// What `Content-Length` says to a HEAD, which has no body.
+    /// The `Content-Length` of a response to HEAD, which has no body.
     length: Option<usize>,
 }
 
@@ -125,7 +125,7 @@ fn decoded(text: &str) -> anyhow::Result<String> {
     Ok(String::from_utf8(bytes)?)
 }
 
-/// Does what is asked, and says so: both unless a fault has it otherwise.
+/// Performs the request and returns the response, unless a fault prevents either.
 fn answered(request: &Request, state: &mut State) -> Option<Answer> {
     let bucket = format!("/{BUCKET}");
     let key = request.path.strip_prefix(&bucket).map(|key| decoded(key.trim_start_matches('/')).unwrap_or_default());
@@ -180,7 +180,7 @@ fn done(request: &Request, key: Option<String>, state: &mut State) -> Answer {
         ("GET", true) => Answer::error(403, "AccessDenied"),
         ("GET" | "HEAD", false) => match state.objects.get(&key) {
             Some(object) => shown(request, object),
-            // As Amazon's: who may not list is not told what is absent.
+            // As at Amazon S3, a client that may not list the bucket is not told that an object is absent.
             None if !state.manners.may_list => Answer::error(403, "AccessDenied"),
             None => Answer::error(404, "NoSuchKey"),
         },
@@ -259,7 +259,7 @@ fn shown(request: &Request, object: &Object) -> Answer {
     Answer { headers, body: object.content.get(from..=to).unwrap_or_default().to_vec(), ..Answer::new(206) }
 }
 
-/// Pages of two, so that no test meets a listing of one page only.
+/// Each page has two entries, so that tests exercise pagination.
 fn list(request: &Request, state: &State) -> Answer {
     const PAGE: usize = 2;
     let of = |name: &str| request.parameter(name).unwrap_or_default();

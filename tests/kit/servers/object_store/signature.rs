@@ -1,4 +1,4 @@
-//! AWS Signature Version 4, as a store checks it: from what arrived, with its own HMAC, and from nothing else.
+//! Verifies AWS Signature Version 4 as a store does. It uses only the received request and its own HMAC code.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{ACCESS_KEY, REGION, SECRET_KEY};
 
-/// What of a request is signed.
+/// The signed parts of a request.
 pub struct Signed<'a> {
     pub method: &'a str,
     /// As it arrived, percent-encoded.
@@ -17,7 +17,7 @@ pub struct Signed<'a> {
     pub body: &'a [u8],
 }
 
-/// The error's name where the request is not signed as it must be.
+/// Returns the name of the S3 error if the request is not signed correctly.
 pub fn check(request: &Signed<'_>) -> Result<(), &'static str> {
     let header = |name: &str| request.headers.get(name).map(String::as_str).ok_or("AccessDenied");
     let digest = hex(&Sha256::digest(request.body));
