@@ -1,4 +1,6 @@
 -- store::concerns
+-- Lists the newest open concerns of each kind (see sql/reports/concerns.sql). `identity` names a concern independently of
+-- its text, so that a snooze still applies when the text changes.
 SELECT kind AS "kind!", tenant_id AS "tenant!", id AS "destination!", name AS "destination_name!", job_id AS job, subject AS "subject!",
        why, answer_id AS answer,
        -- The doctor counts unknown outcomes by destination, so they are snoozed together.

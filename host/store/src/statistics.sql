@@ -1,6 +1,7 @@
 -- store::statistics
--- A file is due at its scheduled time, however late its job was created, and at its deadline at the latest. A retry, a piece
--- and a file of a set are due when the first job of their delivery was.
+-- Counts a tenant's jobs for each interval of time. `Statistics` in statistics.rs describes the result. A file is due
+-- at its scheduled time, however late its job was created, and at its deadline at the latest. A retry, a piece and a
+-- file of a set are due when the first job of their delivery was.
 WITH timed AS NOT MATERIALIZED (
     SELECT job.*, least(
         CASE WHEN first_id = job.id THEN coalesce(occurrence, greatest(created_at, not_before))

@@ -1,5 +1,8 @@
 -- store::decisions_about_jobs
--- A verb records each of its steps as a request of its own. So a verb counts only where no step is about the job.
+-- Finds people's decisions about these jobs in the audit log. A command such as retry or give-up has an `action.*`
+-- entry, and also records each of its steps as a request of its own (`job.*`). So that no decision is listed twice, an
+-- `action.*` entry counts only for outcomes that have no step about the job. The outcome 'Released' means that rows are
+-- sent again, and `job.look` asks for a check of the partner's server.
 WITH kinds (action, outcome, kind) AS (
     VALUES ('job.approve', 'Approved', 'approved'), ('job.give_up', 'GivenUp', 'gave_up'),
            ('job.cancel', 'Canceled', 'canceled'), ('job.cancel', 'StopRequested', 'canceled'),

@@ -1,5 +1,7 @@
 -- store::list_audit
--- One branch runs, each by an index of its own: a target, a busy partner, a person, an action, or the newest entries.
+-- Lists a page of the audit log, newest first. `list` in audit.rs binds the parameters. The filters decide which branch
+-- of `page` runs, and each branch has its own index: for a partner with many jobs, a target, a person, an action, or no
+-- filter.
 WITH previous AS (
     SELECT recorded_at, id FROM audit WHERE id >= $3 ORDER BY id LIMIT 1),
 matching AS NOT MATERIALIZED (
@@ -19,7 +21,7 @@ owned AS MATERIALIZED (
     SELECT id FROM answers WHERE destination_id = ANY (ARRAY(SELECT id FROM named))
     LIMIT 5000),
 page AS (
-    -- A partner with that many jobs is found sooner among the newest entries than by looking up each job.
+    -- If a partner has 5,000 jobs and answers or more, scanning the newest entries is faster than looking up each one.
     (SELECT id FROM matching, LATERAL (SELECT CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target::uuid END) AS parsed (target_id)
      WHERE (SELECT count(*) = 5000 FROM owned)
        AND coalesce((SELECT destination_id FROM export_jobs WHERE export_jobs.id = target_id),
@@ -36,7 +38,7 @@ page AS (
         WHERE delivery_key = $2 AND tenant_id = ANY (coalesce($1, ARRAY(SELECT tenant_id FROM destinations)))))
     UNION ALL
     (SELECT id FROM matching WHERE $2 IS NULL AND $5 IS NOT NULL AND left(actor, 200) = ANY (ARRAY[left($5, 200)])
-     -- As a list, so that only this index has the order.
+     -- The condition is written with ANY, so that only this branch's own index can supply the order.
      ORDER BY left(actor, 200) DESC, recorded_at DESC, id DESC LIMIT $4)
     UNION ALL
     (SELECT id FROM matching WHERE coalesce($2, $5) IS NULL AND $6 IS NOT NULL AND action = ANY (ARRAY[$6])

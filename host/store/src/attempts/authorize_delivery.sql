@@ -1,5 +1,9 @@
 -- store::authorize_delivery
--- A correction of the original updates its row, so it waits for this share lock, or this waits for it and looks again.
+-- $1 job, $2 attempt, $3 to $5 the file's name, size and SHA-256, $6 to $8 the final name's endpoint, directory and
+-- last part, $9 whether names are reused, $10 the event's detail.
+--
+-- A replacement must not be sent if its original is Completed. A correction of the original updates that row, so it
+-- either waits for this share lock, or this statement waits for the correction and then sees the new status.
 WITH original_open AS (
     SELECT original.id
     FROM export_jobs AS replacement
@@ -20,14 +24,14 @@ authorized AS (
       AND job.stop_request_id IS NULL
       AND job.lease_expires_at > clock_timestamp()
       AND (job.replaces_job_id IS NULL OR EXISTS (SELECT FROM original_open))
-      -- An original that has not ended is the only job of its key.
+      -- A replacement must go to the same place as the delivery's earlier jobs. A running original has no earlier jobs.
       AND (job.replaces_job_id IS NULL OR NOT EXISTS (
           SELECT FROM export_jobs AS earlier
           LEFT JOIN final_name_uses AS used ON used.job_id = earlier.id
           WHERE earlier.tenant_id = job.tenant_id AND earlier.delivery_key = job.delivery_key
             AND (earlier.destination_id <> job.destination_id
                  OR earlier.expected_file_name <> $3
-                 -- Whether its file lies there, nobody sees from here.
+                 -- From another server or folder, we could not see whether the earlier file has arrived.
                  OR (earlier.status = 'OutcomeUnknown'
                      AND NOT (name_spaces_overlap(used.endpoint, $6) AND used.directory = $7)))
           -- Otherwise the planner may read all jobs into a hash table.
@@ -35,7 +39,7 @@ authorized AS (
     RETURNING job.id, job.tenant_id, job.attempt_id, job.claimed_by, job.delivery_key, job.destination_id,
               job.delivery_authorized_at),
 named AS (
-    -- Held by another key, the table's trigger raises WB006 and takes the whole statement back.
+    -- If another delivery holds the name, the table's trigger raises WB006, which rolls back the whole statement.
     INSERT INTO final_names AS held (endpoint, directory, folded_name, tenant_id, delivery_key, job_id, reused, held_since)
     SELECT $6, $7, $8, authorized.tenant_id, authorized.delivery_key, authorized.id,
            $9 AND destination.contract @> '{"names_reused": true}', authorized.delivery_authorized_at

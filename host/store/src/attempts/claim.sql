@@ -1,6 +1,9 @@
 -- store::claim
--- Here and in other statements on one job, the status stands in a subquery. Otherwise the planner may scan an index of all
--- jobs in that status, because it was empty when it was last counted.
+-- $1 job, $2 attempt, $3 expected version, $4 worker, $5 lease in seconds, $6 the event's detail, $7 wake-up, $8
+-- builder.
+--
+-- Here and in other statements on one job, the status is written as a subquery, which hides it from the planner.
+-- Otherwise the planner may scan an index of all jobs in that status, if that index was empty at the last ANALYZE.
 WITH claimed AS (
     UPDATE export_jobs AS job
     SET status = 'Running',

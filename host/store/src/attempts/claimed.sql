@@ -1,4 +1,6 @@
 -- store::claim, after a lost answer
+-- Returns the same columns as claim.sql if the job $1 is Running with the attempt $2, which shows that the claim
+-- committed.
 SELECT job.tenant_id,
        job.attempt_count,
        job.version,

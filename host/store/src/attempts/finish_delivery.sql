@@ -1,4 +1,7 @@
 -- store::finish_delivery
+-- $1 job, $2 attempt, $3 new status, $4 failure reason, $5 the event's detail, $6 seconds until the first later check
+-- of the partner's server (`looks`), $7 acknowledgment period in seconds, $8 the attempt's last evidence. If the
+-- attempt passed the publish fence, the result is what the host writes to its journal.
 WITH finished AS (
     UPDATE export_jobs
     SET status = $3, failure_reason = $4, lease_expires_at = NULL

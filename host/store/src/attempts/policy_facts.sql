@@ -31,7 +31,7 @@ JOIN destinations AS destination ON destination.id = job.destination_id
 LEFT JOIN export_jobs AS probing
     ON probing.id = destination.probe_job_id AND probing.id <> job.id
    AND (destination.probe_until > here.now OR (probing.status = 'Running' AND probing.lease_expires_at > here.now))
--- Without a period there is nothing to count: no time is later than none.
+-- Count the claims within the rate limit's period of $2 seconds. If $2 is null, no row matches.
 CROSS JOIN LATERAL (
     SELECT count(*) AS started, min(claimed.recorded_at) AS oldest
     FROM export_attempt_events AS claimed

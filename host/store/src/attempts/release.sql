@@ -1,4 +1,6 @@
 -- store::release
+-- $1 job, $2 attempt, $3 most attempts, $4 backoff in seconds, $5 worker, $6 the event's detail. A job that ends keeps
+-- its attempt and worker. One that goes back to the queue loses them, and gets a wake-up.
 WITH released AS (
     UPDATE export_jobs AS job
     SET status = CASE WHEN job.stop_request_id IS NOT NULL THEN 'Stopped'

@@ -13,7 +13,8 @@ SELECT destination.id AS "id!",
        coalesce(extract(epoch FROM destination.paused_until - clock_timestamp()), 0)::float8 AS "paused_left!",
        probing.id AS "probing?"
 FROM destinations_among($1, $2) AS destination
--- Its place, or its current attempt, keeps a job the probe.
+-- The job that probes an unreachable destination keeps that role until `probe_until`, and afterwards while it runs with
+-- an unexpired lease.
 LEFT JOIN export_jobs AS probing
     ON probing.id = destination.probe_job_id
    AND (destination.probe_until > clock_timestamp()

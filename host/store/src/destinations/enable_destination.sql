@@ -1,4 +1,7 @@
 -- store::enable_destination
+-- $1 tenant, $2 destination, $3 person, $4 reason. It matches only if the contract is still $5, and the latest server
+-- check is still $6. The nil id means that there has never been a check. Returns whether the destination was enabled
+-- before.
 WITH found AS (
     SELECT id, tenant_id, enabled
     FROM destinations

@@ -1,4 +1,6 @@
 -- store::tenant_with_namesakes
+-- Returns the tenant $1 and all tenants that share a name with it. Comparing the lowest and highest tenant id is a
+-- cheap way to return nothing if there is only one tenant.
 WITH own AS (
     SELECT DISTINCT tenant_id, tenant_name FROM destinations
     WHERE tenant_id = $1

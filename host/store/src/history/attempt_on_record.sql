@@ -24,7 +24,7 @@ SELECT job.tenant_id,
           AND (event.kind IN ('ResolvedByRecovery', 'Finished')
                OR (event.kind = 'DeliveryEvidence'
                    AND event.detail ->> 'evidence' IN ('publish', 'removal_answered'))
-               -- A worker that was taken over may write its trigger after all of these.
+               -- A worker that has lost the job may still write its trigger file after all of these events.
                OR (event.kind = 'DeliveryEvidence' AND event.detail @> '{"auxiliary": [{"trigger": true}]}'))) AS since_settled
 FROM export_jobs AS job
 LEFT JOIN export_jobs AS original ON original.id = job.replaces_job_id

@@ -1,4 +1,7 @@
 -- store::key_history
+-- Returns the jobs whose files could be confused with that of the job $1 and attempt $2: the jobs of the same delivery,
+-- and other jobs that used the same final name. $3 to $5 are that name's endpoint, directory and last part. They are
+-- null if cutoff 2 has already recorded the name.
 WITH place AS (
     SELECT job.tenant_id,
            job.delivery_key,
@@ -13,7 +16,8 @@ of_key AS (
     SELECT job.id, job.expected_file_sha256
     FROM place
     JOIN export_jobs AS job ON job.tenant_id = place.tenant_id AND job.delivery_key = place.delivery_key),
--- A use in a name space that merely overlaps is a rival, but its file is not ours to replace.
+-- A file sent through an overlapping endpoint may be mistaken for ours, so it is included. But we may not overwrite it,
+-- so it does not get `same_name`.
 of_name AS NOT MATERIALIZED (
     SELECT used.job_id, used.sha256, used.used_at,
            (SELECT used.endpoint = place.endpoint OR job.destination_id = place.destination_id
@@ -22,8 +26,9 @@ of_name AS NOT MATERIALIZED (
     FROM final_name_uses AS used
     WHERE used.folded_name = (SELECT folded_name FROM place) AND used.directory = (SELECT directory FROM place)
       AND name_spaces_overlap(used.endpoint, (SELECT endpoint FROM place))),
--- A name may have been used every minute for years. A verdict needs the latest uses, and for each file of this key one
--- with the same content. Without the others, a very late answer to one of them counts as a contradiction.
+-- A name may have been used every minute for years, so not all uses are read. A verdict needs the latest ones, and for
+-- each file of this delivery one use with the same content. The price is that a very late answer to one of the omitted
+-- uses counts as a contradiction.
 concerned AS (
     SELECT id, true AS same_key, false AS same_name FROM of_key
     UNION ALL
@@ -43,11 +48,11 @@ SELECT seen.expected_file_name,
        seen.expected_file_bytes,
        seen.expected_file_sha256,
        seen.same_key AS "same_key!",
-       -- Once it was authorized, a row keeps the attempt that was.
+       -- An authorized job keeps the id of the attempt that was authorized.
        NOT (seen.id = $1 AND (seen.attempt_id = $2 OR seen.delivery_authorized_at IS NULL)) AS "other!",
        (seen.same_name AND seen.id <> $1) AS "other_name_user!",
        seen.arrived AS "may_have_arrived!",
-       -- Its file was put there, whatever a person recorded afterwards.
+       -- If the server confirmed another delivery's publish, its file was there, whatever a person recorded afterwards.
        (seen.status = 'Completed'
         OR (NOT seen.same_key
             AND EXISTS (SELECT FROM export_attempt_events AS event
@@ -64,7 +69,8 @@ SELECT seen.expected_file_name,
        seen.id AS job
 FROM seen
 UNION ALL
--- An adopted file counts as delivered at the time when it was seen. One that could not be read has a digest that no file has.
+-- An adopted file is one that a person has allowed Waybill to replace. It counts as delivered at the time when it was
+-- seen. If it could not be read, it gets a digest of zeros, which matches no file.
 (SELECT name, bytes, coalesce(sha256, decode(repeat('00', 32), 'hex')), false, false, true, false, true, false, seen_at, NULL
  FROM adopted_files
  WHERE destination_id = (SELECT destination_id FROM place) AND folded_name = (SELECT folded_name FROM place)

@@ -1,6 +1,10 @@
 -- store::quote_fits
+-- For each identifier (kinds in $2, texts in $3), says whether it belongs to the job $1, to another job of the same
+-- delivery, or to another delivery. The table `quotes` has the identifiers by which a partner can refer to each job.
+--
 -- Destinations that use the same directory of one account may share a folder of acknowledgments, so their deliveries
--- count too. A job that cannot have arrived is no rival: its serial number may have gone to the next one.
+-- count too. Another delivery's job does not count if it cannot have arrived, because its serial number may have been
+-- reused.
 WITH placed AS NOT MATERIALIZED (
     SELECT job.id, job.tenant_id, job.delivery_key, job.destination_id, may_have_arrived(job) AS arrived,
            -- The destination's directory is that of the final name, without the folders in the name itself.

@@ -1,4 +1,7 @@
 -- store::create
+-- $1 job, $2 tenant, $3 destination, $4 scope, $5 not_before, $6 priority, $7 delivery key, $8 creator, $9 and $10
+-- idempotency key and request fingerprint, $11 lock timeout, $12 to $14 the request's origin, id and trace, $15
+-- uploaded file, $16 deadline, $17 not_after, $18 the destination as the client named it.
 WITH here AS (
     SELECT system, timeline, set_config('lock_timeout', $11, true) FROM database_history()),
 keyed AS (

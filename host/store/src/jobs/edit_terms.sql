@@ -1,4 +1,5 @@
 -- store::edit_terms
+-- $1 tenant, $2 job, $3 expected version, $4 destination, $5 scope, $6 not_before, $7 editor.
 WITH edited AS (
     UPDATE export_jobs AS job
     SET destination_id = $4,

@@ -1,5 +1,11 @@
 -- store::list_jobs
--- One branch runs, each by an index of its own: a key, a text, states that are rare, builders, destinations, or the newest jobs.
+-- Filters: $1 tenant, $2 statuses, $3 destinations, $4 delivery key, $5 creator, $9 since, $10 before, $16 a pattern
+-- for built_by. Paging: $6 and $7 the cursor, $8 the limit. Search: $11 the text, $12 that text as a folded file name,
+-- $13 and $14 the range of ids that begin with it, $15 whether the values of pieces are masked.
+--
+-- `matching` applies the filters, and `named` finds the jobs that match the search text. Only one branch of `page`
+-- runs, and each has its own index: by key, by text, by statuses other than Completed, by builder, by destination, or
+-- newest first.
 WITH RECURSIVE matching AS NOT MATERIALIZED (
     SELECT id, created_at, status, delivery_key, destination_id, expected_file_name, built_by FROM export_jobs
     WHERE tenant_id = $1
@@ -7,9 +13,10 @@ WITH RECURSIVE matching AS NOT MATERIALIZED (
       AND (cardinality($3::uuid[]) = 0 OR destination_id = ANY($3))
       AND ($5::text IS NULL OR created_by = $5)
       AND ($16::text IS NULL OR built_by LIKE $16)
-      -- A set or a run is one line. Its members or pieces are listed if they are asked for by name, or by a state that needs a person.
+      -- A set or a run is listed as one job. Its members or pieces appear only in a search by key or text, or under a
+      -- status that needs attention.
       AND ((member_of IS NULL AND piece_of IS NULL) OR coalesce($4::text, $11::text) IS NOT NULL OR (status = ANY($2) AND status IN ('Failed', 'OutcomeUnknown')))
-      -- The cursor and `before` as one bound, at which the scan begins.
+      -- The cursor and `before` are combined into one bound, at which the index scan can start.
       AND (created_at, id) < (least($6::timestamptz, $10::timestamptz, 'infinity'),
                               CASE WHEN $6 < coalesce($10, 'infinity') THEN $7::uuid ELSE '00000000-0000-0000-0000-000000000000' END)
       AND created_at >= coalesce($9::timestamptz, '-infinity')),
@@ -20,7 +27,7 @@ named AS (
     UNION ALL
     SELECT job_id FROM final_name_uses WHERE folded_name = $12
     UNION ALL
-    -- A sender may give all its files one name, so only those are read that can fill this page.
+    -- A client may upload all its files under one name, so only the newest that could be on this page are read.
     (SELECT job.id
      FROM uploads CROSS JOIN LATERAL (
          SELECT matching.id FROM deliveries JOIN matching USING (delivery_key)
@@ -38,7 +45,8 @@ named AS (
     WHERE tenant_id = $1
     UNION ALL
     SELECT id FROM (SELECT id, delivery_key, destination_id, expected_file_name, expected_file_sha256,
-                           -- As a condition of this scan, it would make PostgreSQL read and sort all jobs.
+                           -- This is a column and not a filter, because as a filter it would make PostgreSQL read and
+                           -- sort all jobs.
                            $15 AND coalesce(piece_of, resends) IS NOT NULL AND run_of(export_jobs) IS NOT NULL AS is_masked
                     FROM export_jobs WHERE tenant_id = $1
                     ORDER BY created_at DESC, id DESC LIMIT 5000) AS newest
@@ -46,13 +54,13 @@ named AS (
                        WHERE job_id = newest.id AND expected_file_name IS NULL OFFSET 0) AS kept ON true
     LEFT JOIN LATERAL (SELECT reference FROM file_references
                        WHERE destination_id = newest.destination_id AND sha256 = coalesce(expected_file_sha256, kept.sha256) OFFSET 0) AS own ON true
-    -- A search for parts of names would spell out a masked value.
+    -- Masked pieces are left out, because repeated searches for parts of a name could reveal the masked value.
     WHERE NOT is_masked AND (strpos(lower(concat_ws(E'\n', delivery_key, expected_file_name, kept.name, reference, (
                      SELECT name FROM deliveries JOIN uploads ON uploads.id = upload_id
                      WHERE tenant_id = $1 AND delivery_key = newest.delivery_key))), lower($11)) > 0
        -- The id of a group of payments is often the message id with a number after it.
        OR starts_with(lower($11), lower(reference) || '-'))),
--- The different values of built_by at each destination, with one step in the index for each.
+-- The distinct values of built_by at each destination, found with one index lookup each (a loose index scan).
 builds (destination, built_by) AS (
     SELECT id, ''::text FROM destinations WHERE tenant_id = $1 AND (cardinality($3) = 0 OR id = ANY($3))
     UNION ALL
@@ -72,7 +80,7 @@ page AS (
     UNION ALL
     (SELECT first.id FROM builds
      CROSS JOIN LATERAL (
-         -- As a range, so that only the index on built_by has the order.
+         -- The equality is written as a range, so that only the index on built_by can provide the order.
          SELECT id, created_at FROM matching
          WHERE destination_id = builds.destination AND built_by BETWEEN builds.built_by AND builds.built_by
          ORDER BY built_by, created_at DESC, id DESC LIMIT $8) AS first
@@ -82,7 +90,7 @@ page AS (
     UNION ALL
     SELECT first.id FROM unnest($3) AS wanted (destination)
     CROSS JOIN LATERAL (
-        -- As a list, so that only the destination's index has the order.
+        -- The equality is written with ANY, so that only the index on the destination can provide the order.
         SELECT id FROM matching WHERE destination_id = ANY (ARRAY[wanted.destination])
         ORDER BY destination_id, created_at DESC, id DESC LIMIT $8) AS first
     WHERE coalesce($4, $11, $16) IS NULL AND (cardinality($2) = 0 OR 'Completed' = ANY($2))

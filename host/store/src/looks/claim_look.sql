@@ -1,6 +1,9 @@
 -- store::claim_look
--- Each destination offers its first few by the index, so neither looks that are due later nor those of destinations
--- that are not asked for cost anything. Unknown outcomes come before the routine looks for acknowledgments.
+-- Leases one due check of the partner's server. $1 owner, $2 token, $3 lease in seconds, $4 the destinations that this
+-- host serves, $5 the seconds after which a check is long overdue.
+--
+-- The first few due checks of each destination are read from the index, so checks that are due later or belong to other
+-- destinations cost nothing. Unknown outcomes come before the routine checks for acknowledgments.
 WITH offered AS MATERIALIZED (
     SELECT first.*
     FROM unnest($4::uuid[]) AS served (id)
@@ -13,8 +16,8 @@ WITH offered AS MATERIALIZED (
           AND (token IS NULL OR expires_at < clock_timestamp())
         ORDER BY next_at LIMIT 8) AS first
     UNION ALL
-    -- Long overdue, because nobody serves its destination any more or somebody is busy with it. Without a publish fence
-    -- the row alone settles the outcome.
+    -- Checks that are long overdue, because no host serves their destination or its hosts are busy. If the attempt
+    -- never passed the publish fence, any host can settle the outcome from the job's row alone.
     (SELECT job_id, attempt_id, purpose, next_at
      FROM looks
      WHERE ended_at IS NULL AND purpose = 'outcome'
@@ -27,7 +30,7 @@ due AS (
     SELECT look.job_id, look.attempt_id
     FROM offered
     JOIN looks AS look USING (job_id, attempt_id)
-    -- Asked again under the lock.
+    -- The conditions are repeated, so that they are checked again once the row is locked.
     WHERE look.ended_at IS NULL AND look.next_at <= clock_timestamp() AND (look.token IS NULL OR look.expires_at < clock_timestamp())
     ORDER BY offered.purpose DESC, offered.next_at
     LIMIT 1

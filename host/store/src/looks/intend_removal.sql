@@ -1,4 +1,6 @@
 -- store::intend_removal
+-- $1 job, $2 attempt, $3 the token of the lease in `looks`, $4 the reconciler's run, $5 the evidence, $6 new lease in
+-- seconds.
 WITH open AS (
     SELECT id, attempt_id
     FROM export_jobs

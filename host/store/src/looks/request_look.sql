@@ -1,4 +1,5 @@
 -- store::request_look
+-- Makes a check of the partner's server (`looks`) due at once. $1 tenant, $2 job, $3 attempt, $4 the person who asks.
 WITH ended AS (
     SELECT id, attempt_id
     FROM export_jobs
@@ -6,16 +7,16 @@ WITH ended AS (
       AND id = $2
       AND attempt_id = $3
       AND status IN ('OutcomeUnknown', 'Completed', 'Failed')
-      -- Before that, nothing was sent.
+      -- Without an authorization nothing was sent, so there is nothing to check.
       AND delivery_authorized_at IS NOT NULL),
 requested AS (
-    -- Where looking has ended or never began, one more look is made.
+    -- If the checks have ended or never began, exactly one more is made.
     INSERT INTO looks AS look (job_id, attempt_id, purpose, next_at, until)
     SELECT id, attempt_id, 'acknowledgment', clock_timestamp(), clock_timestamp() FROM ended
     ON CONFLICT (job_id, attempt_id) DO UPDATE
     SET purpose = CASE WHEN look.ended_at IS NULL THEN look.purpose ELSE excluded.purpose END,
         until = CASE WHEN look.ended_at IS NULL THEN look.until ELSE excluded.until END,
-        -- One that has been due for long keeps its place.
+        -- A check that is already due keeps its place in the queue.
         next_at = least(look.next_at, excluded.next_at),
         ended_at = NULL
     WHERE look.token IS NULL OR look.expires_at < clock_timestamp()

@@ -1,6 +1,9 @@
 -- store::claim_outbox
--- The index is asked priority by priority, so that entries which are ready only later cost nothing. What is locked as
--- due stays so until the statement ends: the lock is taken on the newest version of the row, which is asked again.
+-- $1 owner, $2 token, $3 page size, $4 lease in seconds, $5 channel.
+--
+-- `level` lists the priorities in use, from the highest down. The index is scanned for each of them separately, so
+-- entries that are not ready yet are never read. FOR UPDATE checks the conditions again on the newest version of each
+-- row, so a locked entry stays due until the statement ends.
 WITH RECURSIVE level (priority) AS (
     SELECT 32768
     UNION ALL

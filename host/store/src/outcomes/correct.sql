@@ -1,4 +1,6 @@
 -- store::correct
+-- $1 tenant, $2 job, $3 attempt, $4 recorded status, $5 new status, $6 failure reason, $7 person, $8 the event's
+-- detail.
 WITH corrected AS (
     UPDATE export_jobs AS job
     SET status = $5, failure_reason = CASE WHEN $5 = 'Failed' THEN $6 END
@@ -9,7 +11,7 @@ WITH corrected AS (
       AND $5 IN ('Completed', 'Failed')
       AND $5 <> $4
       AND job.delivery_authorized_at IS NOT NULL
-      -- What cannot have arrived is no delivery, whoever says so.
+      -- Not even a person can mark a job as Completed if it provably never published.
       AND ($5 <> 'Completed' OR may_have_arrived(job))
     RETURNING job.id, job.attempt_id),
 event AS (

@@ -1,4 +1,7 @@
 -- store::reconcile
+-- $1 job, $2 attempt, $3 new status, $4 failure reason, $5 the kind of grounds, $6 the reconciler's run, $7 the event's
+-- detail, $8 seconds until the next check of the partner's server (`looks`), $9 acknowledgment period in seconds, or
+-- null to end the checks.
 WITH reconciled AS (
     UPDATE export_jobs AS job
     SET status = $3, failure_reason = $4

@@ -1,4 +1,6 @@
 -- store::reconcile_by_hand
+-- $1 tenant, $2 job, $3 attempt, $4 new status, $5 failure reason, $6 person, $7 the event's detail, $8 seconds until
+-- the next check of the partner's server (`looks`), $9 acknowledgment period in seconds, or null if there is none.
 WITH reconciled AS (
     UPDATE export_jobs AS job
     SET status = $4, failure_reason = $5
@@ -6,13 +8,14 @@ WITH reconciled AS (
       AND job.id = $2
       AND job.attempt_id = $3
       AND job.status = 'OutcomeUnknown'
-      -- What cannot have arrived is no delivery, whoever says so.
+      -- Not even a person can mark a job as Completed if it provably never published.
       AND ($4 <> 'Completed' OR may_have_arrived(job))
     RETURNING job.id, job.attempt_id),
 event AS (
     INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, detail, recorded_at)
     SELECT id, attempt_id, 'Reconciled', $6, $7, clock_timestamp() FROM reconciled),
--- A reconciler may be at it. Its lease is its own to give back; it finds an end that has passed.
+-- A reconciler may be in the middle of a check, so its lease is left alone. If no acknowledgment is expected, `until`
+-- is set to the present time, and the reconciler ends the checks itself.
 look AS (
     UPDATE looks
     SET purpose = 'acknowledgment',

@@ -1,4 +1,6 @@
 -- store::due_files
+-- Counts the files that were due in a span of time by tenant and state, and describes the first of them. Those that need
+-- attention come first. `DueFiles` in days.rs describes the result, and `due_files` there binds the parameters.
 WITH due AS MATERIALIZED (SELECT * FROM files_due($1, $2, $3, $4))
 SELECT jsonb_build_object(
     'counts', ARRAY(SELECT jsonb_build_object('tenant', tenant, 'state', state, 'files', count(*)) FROM due GROUP BY tenant, state),

@@ -1,4 +1,6 @@
 -- store::list_problems
+-- Counts the open problems that need a person by destination and state, and describes the newest of each state.
+-- `Problems` in problems.rs describes the result, and `list` there binds the parameters.
 WITH open AS MATERIALIZED (
     SELECT * FROM open_problems
     WHERE needs_person AND tenant_id = ANY (coalesce($1, ARRAY(SELECT DISTINCT tenant_id FROM problems WHERE closed_at IS NULL)))

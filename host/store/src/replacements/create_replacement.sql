@@ -1,8 +1,10 @@
 -- store::create_replacement
+-- $1 new job, $2 tenant, $3 original, $4 person, $5 reason, $6 the partner's agreement to an overwrite, $7 the person's
+-- confirmation that open attempts can no longer upload, $8 whether to build a new file.
 WITH here AS (
     SELECT system, timeline FROM database_history()),
--- An original that can be replaced has ended, so what is open of its key can only become less; another replacement that
--- lives, whatever it does meanwhile, counts as open here and holds the slot below.
+-- The check for open attempts cannot become outdated. A replaceable original has ended, so its attempts can only close.
+-- Another active replacement counts as open here, and a unique index makes the insert below fail while it exists.
 original AS (
     SELECT original.id, original.tenant_id, original.destination_id, original.scope, original.priority, original.delivery_key
     FROM export_jobs AS original
@@ -11,7 +13,7 @@ original AS (
       AND original.replaces_job_id IS NULL
       AND (original.status = 'OutcomeUnknown'
            OR (original.status = 'Failed' AND original.failure_reason IN ('BuildFailed', 'AttemptsExhausted', 'NotDelivered'))
-           -- A set can be completed in no other way.
+           -- This is allowed for a file of a set, because there is no other way to complete the set.
            OR (original.failure_reason = 'FinalNameOccupied' AND set_of(original) IS NOT NULL)
            OR can_be_rebuilt(original)
            OR EXISTS (SELECT FROM blocking_file(original) WHERE adopted_by IS NOT NULL))

@@ -1,4 +1,6 @@
 -- store::fence_earlier
+-- $1 and $2 the replacement and its attempt, $3 and $4 the earlier job and its attempt, $5 worker, $6 and $7 the token
+-- and seconds of the reconciliation lease in `looks`, $8 the evidence.
 WITH replacement AS (
     SELECT id, tenant_id, delivery_key
     FROM export_jobs

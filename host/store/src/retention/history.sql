@@ -2,7 +2,7 @@
 WITH settled AS (
     SELECT original.tenant_id, original.delivery_key
     FROM export_jobs AS original
-    -- A rate is counted by the claims of its period.
+    -- A rate limit counts the claims within its period, so history is kept for at least that long.
     CROSS JOIN LATERAL (
         SELECT clock_timestamp() - make_interval(secs => greatest($2, max((rate ->> 'seconds')::float8))) AS since
         FROM destination_limits WHERE destination_id = original.destination_id) AS recent
@@ -11,18 +11,19 @@ WITH settled AS (
       AND NOT EXISTS (SELECT FROM open_problems
                       WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key AND needs_person)
       AND (delivery_state(original.tenant_id, original.delivery_key)).state <> 'rows_to_follow'
-      -- The next delivery under a reused name asks what became of the last one.
+      -- The next delivery under a reused file name needs the outcome of the last one.
       AND NOT EXISTS (SELECT FROM final_names AS held
                       WHERE held.tenant_id = original.tenant_id AND held.delivery_key = original.delivery_key AND held.reused)
       AND NOT EXISTS (
           SELECT FROM export_jobs AS job
           WHERE job.tenant_id = original.tenant_id AND job.delivery_key = original.delivery_key
             AND (job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
-                 -- A kept file goes by its own rule, and can be sent again until then.
+                 -- A kept file has its own retention time, and can be sent again until it is removed.
                  OR EXISTS (SELECT FROM kept_files JOIN uploads ON uploads.id = upload_id WHERE job_id = job.id AND removed_at IS NULL)
+                 -- Later jobs wait behind this one in the delivery order.
                  OR job.id = turn_holder(job.destination_id)
                  OR (job.status = 'Failed' AND pending_automatic_retry(job) IS NOT NULL)
-                 -- A purged job counts as one that may have arrived, which would put this key's rows in doubt.
+                 -- A purged job counts as one that may have arrived, which would make this delivery's rows unconfirmed.
                  OR (job.failure_reason = 'OriginalDelivered' AND EXISTS (SELECT FROM row_records WHERE destination_id = job.destination_id)
                      AND (SELECT state FROM delivery_state(job.tenant_id, owed_key(job))) NOT IN ('dismissed', 'delivered'))
                  OR job.created_at > recent.since
@@ -30,6 +31,7 @@ WITH settled AS (
                  OR EXISTS (SELECT FROM export_attempt_events WHERE job_id = job.id AND recorded_at > recent.since)
                  OR EXISTS (SELECT FROM cancellation_requests
                             WHERE tenant_id = job.tenant_id AND job_id = job.id AND recorded_at > recent.since)
+                 -- The partner's server is still being checked (`looks`).
                  OR EXISTS (SELECT FROM looks WHERE job_id = job.id AND ended_at IS NULL)
                  OR EXISTS (SELECT FROM events
                             WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = job.status)))),

@@ -1,4 +1,5 @@
 -- store::publish_wakeups
+-- $1 and $2 are parallel arrays of message ids and their jobs.
 WITH queued AS (
     SELECT asked.message_id, job.id, job.destination_id, job.priority, asked.place
     FROM unnest($1::uuid[], $2::uuid[]) WITH ORDINALITY AS asked (message_id, job_id, place)
@@ -10,7 +11,7 @@ published AS (
     ORDER BY place
     ON CONFLICT (message_id) DO NOTHING
     RETURNING message_id, job_id),
--- The earlier ones only: what a statement inserts it does not see.
+-- This deletes only earlier wake-ups, because a statement does not see the rows that it inserts.
 replaced AS (
     DELETE FROM wakeups AS earlier
     USING published

@@ -1,12 +1,18 @@
 -- store::receive_wakeups
--- Each destination offers its first few by the index, so that a long backlog costs no more than a short one; more than
--- are asked for, so that those which other workers lock at this moment can be passed over. Of one priority every destination's
--- first comes before any other's second.
--- The arguments stand in subqueries, so that one plan serves all calls: planning would cost more than running.
+-- $1 worker, $2 token, $3 the destinations that it serves, $4 most wake-ups, $5 seconds for which they are held.
+--
+-- Only the first few wake-ups of each destination are read from the index, so a long backlog costs no more than a short
+-- one. Twice as many candidates as needed are read, so that those which other workers have locked can be skipped.
+-- `turn` numbers the wake-ups of a destination. Within a priority, every destination's first comes before any other's
+-- second.
+--
+-- The parameters are wrapped in subqueries, so that one cached plan serves all calls. Planning would cost more than
+-- running.
 WITH RECURSIVE sorted AS MATERIALIZED (
     SELECT ARRAY(SELECT unnest((SELECT $3::uuid[])) ORDER BY 1) AS ids),
--- Destinations that have wake-ups. Each step goes to the next served one, and from there to the next that has any. So
--- neither idle destinations nor those of other hosts are asked one by one.
+-- Finds the destinations that have wake-ups with a loose index scan. Each step jumps to the next served destination,
+-- and from there to the next one that has a wake-up. So idle destinations and those of other hosts are not read one by
+-- one.
 waiting (id) AS (
     SELECT (SELECT destination_id FROM wakeups WHERE destination_id >= ids[1] ORDER BY destination_id LIMIT 1)
     FROM sorted
@@ -18,7 +24,7 @@ offered AS MATERIALIZED (
     SELECT first.message_id, first.priority, first.turn, served.place
     FROM (SELECT id, place FROM waiting, array_position((SELECT $3::uuid[]), id) AS place WHERE place IS NOT NULL) AS served
     CROSS JOIN LATERAL (
-        -- Priority by priority, so that wake-ups which were put off cost nothing.
+        -- Each priority is scanned separately, so that wake-ups which are not ready yet are never read.
         WITH RECURSIVE level (priority) AS (
             SELECT 32768
             UNION ALL
@@ -44,7 +50,8 @@ ready AS (
     SELECT wakeup.message_id, offered.priority, offered.turn, offered.place
     FROM wakeups AS wakeup
     JOIN offered ON offered.message_id = wakeup.message_id
-    -- Asked again under the lock. One that was handed back with a delay since may come too early once, which costs a look.
+    -- Once the row is locked, check again that no worker holds it. A wake-up that was handed back with a delay in the
+    -- meantime may be received too early once, which only costs an extra read of the job.
     WHERE wakeup.message_id = ANY (ARRAY(SELECT message_id FROM offered))
       AND (wakeup.taken_until IS NULL OR wakeup.taken_until <= clock_timestamp())
     ORDER BY offered.priority DESC, offered.turn, offered.place

@@ -1,4 +1,6 @@
 -- store::sweep
+-- $1 the age in seconds at which a job is woken again, $2 most jobs, $3 whether this database is the broker. If it is,
+-- a job that still has a row in `wakeups` has not lost its wake-up, and only gets a new `woken_at`.
 WITH due AS (
     SELECT job.id, (SELECT message_id FROM wakeups WHERE $3 AND job_id = job.id LIMIT 1) IS NULL AS lost
     FROM export_jobs AS job

@@ -1,4 +1,5 @@
 -- store::take_over::requeue
+-- $1 job, $2 the expired attempt, $3 most attempts, $4 the recovery run.
 WITH requeued AS (
     UPDATE export_jobs AS job
     SET status = 'Queued', attempt_id = NULL, claimed_by = NULL, lease_expires_at = NULL, woken_at = clock_timestamp()

@@ -1,4 +1,7 @@
 -- store::take_over::resolve
+-- $1 job, $2 attempt, $3 new status, $4 kind of evidence, $5 the recovery run, $6 the event's detail, $7 seconds until
+-- the first later check of the partner's server (`looks`), $8 acknowledgment period in seconds, or null if there is
+-- none.
 WITH resolved AS (
     UPDATE export_jobs AS job
     SET status = $3, lease_expires_at = NULL
