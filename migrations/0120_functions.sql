@@ -34,8 +34,45 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION use_token FROM PUBLIC;
 COMMENT ON FUNCTION use_token IS
-    'Says whose token this is, and notes its use once a minute. Hosts without the API need it to guard their metrics.';
+    'Looks up a token or session by its digest, and records its use at most once a minute. `valid` is false if it has '
+    'expired or was revoked, and `proves_name` is false if someone merely typed the name. Hosts without the API also '
+    'need this function, to guard their metrics.';
 GRANT EXECUTE ON FUNCTION use_token TO waybill_api, waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION issuers_of(token api_tokens) RETURNS text[] LANGUAGE sql IMMUTABLE
+RETURN coalesce(token.issuers, ARRAY[token.created_by]);
+REVOKE ALL ON FUNCTION issuers_of FROM PUBLIC;
+COMMENT ON FUNCTION issuers_of IS
+    'Returns everyone who may have seen this token when it was issued: its issuer, and the issuers of any token with '
+    'which it was obtained.';
+GRANT EXECUTE ON FUNCTION issuers_of TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION finish_audit(entry bigint, result text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    UPDATE audit SET outcome = result WHERE id = entry AND origin IS NOT NULL AND outcome IS NULL;
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION finish_audit FROM PUBLIC;
+COMMENT ON FUNCTION finish_audit IS
+    'Adds the outcome to a request''s audit entry, and returns false if it already has one. No database role can '
+    'change an entry in any other way.';
+GRANT EXECUTE ON FUNCTION finish_audit TO waybill_api, waybill_corrector, waybill_worker;
+
+CREATE OR REPLACE FUNCTION plain_name(spelt text, OUT person text, OUT domain text) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF getdatabaseencoding() = 'UTF8' THEN
+        spelt := normalize(spelt, NFKC);
+    END IF;
+    spelt := lower(coalesce(substring(spelt FROM '<([^<>]+@[^<>]+)>'), spelt));
+    domain := nullif(trim(split_part(spelt, '@', 2)), '');
+    person := regexp_replace(split_part(spelt, '@', 1), '^.*\\|(?<=.)\+.*$|[[:space:]._-]', '', 'g');
+END $$;
+REVOKE ALL ON FUNCTION plain_name FROM PUBLIC;
+COMMENT ON FUNCTION plain_name IS
+    'Normalizes a person''s name or mail address for comparison. `person` is the name in lower case, without spaces, '
+    'dots, hyphens, underscores, a leading DOMAIN\ and a +tag. `domain` is the mail domain, if there is one.';
+GRANT EXECUTE ON FUNCTION plain_name TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION add_answer_file(given answers, OUT outcome text, OUT answer uuid)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -44,26 +81,27 @@ BEGIN
     PERFORM request_answers(tenant_id, destination_id) FROM answers WHERE id = answer;
 END $$;
 REVOKE ALL ON FUNCTION add_answer_file FROM PUBLIC;
-COMMENT ON FUNCTION add_answer_file IS 'Adds a file, and has a host read it.';
+COMMENT ON FUNCTION add_answer_file IS
+    'Adds an uploaded answer, and requests that a host read it. For the outcomes, see insert_added_answer.';
 GRANT EXECUTE ON FUNCTION add_answer_file TO waybill_corrector;
 
 CREATE OR REPLACE FUNCTION answered_query(of_job uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN (
-        SELECT known.query
+        SELECT ledger.query
         FROM export_jobs AS job
         JOIN destinations ON destinations.id = job.destination_id, rows_in_file_of(job)
         JOIN row_batches AS batch ON batch.id = batch_id
-        JOIN row_records AS known ON known.id = batch.record_id
-        WHERE job.id = of_job AND known.retired_at IS NULL
-        ORDER BY known.query = rules #>> '{answers,query}' DESC, known.id LIMIT 1
+        JOIN row_records AS ledger ON ledger.id = batch.record_id
+        WHERE job.id = of_job AND ledger.retired_at IS NULL
+        ORDER BY ledger.query = rules #>> '{answers,query}' DESC, ledger.id LIMIT 1
     );
 END $$;
 REVOKE ALL ON FUNCTION answered_query FROM PUBLIC;
 COMMENT ON FUNCTION answered_query IS
-    'The query by whose row_key a person names the rows of a job''s file. Of several, it is the one that the partner '
-    'quotes.';
+    'Returns the query whose row_key a person uses to name the rows of a job''s file. If the file has rows of several '
+    'queries with a ledger, it prefers the one whose keys the partner quotes.';
 GRANT EXECUTE ON FUNCTION answered_query TO waybill_corrector;
 
 CREATE OR REPLACE FUNCTION record_answer(
@@ -74,14 +112,14 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job AND destination_id = given.destination_id);
     written_by timestamptz := coalesce((SELECT listed_at FROM answers WHERE id = given.stands_for), clock_timestamp());
-    word text := 'as recorded by ' || given.added_by;
+    recorded_code text := 'as recorded by ' || given.added_by;
     part bigint;
 BEGIN
     IF NOT coalesce(job.delivery_authorized_at < written_by AND may_have_arrived(job), false) THEN
         outcome := 'NotSentBefore';
         RETURN;
     ELSIF refused <> '[]' THEN
-        -- An answer is final, so a mistyped key must not get in.
+        -- An added answer cannot be removed, so reject a mistyped key that is not in the file.
         stranger := (
             SELECT digest
             FROM jsonb_to_recordset(refused) AS named (digest uuid)
@@ -106,13 +144,13 @@ BEGIN
     )
     VALUES (
         answer, 1, 'person', of_job, 'person', given.added_by, given.added_because, said,
-        CASE WHEN said IS NOT NULL THEN word END, CASE WHEN refused = '[]' THEN their_reason END,
+        CASE WHEN said IS NOT NULL THEN recorded_code END, CASE WHEN refused = '[]' THEN their_reason END,
         jsonb_array_length(refused), jsonb_array_length(refused)
     )
     RETURNING id
     INTO part;
     INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
-    SELECT part, row_number() OVER (), false, digest, 'refused', word, words, their_reason
+    SELECT part, row_number() OVER (), false, digest, 'refused', recorded_code, words, their_reason
     FROM jsonb_to_recordset(refused) AS named (digest uuid, words text[]);
     UPDATE answers
     SET read_at = clock_timestamp(), outcome = 'read',
@@ -133,8 +171,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION record_answer FROM PUBLIC;
 COMMENT ON FUNCTION record_answer IS
-    'Adds a person''s statement of the file''s result and its refused rows, and lets it count. The destination needs '
-    'no reader.';
+    'Records a person''s statement of the partner''s answer to a job, which counts at once and needs no reader. `said` '
+    'is the result for the whole file, if any, and `refused` is a JSON array of the refused rows. The outcome is '
+    'NotSentBefore if the file cannot have reached the partner before the answer, NotInFile if it lacks a refused row '
+    '(`stranger` is that row''s digest), and otherwise that of insert_added_answer.';
 GRANT EXECUTE ON FUNCTION record_answer TO waybill_corrector;
 
 CREATE OR REPLACE FUNCTION insert_added_answer(given answers, stated_of text, OUT result text, OUT answer uuid)
@@ -147,7 +187,8 @@ BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended(given.destination_id::text, 101));
     SELECT * INTO original FROM public.answers WHERE id = given.stands_for AND destination_id = given.destination_id;
     given.stands_for := coalesce(original.stands_for, original.id);
-    -- A file's name can quote its delivery, while a statement has its job in its content.
+    -- Look for a duplicate. An uploaded file must also have the same name, because its name may identify the delivery.
+    -- A statement has its job in its content, so the checksum is enough.
     SELECT * INTO added
     FROM public.answers
     WHERE destination_id = given.destination_id
@@ -182,8 +223,8 @@ BEGIN
         FROM public.destinations
         WHERE id = given.destination_id
         RETURNING * INTO added;
-        -- The hosts copy this entry to their journals.
-        -- No host could fetch this answer again after a restore, whatever it says.
+        -- The hosts copy this audit entry to their journals. It is written whatever the answer says, because no host
+        -- could fetch the answer again after a restore.
         INSERT INTO public.audit (tenant_id, actor, action, target, detail)
         VALUES (
             added.tenant_id, added.added_by, 'add_answer', added.id::text,
@@ -194,8 +235,34 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION insert_added_answer FROM PUBLIC;
 COMMENT ON FUNCTION insert_added_answer IS
-    'Records an answer that a person adds, unless the destination has it already. stated_of is the delivery key of a '
-    'statement.';
+    'Inserts an answer that a person adds. `stated_of` is the delivery key for a statement, and null for an uploaded '
+    'file. The result is Added, AlreadyAdded (the destination has this answer), AlreadyRead (the answer to be replaced '
+    'is readable), or Held (Waybill is in recovery mode).';
+
+CREATE OR REPLACE FUNCTION has_unknown_age(answer answers) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN answer.added_by IS NOT NULL
+        AND NOT EXISTS (SELECT FROM public.answers WHERE id = answer.stands_for AND added_by IS NULL);
+END $$;
+REVOKE ALL ON FUNCTION has_unknown_age FROM PUBLIC;
+COMMENT ON FUNCTION has_unknown_age IS
+    'True if a person added the answer, and it does not replace one that a host saw arrive. It may have waited in a '
+    'mailbox while later files were sent, so its time does not show which file it is about.';
+
+CREATE OR REPLACE FUNCTION dismiss_replaced_answers(added answers) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    -- The outcome may also be null, because a host may be trying to read one of them again.
+    UPDATE public.answers
+    SET needs_person = false, dismissed_by = added.added_by, dismissed_at = clock_timestamp(),
+        dismissed_because = format('The answer %s replaces it.', added.id)
+    WHERE destination_id = added.destination_id
+      AND needs_person
+      AND outcome IS DISTINCT FROM 'read'
+      AND added.stands_for IN (id, stands_for);
+END $$;
+REVOKE ALL ON FUNCTION dismiss_replaced_answers FROM PUBLIC;
+COMMENT ON FUNCTION dismiss_replaced_answers IS
+    'Dismisses the unreadable answer that `added` replaces, and earlier replacements that could not be read either.';
 
 REVOKE EXECUTE ON FUNCTION replace_unreadable_answer() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION replace_unreadable_answer() RETURNS trigger
@@ -206,7 +273,21 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION replace_unreadable_answer FROM PUBLIC;
 COMMENT ON FUNCTION replace_unreadable_answer IS
-    'An unreadable answer needs a person until what stands for it has been read.';
+    'Dismisses an unreadable answer once its replacement has been read. Until then, it still needs attention.';
+
+CREATE OR REPLACE FUNCTION answers_added_by(of_job uuid) RETURNS text
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN (
+        SELECT string_agg(DISTINCT (SELECT added_by FROM answers WHERE id = answer_id), ' and ')
+        FROM parts_of_job(of_job)
+    );
+END $$;
+REVOKE ALL ON FUNCTION answers_added_by FROM PUBLIC;
+COMMENT ON FUNCTION answers_added_by IS
+    'Returns the names of the people who added answers to a job by hand, or null if there are none.';
+GRANT EXECUTE ON FUNCTION answers_added_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION answer_for_result(of_job uuid, route text) RETURNS answers LANGUAGE plpgsql AS $$
 DECLARE
@@ -318,8 +399,7 @@ REVOKE ALL ON FUNCTION reason_of_refused_result FROM PUBLIC;
 COMMENT ON FUNCTION reason_of_refused_result IS
     'The partner''s words that add_refused_result has stored. What a reader finds may quote a row, and is left out.';
 GRANT EXECUTE ON FUNCTION reason_of_refused_result TO waybill_api, waybill_corrector, waybill_reader,
-    waybill_reconciler,
-    waybill_recovery, waybill_worker;
+    waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE VIEW unread_results AS
 SELECT answer.id AS answer_id, about_job AS job_id,
@@ -379,6 +459,32 @@ COMMENT ON FUNCTION commit_replies IS
 GRANT EXECUTE ON FUNCTION commit_replies TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+CREATE OR REPLACE FUNCTION expects_answers(destination destinations) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+RETURN (destination).rules ? 'answers'
+    OR coalesce(jsonb_typeof((destination).contract -> 'acknowledgment') = 'object', false);
+REVOKE ALL ON FUNCTION expects_answers FROM PUBLIC;
+COMMENT ON FUNCTION expects_answers IS 'True if the destination expects answers or acknowledgments from its partner.';
+GRANT EXECUTE ON FUNCTION expects_answers TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION reference_of(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT reference
+        FROM public.file_references
+        WHERE destination_id = job.destination_id
+          AND sha256 = coalesce(
+              job.expected_file_sha256,
+              (SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id WHERE job_id = job.id)
+          )
+    );
+END $$;
+REVOKE ALL ON FUNCTION reference_of FROM PUBLIC;
+COMMENT ON FUNCTION reference_of IS
+    'Returns the reference that the builder reported for a job''s file, such as a message id. For a kept file, it is '
+    'known before the file is sent.';
+GRANT EXECUTE ON FUNCTION reference_of TO PUBLIC;
+
 CREATE OR REPLACE FUNCTION index_job_identifiers(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     file_name text := regexp_replace(job.expected_file_name, '^.*/', '');
@@ -404,6 +510,7 @@ BEGIN
                        (SELECT serial FROM public.kept_files WHERE job_id = job.id),
                        (
                            SELECT serial
+                           -- `turns` has each job's position in the delivery order, and its serial number.
                            FROM public.turns
                            WHERE original_job_id = coalesce(job.member_of, job.replaces_job_id, job.id)
                        )
@@ -417,12 +524,13 @@ BEGIN
                        WHERE destination_id = job.destination_id AND sha256 = job.expected_file_sha256
                    )
                )
-    ) AS word (kind, quote)
+    ) AS candidate (kind, quote)
     WHERE quote <> ''
     ON CONFLICT DO NOTHING;
 END $$;
 REVOKE ALL ON FUNCTION index_job_identifiers FROM PUBLIC;
-COMMENT ON FUNCTION index_job_identifiers IS 'Writes the quotes of a job that has passed cutoff 2.';
+COMMENT ON FUNCTION index_job_identifiers IS
+    'Stores the identifiers of a job that has passed cutoff 2 in `quotes`. It is safe to repeat.';
 
 CREATE OR REPLACE FUNCTION serial_was_reused(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -436,7 +544,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION serial_was_reused FROM PUBLIC;
 COMMENT ON FUNCTION serial_was_reused IS
-    'True if a person has given the serial number of this refused file to a later one, which answers then mean.';
+    'True if a person has freed the serial number of this refused file for a later file. An answer that quotes the '
+    'number is then taken to mean the later file.';
 GRANT EXECUTE ON FUNCTION serial_was_reused TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -450,27 +559,31 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION index_earlier_identifiers FROM PUBLIC;
 COMMENT ON FUNCTION index_earlier_identifiers IS
-    'Writes the quotes of a destination''s latest thousand jobs, whose answers may still come.';
+    'Stores the identifiers of those of a destination''s latest 1,000 jobs that have passed cutoff 2, because answers '
+    'to them may still arrive.';
 
 CREATE OR REPLACE FUNCTION index_identifiers_at_cutoff(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM index_job_identifiers(changed) FROM destinations WHERE id = changed.destination_id
-        AND is_answered(destinations);
+    PERFORM index_job_identifiers(changed)
+    FROM destinations
+    WHERE id = changed.destination_id AND expects_answers(destinations);
 END $$;
 REVOKE ALL ON FUNCTION index_identifiers_at_cutoff FROM PUBLIC;
-COMMENT ON FUNCTION index_identifiers_at_cutoff IS 'Writes a job''s quotes at cutoff 2.';
+COMMENT ON FUNCTION index_identifiers_at_cutoff IS
+    'Stores a job''s identifiers at cutoff 2, if its destination expects answers or acknowledgments.';
 
 CREATE OR REPLACE FUNCTION index_identifiers_for_new_reader() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    IF is_answered(NEW) AND NOT is_answered(OLD) THEN
+    IF expects_answers(NEW) AND NOT expects_answers(OLD) THEN
         PERFORM index_earlier_identifiers(NEW.id);
     END IF;
     RETURN NULL;
 END $$;
 REVOKE ALL ON FUNCTION index_identifiers_for_new_reader FROM PUBLIC;
 COMMENT ON FUNCTION index_identifiers_for_new_reader IS
-    'Lets answers name the jobs from before the destination had any.';
+    'When a destination begins to expect answers or acknowledgments, stores the identifiers of its earlier jobs, so '
+    'that answers can be matched to them too.';
 
 CREATE OR REPLACE FUNCTION delivery_with_identifier(destination uuid, words text[], digests uuid[]) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -492,8 +605,15 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION delivery_with_identifier FROM PUBLIC;
 COMMENT ON FUNCTION delivery_with_identifier IS
-    'The key of a delivery that one of these words names, or that had one of these rows.';
+    'Returns the key of a delivery that has one of the identifiers in `words`, or else of one whose file had a row '
+    'with one of the key digests in `digests`. Null if there is none.';
 GRANT EXECUTE ON FUNCTION delivery_with_identifier TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION uses_of_label(wanted uuid) RETURNS SETOF row_labels LANGUAGE sql STABLE AS $$
+    SELECT * FROM public.row_labels WHERE label = wanted ORDER BY batch_id + 0 DESC OFFSET 0
+$$;
+REVOKE ALL ON FUNCTION uses_of_label FROM PUBLIC;
+COMMENT ON FUNCTION uses_of_label IS 'Returns every use of a label (batch, file and position), latest batch first.';
 
 CREATE OR REPLACE FUNCTION jobs_with_labels(digests uuid[]) RETURNS TABLE (digest uuid, jobs uuid[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
@@ -504,11 +624,12 @@ BEGIN
         FROM (SELECT DISTINCT unnest(digests) AS wanted) AS asked,
              LATERAL (
                  SELECT DISTINCT batch_id, file
-                 FROM places_of_label(wanted)
+                 FROM uses_of_label(wanted)
                  ORDER BY batch_id DESC, file DESC LIMIT 1000
              ) AS one
     ),
-    -- Grouping joins the two lists in one pass, whatever the planner knows of their sizes.
+    -- Join the labels to the jobs by batch and file. Grouping does that in one pass, whatever the planner estimates of
+    -- the two lists' sizes.
     sent AS (
         SELECT array_remove(array_agg(wanted), NULL) AS labels, array_remove(array_agg(job), NULL) AS senders
         FROM (
@@ -518,7 +639,7 @@ BEGIN
             SELECT batch.id, labeled_file(one.job), NULL, (one.job).id
             FROM row_batches AS batch, jobs_with_batch(batch) AS one
             WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))
-        ) AS half
+        ) AS combined
         GROUP BY batch_id, file
     )
     SELECT label, array_agg(sender ORDER BY sender)
@@ -526,7 +647,8 @@ BEGIN
     GROUP BY label;
 END $$;
 REVOKE ALL ON FUNCTION jobs_with_labels FROM PUBLIC;
-COMMENT ON FUNCTION jobs_with_labels IS 'The jobs whose files had each of these labels.';
+COMMENT ON FUNCTION jobs_with_labels IS
+    'For each label digest, returns the jobs whose files had the label, among its latest 1,000 files.';
 
 CREATE OR REPLACE FUNCTION labeled_rows(job export_jobs, part bigint) RETURNS TABLE (digest uuid, keys uuid[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
@@ -534,13 +656,16 @@ DECLARE
     own_file bigint := labeled_file(job);
     batch bigint;
 BEGIN
-    FOR batch IN SELECT carried.batch_id FROM rows_in_file_of(job) AS carried
-                 WHERE (SELECT true FROM row_labels WHERE batch_id = carried.batch_id LIMIT 1) LOOP
+    FOR batch IN
+        SELECT in_file.batch_id
+        FROM rows_in_file_of(job) AS in_file
+        WHERE (SELECT true FROM row_labels WHERE batch_id = in_file.batch_id LIMIT 1)
+    LOOP
         RETURN QUERY
         WITH place AS MATERIALIZED (
             SELECT row_digest, unnest(given.positions) AS position
-            FROM (SELECT DISTINCT row_digest FROM answer_rows WHERE part_id = part) AS said,
-                 -- Only the primary key serves this form, so no plan reads the whole batch for each label.
+            FROM (SELECT DISTINCT row_digest FROM answer_rows WHERE part_id = part) AS reported,
+                 -- With `+ 0`, only the primary key can serve this lookup, so no plan scans the batch for each label.
                  LATERAL (
                      SELECT array_agg(position) AS positions
                      FROM row_labels
@@ -548,6 +673,7 @@ BEGIN
                      HAVING min(member) = max(member)
                  ) AS given
         ),
+        -- Pair each label with the key at its position. The ledger is indexed by chunks of 2^14 positions.
         paired AS (
             SELECT array_remove(array_agg(row_digest), NULL) AS labels, (array_remove(array_agg(key), NULL))[1] AS key
             FROM (
@@ -555,7 +681,7 @@ BEGIN
                 FROM place
                 UNION ALL
                 SELECT position, NULL, key
-                FROM (SELECT DISTINCT position >> 14 AS chunk FROM place) AS near,
+                FROM (SELECT DISTINCT position >> 14 AS chunk FROM place) AS needed,
                      LATERAL (
                          SELECT position, key
                          FROM row_entries
@@ -563,7 +689,7 @@ BEGIN
                          OFFSET 0
                      ) AS entry
                 WHERE position BETWEEN (SELECT min(position) FROM place) AND (SELECT max(position) FROM place)
-            ) AS half
+            ) AS combined
             GROUP BY position
         )
         SELECT label, array_agg(key ORDER BY key)
@@ -574,8 +700,28 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION labeled_rows FROM PUBLIC;
 COMMENT ON FUNCTION labeled_rows IS
-    'The rows that each label of a part stands for in a job''s file. A label that two files of an archive have stands '
-    'for none.';
+    'For each label that a part names, returns the key digests of the rows with that label in a job''s file. A label '
+    'that occurs in two files of an archive is ambiguous, and is left out.';
+
+CREATE OR REPLACE FUNCTION labels_fit_another_file(job export_jobs, part bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN job.replaces_job_id IS NOT NULL
+        AND EXISTS (
+            SELECT FROM (
+                SELECT one
+                FROM export_jobs AS one
+                WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND publish_intended_at IS NOT NULL
+                OFFSET 0
+            ) AS sent,
+                 labeled_rows(one, part)
+            GROUP BY digest
+            HAVING count(DISTINCT keys) > 1
+        );
+END $$;
+REVOKE ALL ON FUNCTION labels_fit_another_file FROM PUBLIC;
+COMMENT ON FUNCTION labels_fit_another_file IS
+    'True if the job is a replacement whose file was rebuilt, and a label of this part meant other rows in an earlier '
+    'file of the delivery that the partner may have seen.';
 
 CREATE OR REPLACE FUNCTION resolve_labels(part answer_parts) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
@@ -584,37 +730,38 @@ DECLARE
     last_number integer;
 BEGIN
     IF NOT EXISTS (
-        SELECT FROM rows_in_file_of(job) AS carried
-        WHERE (SELECT true FROM row_labels WHERE batch_id = carried.batch_id LIMIT 1)
+        SELECT FROM rows_in_file_of(job) AS in_file
+        WHERE (SELECT true FROM row_labels WHERE batch_id = in_file.batch_id LIMIT 1)
     ) THEN
         RETURN;
     END IF;
-    -- A notice about the whole file has a number too.
+    -- New findings are numbered after the existing ones, including notices about the whole file.
     last_number := greatest(
         (SELECT max(number) FROM answer_rows WHERE part_id = part.id),
         (SELECT max(number) FROM answer_notices WHERE part_id = part.id)
     );
     WITH label AS (
-        SELECT array_agg(said ORDER BY (said).number) FILTER (WHERE keys IS NULL) AS findings, max(keys) AS keys
+        SELECT array_agg(reported ORDER BY (reported).number) FILTER (WHERE keys IS NULL) AS findings, max(keys) AS keys
         FROM (
-            SELECT digest, keys, NULL::answer_rows AS said
+            SELECT digest, keys, NULL::answer_rows AS reported
             FROM labeled_rows(job, part.id)
             UNION ALL
-            SELECT row_digest, NULL, said
-            FROM answer_rows AS said
+            SELECT row_digest, NULL, reported
+            FROM answer_rows AS reported
             WHERE part_id = part.id
-        ) AS half
+        ) AS combined
         GROUP BY digest
         HAVING count(keys) > 0
     ),
-    -- A finding keeps its number for the first of its rows.
-    -- Of several with the same label and result, one is repeated for the others.
+    -- A label can cover several rows. The finding keeps its number for the first row, and is copied under new numbers
+    -- for the others. If several findings have the same label, result and code, only the first is copied.
     finding AS MATERIALIZED (
-        SELECT said.*, key, CASE WHEN place = 1 THEN number ELSE last_number + row_number() OVER () END AS new_number
+        SELECT reported.*, key,
+               CASE WHEN place = 1 THEN number ELSE last_number + row_number() OVER () END AS new_number
         FROM label,
              LATERAL (
                  SELECT *, row_number() OVER (PARTITION BY result, code ORDER BY number) AS nth FROM unnest(findings)
-             ) AS said,
+             ) AS reported,
              unnest(CASE nth WHEN 1 THEN keys ELSE keys[1:1] END) WITH ORDINALITY AS one (key, place)
     ),
     noticed AS (
@@ -627,6 +774,7 @@ BEGIN
         WHERE new_number <> finding.number
     )
     INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason, is_warning, row_key)
+    -- An empty `row_key` marks a refused row whose key text is not known yet. A balance fills it in.
     SELECT part.id, new_number, false, key, result, code, words, reason, is_warning,
            CASE WHEN result = 'refused' THEN '{}'::text[] END
     FROM finding
@@ -639,8 +787,26 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION resolve_labels FROM PUBLIC;
 COMMENT ON FUNCTION resolve_labels IS
-    'Turns the findings of a tied part that name labels into findings about the rows with those labels. It can be '
-    'repeated.';
+    'Turns the findings of a matched part that name labels into findings about the rows with those labels. It is safe '
+    'to repeat.';
+
+CREATE OR REPLACE FUNCTION rows_with_label(wanted uuid) RETURNS uuid[]
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT ARRAY(
+        SELECT DISTINCT key
+        FROM (SELECT * FROM uses_of_label(wanted) LIMIT 100) AS place,
+             LATERAL (
+                 SELECT key
+                 FROM row_entries
+                 WHERE batch_id = place.batch_id AND position >> 14 = place.position >> 14 AND position = place.position
+                 LIMIT 1
+             ) AS entry
+    )
+$$;
+REVOKE ALL ON FUNCTION rows_with_label FROM PUBLIC;
+COMMENT ON FUNCTION rows_with_label IS
+    'Returns the key digests of the rows that have a label, among its latest 100 uses.';
+GRANT EXECUTE ON FUNCTION rows_with_label TO waybill_api;
 
 CREATE OR REPLACE FUNCTION best_matching_jobs(answer answers, jobs uuid[]) RETURNS uuid[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -653,13 +819,16 @@ BEGIN
         ranked AS (
             SELECT id, publish_intended_at,
                    rank() OVER (
+                       -- Each of the three conditions ranks a job lower when it is true.
                        ORDER BY status = 'Failed'
-                           AND EXISTS (
-                               SELECT FROM sent AS later
-                               WHERE later.delivery_key = sent.delivery_key AND later.created_at > sent.created_at
-                           ),
+                                    AND EXISTS (
+                                        SELECT FROM sent AS later
+                                        WHERE later.delivery_key = sent.delivery_key
+                                          AND later.created_at > sent.created_at
+                                    ),
                                 public.serial_was_reused(sent.id),
-                                -- The answer to the last job before the period may only be late.
+                                -- A job from before the period ranks below one within it. The exception is the last job
+                                -- before the period while it is undecided, whose answer may just be late.
                                 publish_intended_at < period_began
                                     AND EXISTS (SELECT FROM sent WHERE publish_intended_at >= period_began)
                                     AND (
@@ -684,8 +853,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION best_matching_jobs FROM PUBLIC;
 COMMENT ON FUNCTION best_matching_jobs IS
-    'Those of the jobs that had published before the answer was seen. A replacement goes before its failed original, '
-    'and a job within the period before an older one, unless the latest of those still awaits its answer.';
+    'Returns the best candidates for an answer among `jobs`, at most ten, latest first. Only jobs that passed the '
+    'publish fence before the answer was seen qualify. A replacement is preferred to its failed original. A job within '
+    'the reader''s period is preferred to older ones, except to the latest of those if it still awaits its answer. No '
+    'job is preferred if the answer''s age is unknown.';
 
 CREATE OR REPLACE FUNCTION jobs_with_rows(digests uuid[], seen_at timestamptz) RETURNS TABLE (digest uuid, jobs uuid[])
 LANGUAGE plpgsql STABLE AS $$
@@ -694,29 +865,29 @@ BEGIN
     WITH entry AS MATERIALIZED (
         SELECT one.key, one.batch_id, one.position FROM unnest(digests) AS wanted, public.entries_of_row(wanted) AS one
     ),
-    carrier AS MATERIALIZED (
+    candidate AS MATERIALIZED (
         SELECT batch.id AS batch_id, (one.job).id AS job, one.positions
         FROM public.row_batches AS batch, public.jobs_with_batch(batch) AS one
         WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM entry)) AND (one.job).publish_intended_at < seen_at
     ),
-    carried AS (
-        SELECT DISTINCT entry.key, carrier.job,
+    sent AS (
+        SELECT DISTINCT entry.key, candidate.job,
                EXISTS (
-                   SELECT FROM public.findings_about(entry.key) AS said
-                   JOIN public.answer_parts AS part ON part.id = said.part_id
-                   WHERE said.result = 'refused' AND part.job_id = carrier.job
+                   SELECT FROM public.findings_about(entry.key) AS reported
+                   JOIN public.answer_parts AS part ON part.id = reported.part_id
+                   WHERE reported.result = 'refused' AND part.job_id = candidate.job
                ) AS was_refused
         FROM entry
-        JOIN carrier ON carrier.batch_id = entry.batch_id AND entry.position <@ carrier.positions
+        JOIN candidate ON candidate.batch_id = entry.batch_id AND entry.position <@ candidate.positions
     )
     SELECT key, coalesce(array_agg(job ORDER BY job) FILTER (WHERE NOT was_refused), array_agg(job ORDER BY job))
-    FROM carried
+    FROM sent
     GROUP BY key;
 END $$;
 REVOKE ALL ON FUNCTION jobs_with_rows FROM PUBLIC;
 COMMENT ON FUNCTION jobs_with_rows IS
-    'The jobs that had sent each of these rows by this time. Once a row was refused and has left again, only the '
-    'later job counts.';
+    'For each row key digest, returns the jobs that had sent the row before `seen_at`. If a row was refused and then '
+    'sent again, the job in which it was refused is left out.';
 
 CREATE OR REPLACE FUNCTION doubt_about_match(answer answers, part answer_parts) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -734,13 +905,14 @@ DECLARE
           AND outcome = 'read'
           AND id <> answer.id
           AND id IS DISTINCT FROM answer.rereads
-          -- The word may stand in the answer's name.
+          -- Identical content is a copy only if it quotes the same identifier, which may come from the answer's name.
           AND EXISTS (
               SELECT FROM public.answer_parts WHERE answer_id = answers.id AND quote IS NOT DISTINCT FROM part.quote
           )
     );
 BEGIN
-    -- A partner who writes an old answer again has not refused the next job, and has not shown that its file arrived.
+    -- If the partner writes an old answer again, its copy may fit a newer job. That neither refuses the newer job nor
+    -- proves that its file arrived.
     IF (
         part.refusals > 0
         OR public.severity(part.file_result) > public.severity('accepted')
@@ -750,16 +922,17 @@ BEGIN
     AND NOT EXISTS (SELECT FROM public.answer_parts WHERE answer_id = ANY (copies) AND job_id = job.id)
     THEN
         RETURN 'repeated';
+    -- The part was matched only by its rows, and refuses a row that another answer refused for a different job.
     ELSIF part.tied_by = 'rows'
        AND part.refusals > 0
        AND EXISTS (
-           SELECT FROM public.answer_rows AS said
-           WHERE said.part_id = part.id
-             AND said.result <> 'accepted'
-             AND said.result = 'refused'
+           SELECT FROM public.answer_rows AS reported
+           WHERE reported.part_id = part.id
+             AND reported.result <> 'accepted'
+             AND reported.result = 'refused'
              AND (
                  SELECT bool_and(earlier.job_id <> job.id)
-                 FROM public.findings_about(said.row_digest) AS before
+                 FROM public.findings_about(reported.row_digest) AS before
                  JOIN public.answer_parts AS earlier ON earlier.id = before.part_id
                  WHERE before.result = 'refused' AND earlier.answer_id <> answer.id
              )
@@ -768,7 +941,7 @@ BEGIN
         RETURN 'repeated';
     ELSIF (is_shared OR part.tied_by IN ('rows', 'labels')) AND public.was_lost_since(job.publish_intended_at) THEN
         RETURN 'after_loss';
-    -- Nothing comes back from a file that has failed.
+    -- Returns are exempt from the next test, because no payment can be returned from a file that failed.
     ELSIF part.named_rows > 0
        AND part.tied_by <> 'request'
        AND NOT answer.rules ? 'reads_returns'
@@ -776,7 +949,7 @@ BEGIN
     THEN
         RETURN 'fits_several';
     ELSIF part.named_rows > 0 AND part.tied_by NOT IN ('rows', 'labels') AND (is_shared OR part.file_result IS NULL)
-          -- Only a record of rows can show a stranger.
+          -- Only a ledger can show that the file did not have a row.
           AND answer.rules ->> 'query' IS NOT NULL THEN
         RETURN CASE WHEN public.names_only_other_rows(job, part.id, answer.rules ->> 'query') THEN 'other_rows' END;
     END IF;
@@ -784,9 +957,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION doubt_about_match FROM PUBLIC;
 COMMENT ON FUNCTION doubt_about_match IS
-    'Why a part may not be about the one job that it fits. repeated: the same was said of another job. fits_several: '
-    'its labels also fit the file that this one replaces. after_loss: a forgotten job may fit too. other_rows: the '
-    'file had none of its rows.';
+    'Returns why a part may not be about the one job that it fits, or null if there is no doubt. repeated: the same '
+    'was already said of another job. after_loss: a job that was lost in a restore may fit too. fits_several: its '
+    'labels also fit the file that this one replaces. other_rows: the file had none of its rows.';
 
 CREATE OR REPLACE FUNCTION find_or_match_part(answer answers, word text, kinds text[], jobs_with_rows uuid[]) RETURNS bigint
 LANGUAGE plpgsql AS $$
@@ -803,7 +976,7 @@ BEGIN
     ELSIF part IS NOT NULL THEN
         RETURN part;
     END IF;
-    -- A reused name fits every delivery that the destination has ever made.
+    -- Take only the latest 100, because a reused name fits every delivery that the destination has ever made.
     matches := ARRAY(
         SELECT one
         FROM unnest(kinds) AS wanted,
@@ -818,7 +991,7 @@ BEGIN
              ) AS latest
     );
     IF is_by_label THEN
-        -- A label may stand for other rows in each file, so a recent file does not go before an old one.
+        -- A label may mean a different row in each file, so a recent file must not be preferred to an old one.
         answer.rules := answer.rules || '{"period_seconds": 0}';
     END IF;
     fits := public.best_matching_jobs(answer, coalesce(jobs_with_rows, ARRAY(SELECT job_id FROM unnest(matches))));
@@ -842,8 +1015,57 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION find_or_match_part FROM PUBLIC;
 COMMENT ON FUNCTION find_or_match_part IS
-    'Finds or creates the part for a quoted word, or for rows that these jobs have carried. It is tied if exactly one '
-    'job fits.';
+    'Returns the id of the part for findings that quote the identifier `word`, or whose rows were in the files of '
+    '`jobs_with_rows`, and creates the part if necessary. `kinds` lists the kinds of identifier that `word` may be. A '
+    'new part is matched if exactly one job fits.';
+
+CREATE OR REPLACE FUNCTION part_as_matched(of_answer uuid, label text, jobs uuid[], matched_by text, why_unmatched text)
+RETURNS bigint
+LANGUAGE plpgsql AS $$
+DECLARE
+    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = of_answer AND grouped_by = label);
+BEGIN
+    IF part IS NULL THEN
+        INSERT INTO public.answer_parts (answer_id, number, grouped_by, fitting_jobs, job_id, tied_by, why_untied)
+        VALUES (
+            of_answer, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = of_answer),
+            label, jobs[:10], CASE WHEN matched_by IS NOT NULL THEN jobs[1] END, matched_by, why_unmatched
+        )
+        RETURNING id
+        INTO part;
+    END IF;
+    RETURN part;
+END $$;
+REVOKE ALL ON FUNCTION part_as_matched FROM PUBLIC;
+COMMENT ON FUNCTION part_as_matched IS
+    'Returns the id of the part with the grouping key `label`, and creates it if necessary. This is for findings that '
+    'the caller has already matched to the first of `jobs` (`matched_by`), or has left to a person (`why_unmatched`).';
+
+CREATE OR REPLACE FUNCTION resolve_rows(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    PERFORM public.resolve_labels(part)
+    FROM public.answer_parts AS part
+    WHERE answer_id = of_answer AND job_id IS NOT NULL AND named_rows > 0;
+    UPDATE public.answer_rows
+    SET result = 'received'
+    WHERE ctid = ANY (ARRAY(
+        SELECT other.ctid
+        FROM public.answer_parts AS part,
+             LATERAL (
+                 SELECT DISTINCT row_digest
+                 FROM public.answer_rows
+                 WHERE part_id = part.id AND result <> 'accepted' AND result = 'refused'
+             ) AS refusal,
+             LATERAL (
+                 SELECT ctid, part_id, is_warning FROM public.answer_rows WHERE row_digest = refusal.row_digest OFFSET 0
+             ) AS other
+        WHERE answer_id = of_answer AND refusals < named_rows AND other.part_id = part.id AND other.is_warning
+    ));
+END $$;
+REVOKE ALL ON FUNCTION resolve_rows FROM PUBLIC;
+COMMENT ON FUNCTION resolve_rows IS
+    'Resolves the labels in an answer''s matched parts to rows. Then, where a part both refuses a row and accepts it '
+    'with a warning, downgrades the warning to received, so that it does not dispute the refusal.';
 
 CREATE OR REPLACE FUNCTION refresh_answer_status(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
@@ -860,7 +1082,7 @@ BEGIN
             OR EXISTS (SELECT FROM public.answer_differences WHERE answer_id = of_answer)
         )
     WHERE id = of_answer;
-    -- The hosts copy this entry to their journals, so that no restore loses a refusal in silence.
+    -- The hosts copy this audit entry to their journals, so that a restore cannot lose a refusal unnoticed.
     INSERT INTO public.audit (tenant_id, actor, action, target, detail)
     SELECT tenant_id, session_user, 'refusing_answer', id::text,
            jsonb_build_object(
@@ -884,7 +1106,8 @@ BEGIN
     WHERE id = of_answer AND (needs_person OR refused.keys IS NOT NULL);
     PERFORM public.resolve_rows(of_answer);
     PERFORM public.note_returns(answers) FROM public.answers WHERE id = of_answer AND rules ? 'reads_returns';
-    -- No build may take a row while its release is withdrawn. A release takes this lock first, too.
+    -- The new verdict may cancel the decision to send a refused row again, and no build may take the row meanwhile. So
+    -- lock the ledgers (`row_records`). Marking rows to be sent again also takes this lock first.
     PERFORM FROM public.row_records
     WHERE destination_id = (SELECT destination_id FROM public.answers WHERE id = of_answer)
       AND EXISTS (
@@ -903,19 +1126,20 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION refresh_answer_status FROM PUBLIC;
 COMMENT ON FUNCTION refresh_answer_status IS
-    'Asks for a new verdict on the jobs that an answer is matched to, and notes whether it needs a person.';
+    'Called after an answer was read or matched. Updates whether it needs attention, resolves its labels, marks its '
+    'returns, and requests a new verdict for each job that it is matched to.';
 
-CREATE OR REPLACE FUNCTION match_answer_by_hand(tenant uuid, of_answer uuid, part_number integer, to_job uuid, person text,
-    reason text)
-RETURNS text
+CREATE OR REPLACE FUNCTION match_answer_by_hand(
+    tenant uuid, of_answer uuid, part_number integer, to_job uuid, person text, reason text
+) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     answer answers;
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE tenant_id = tenant AND id = to_job);
-    untied bigint[];
+    unmatched bigint[];
 BEGIN
     SELECT * INTO answer FROM answers WHERE tenant_id = tenant AND id = of_answer FOR NO KEY UPDATE;
-    untied := ARRAY(
+    unmatched := ARRAY(
         SELECT id
         FROM answer_parts
         WHERE answer_id = answer.id AND job_id IS NULL AND coalesce(number = part_number, true)
@@ -926,28 +1150,31 @@ BEGIN
         RETURN 'NoSuchJob';
     ELSIF answer.outcome IS DISTINCT FROM 'read' THEN
         RETURN 'NotRead';
-    ELSIF cardinality(untied) = 0 THEN
+    ELSIF cardinality(unmatched) = 0 THEN
         RETURN 'NothingToTie';
-    ELSIF cardinality(untied) > 1 THEN
+    ELSIF cardinality(unmatched) > 1 THEN
         RETURN 'SeveralParts';
     ELSIF job.destination_id <> answer.destination_id THEN
         RETURN 'OtherDestination';
     ELSIF NOT coalesce(job.delivery_authorized_at < answer.listed_at AND may_have_arrived(job), false) THEN
         RETURN 'NotSentBefore';
-    ELSIF (SELECT why_untied IN ('unclear', 'skipped', 'mentioned') FROM answer_parts WHERE id = untied[1])
-          OR (answer.rules ? 'reads_returns' AND names_only_other_rows(job, untied[1], answer.rules ->> 'query')) THEN
+    ELSIF (SELECT why_untied IN ('unclear', 'skipped', 'mentioned') FROM answer_parts WHERE id = unmatched[1])
+          OR (answer.rules ? 'reads_returns' AND names_only_other_rows(job, unmatched[1], answer.rules ->> 'query'))
+    THEN
         RETURN 'NotInFile';
     END IF;
     UPDATE answer_parts
     SET job_id = to_job, tied_by = 'person', why_untied = NULL, decided_by = person, decided_because = reason
-    WHERE id = untied[1];
+    WHERE id = unmatched[1];
     PERFORM refresh_answer_status(of_answer);
     RETURN 'Tied';
 END $$;
 REVOKE ALL ON FUNCTION match_answer_by_hand FROM PUBLIC;
 COMMENT ON FUNCTION match_answer_by_hand IS
-    'A person ties a part that fits no job, or several. Without a number, it is the only such part of the answer. A '
-    'tie is never undone.';
+    'Records a person''s decision that an unmatched part is about a job, which cannot be undone. If `part_number` is '
+    'null, the answer must have exactly one unmatched part. Returns Tied on success, or else the obstacle. '
+    'NotSentBefore: the job''s file cannot have reached the partner before the answer was seen. NotInFile: the part '
+    'holds unclear, skipped or merely mentioned records, or returns of rows that the file did not have.';
 GRANT EXECUTE ON FUNCTION match_answer_by_hand TO waybill_api;
 
 CREATE OR REPLACE FUNCTION dismiss_answer(tenant uuid, of_answer uuid, person text, reason text) RETURNS text
@@ -969,7 +1196,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION dismiss_answer FROM PUBLIC;
 COMMENT ON FUNCTION dismiss_answer IS
-    'A person decides that an answer needs nothing more. Its parts that are tied keep counting.';
+    'Records a person''s decision that an answer needs no more attention. Its matched parts still count. Returns '
+    'Dismissed, or else the obstacle. ResultUnknown and RowsUndecided mean that the person must first record the '
+    'result of an API''s import, or of rows that the answer mentions without a result.';
 GRANT EXECUTE ON FUNCTION dismiss_answer TO waybill_api;
 
 CREATE OR REPLACE FUNCTION dismiss_earlier_answers(tenant uuid, of_answer uuid, person text, reason text) RETURNS bigint
@@ -995,7 +1224,8 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
 $$;
 REVOKE ALL ON FUNCTION dismiss_earlier_answers FROM PUBLIC;
 COMMENT ON FUNCTION dismiss_earlier_answers IS
-    'Dismisses the answers of a destination that were both written and fetched before this one, and counts them.';
+    'Dismisses the answers of the same destination that were both written and fetched before this one, and returns '
+    'their number. It skips those that dismiss_answer would refuse, and dismisses none if that applies to this one.';
 GRANT EXECUTE ON FUNCTION dismiss_earlier_answers TO waybill_api;
 
 CREATE OR REPLACE FUNCTION jobs_accepted_by_default(of_answer uuid) RETURNS uuid[]
@@ -1015,7 +1245,7 @@ BEGIN
                terms ? 'accepts_by_silence'
                OR coalesce(file_result IN ('accepted', 'partly_accepted'), (terms ->> 'accepts_unnamed_rows')::boolean)
            )
-           -- Nothing is left to a default if the partner names or counts the result of every row.
+           -- No row is accepted by default if the partner names or counts the result of every row.
            AND (
                greatest(sum(named.count), sum(counted_accepted + refusals))
                    >= (SELECT row_count FROM export_jobs WHERE id = job_id)
@@ -1024,7 +1254,7 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION jobs_accepted_by_default FROM PUBLIC;
 COMMENT ON FUNCTION jobs_accepted_by_default IS
-    'The jobs of which an answer accepts some rows without naming them, at once or by later silence.';
+    'Returns the jobs for which an answer accepts some rows without naming them, either at once or by later silence.';
 GRANT EXECUTE ON FUNCTION jobs_accepted_by_default TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION rows_with_identifiers(answer answers, keys uuid[], labels uuid[])
@@ -1048,14 +1278,14 @@ BEGIN
                  FROM entries_of_row(asked.key) AS one
                  UNION ALL
                  SELECT batch_id, position, file, NULL
-                 FROM places_of_label(asked.label)
+                 FROM uses_of_label(asked.label)
              ) AS found
     ),
-    carrier AS MATERIALIZED (
-        SELECT carrying.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions,
+    candidate AS MATERIALIZED (
+        SELECT row_batch.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions,
                (one.job).publish_intended_at AS sent_at
-        FROM row_batches AS carrying, jobs_with_batch(carrying) AS one
-        WHERE carrying.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))
+        FROM row_batches AS row_batch, jobs_with_batch(row_batch) AS one
+        WHERE row_batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))
           AND (
               (one.job).id = ANY (defaulted)
               OR (
@@ -1066,29 +1296,30 @@ BEGIN
           )
     ),
     sent AS MATERIALIZED (
-        SELECT place.number, carrier.id, carrier.sent_at, place.batch_id, place.position, place.key
+        SELECT place.number, candidate.id, candidate.sent_at, place.batch_id, place.position, place.key
         FROM place
-        JOIN carrier
-            ON carrier.batch_id = place.batch_id
-                AND place.position <@ carrier.positions
-                AND coalesce(place.file = carrier.file, true)
+        JOIN candidate
+            ON candidate.batch_id = place.batch_id
+                AND place.position <@ candidate.positions
+                AND coalesce(place.file = candidate.file, true)
     ),
-    -- A label leads only to a position. The ledger is indexed by chunks of positions, so each chunk is read once.
+    -- A label gives only the row's position, so its key must be looked up. The ledger is indexed by chunks of 2^14
+    -- positions. Each chunk that is needed is read once, and the window function copies the key to the label's row.
     keyed AS (
-        SELECT half.number, id, sent_at, batch_id,
+        SELECT combined.number, id, sent_at, batch_id,
                first_value(key) OVER (PARTITION BY batch_id, position ORDER BY key NULLS LAST) AS key
         FROM (
             TABLE sent
             UNION ALL
             SELECT NULL, NULL, NULL, entry.*
-            FROM (SELECT DISTINCT batch_id, position >> 14 AS chunk FROM sent WHERE key IS NULL) AS near,
+            FROM (SELECT DISTINCT batch_id, position >> 14 AS chunk FROM sent WHERE key IS NULL) AS needed,
                  LATERAL (
                      SELECT batch_id, position, key
                      FROM row_entries
-                     WHERE batch_id = near.batch_id AND position >> 14 = chunk
+                     WHERE batch_id = needed.batch_id AND position >> 14 = chunk
                      OFFSET 0
                  ) AS entry
-        ) AS half
+        ) AS combined
     )
     SELECT DISTINCT ON (keyed.number, key) keyed.number, id, batch_id, key
     FROM keyed
@@ -1097,24 +1328,25 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION rows_with_identifiers FROM PUBLIC;
 COMMENT ON FUNCTION rows_with_identifiers IS
-    'For each word, by its place from 1, the rows that have it as their key or label, in the files that an answer '
-    'would accept by default.';
+    'Finds the rows that some words identify, in the files that an answer would accept by default. `keys` and `labels` '
+    'have each word''s digest as a row key and as a label. `number` is the word''s index in those arrays, from 1.';
 
 CREATE OR REPLACE FUNCTION rows_with_findings(of_answer uuid, job export_jobs) RETURNS SETOF uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
-    SELECT DISTINCT said.row_digest
+    SELECT DISTINCT reported.row_digest
     FROM answer_parts AS part,
          LATERAL (
              SELECT row_digest FROM answer_rows WHERE part_id = part.id
              UNION ALL
              SELECT unnest(keys) FROM labeled_rows(job, part.id)
-         ) AS said
+         ) AS reported
     WHERE answer_id = of_answer AND job_id = job.id;
 END $$;
 REVOKE ALL ON FUNCTION rows_with_findings FROM PUBLIC;
 COMMENT ON FUNCTION rows_with_findings IS
-    'The digests that an answer''s findings about a job name, together with the keys of the rows behind its labels.';
+    'Returns the digests of the rows that an answer''s findings name for a job. For a label, it also returns the key '
+    'digests of the rows that have the label.';
 
 CREATE OR REPLACE FUNCTION leave_undecided(answer answers, of_job uuid, keys uuid[], quoted text[]) RETURNS bigint
 LANGUAGE plpgsql AS $$
@@ -1131,7 +1363,8 @@ BEGIN
     IF keys IS NULL THEN
         RETURN 0;
     END IF;
-    -- The part that is matched to the job keeps the rows undecided. The unmatched one makes the answer need a person.
+    -- The rows go into two parts. The part that is matched to the job, if there is one, keeps them undecided. A second,
+    -- unmatched part makes the answer need attention.
     parts := ARRAY(SELECT id FROM answer_parts WHERE answer_id = answer.id AND job_id = of_job ORDER BY number LIMIT 1);
     parts := parts || part_as_matched(answer.id, 'mentioned ' || of_job, ARRAY[of_job], NULL, 'mentioned');
     last_number := greatest(
@@ -1147,7 +1380,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION leave_undecided FROM PUBLIC;
 COMMENT ON FUNCTION leave_undecided IS
-    'Records that an answer mentions these rows of a job without a result. Returns how many were not decided before.';
+    'Records that an answer mentions rows of a job without a result. `keys` has their digests, and `quoted` the words '
+    'that were found in the text. Skips rows that an earlier answer has decided, and returns the number of the others.';
 
 CREATE OR REPLACE FUNCTION note_mentions(
     of_answer uuid, token uuid, words text[], keys uuid[], labels uuid[], are_certain boolean[], searched_bytes bigint,
@@ -1167,17 +1401,18 @@ BEGIN
         RETURN 0;
     END IF;
     FOR file IN
-        SELECT behind.job, array_agg(DISTINCT batch) AS batches, array_agg(row_digest) AS digests,
+        SELECT identified.job, array_agg(DISTINCT batch) AS batches, array_agg(row_digest) AS digests,
                array_agg(CASE WHEN is_certain THEN word END) AS certain_words
-        FROM rows_with_identifiers(answer, keys, labels) AS behind
-        -- PostgreSQL has no nested loop for a full join, which would read one list again for each item of the other.
+        FROM rows_with_identifiers(answer, keys, labels) AS identified
+        -- A full join cannot be planned as a nested loop, which would scan one list again for each item of the other.
         FULL JOIN unnest(words, are_certain) WITH ORDINALITY AS one (word, is_certain, number) USING (number)
-        GROUP BY behind.job
-        HAVING bool_or(is_certain AND behind.job IS NOT NULL)
-        ORDER BY behind.job
+        GROUP BY identified.job
+        HAVING bool_or(is_certain AND identified.job IS NOT NULL)
+        ORDER BY identified.job
     LOOP
         SELECT * INTO job FROM export_jobs WHERE id = file.job;
-        -- Grouping compares the three lists in one pass, whatever the planner knows of their sizes.
+        -- Compare three lists of rows: those in the text, those with findings, and those in the file. Grouping does
+        -- that in one pass, whatever the planner estimates of their sizes.
         SELECT count(*) AS in_file, count(*) FILTER (WHERE is_mentioned) AS mentioned,
                array_agg(digest) FILTER (WHERE word IS NOT NULL) AS digests,
                array_agg(word) FILTER (WHERE word IS NOT NULL) AS certain_words
@@ -1197,8 +1432,10 @@ BEGIN
             GROUP BY digest
             HAVING NOT bool_or(list = 'findings')
         ) AS without_finding;
-        -- If the answer has all other rows and the reader has reported no acceptance, it skips those on purpose.
-        -- The search may miss a few keys that the format escapes, and a part of the text gives only an estimate.
+        -- If the text mentions nearly all unreported rows and the reader has reported no acceptance, then the answer
+        -- lists every row, and the reader skips the accepted ones on purpose. The threshold is 98%, because the search
+        -- may miss keys that the format escapes. It is 80% if only part of the text was searched, which gives just an
+        -- estimate.
         CONTINUE WHEN unreported.mentioned::numeric * all_bytes
                 >= CASE WHEN searched_bytes < all_bytes THEN 0.8 ELSE 0.98 END * unreported.in_file * searched_bytes
             AND NOT EXISTS (
@@ -1207,7 +1444,7 @@ BEGIN
                            SELECT FROM answer_rows
                            WHERE part_id = part.id AND result = 'accepted' AND is_warning IS NOT TRUE
                            LIMIT 1
-                       ) AS said
+                       ) AS acceptance
                 WHERE answer_id = of_answer AND job_id = job.id
             );
         undecided := undecided + leave_undecided(answer, job.id, unreported.digests, unreported.certain_words);
@@ -1216,8 +1453,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION note_mentions FROM PUBLIC;
 COMMENT ON FUNCTION note_mentions IS
-    'Leaves the rows undecided that some unreported words of an answer name for certain, and counts them. The words '
-    'come from the first searched_bytes of its text.';
+    'Takes the words of an answer that its reader has not reported, leaves the rows that they identify undecided, and '
+    'returns how many those are. `keys` and `labels` have the words'' digests. A word leaves a row undecided only if '
+    '`are_certain` is true for it. The others only help to recognize an answer that lists every row. The words come '
+    'from the first `searched_bytes` of a text of `all_bytes`.';
 GRANT EXECUTE ON FUNCTION note_mentions TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION summarize_notices(of_answer uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
@@ -1240,7 +1479,77 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION summarize_notices FROM PUBLIC;
 COMMENT ON FUNCTION summarize_notices IS
-    'What everybody may know of an answer''s notices. It is null if there are none.';
+    'Summarizes an answer''s notices by their number, codes and deliveries, or returns null if it has none. The text '
+    'has no row keys or reasons, so users who may not see content can read it.';
+
+CREATE OR REPLACE FUNCTION notices_about(of_job uuid, OUT total bigint, OUT open_answer uuid)
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    SELECT sum(own.count),
+           (
+               array_agg(answer_id ORDER BY listed_at)
+                   FILTER (WHERE (SELECT needs_person FROM answers WHERE id = answer_id))
+           )[1]
+    INTO total, open_answer
+    FROM parts_of_job(of_job), LATERAL (SELECT count(*) FROM answer_notices WHERE part_id = (part).id) AS own
+    WHERE own.count > 0;
+END $$;
+REVOKE ALL ON FUNCTION notices_about FROM PUBLIC;
+COMMENT ON FUNCTION notices_about IS
+    'Counts the notices about a job''s file and its rows. `open_answer` is the earliest answer that has such a notice '
+    'and still needs attention.';
+GRANT EXECUTE ON FUNCTION notices_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION answer_readers_in(rules jsonb) RETURNS SETOF jsonb LANGUAGE sql IMMUTABLE ROWS 2 BEGIN ATOMIC
+    SELECT jsonb_array_elements(
+        jsonb_build_array((rules -> 'answers') - 'others') || coalesce(rules #> '{answers,others}', '[]')
+    )
+    WHERE rules ? 'answers';
+END;
+REVOKE ALL ON FUNCTION answer_readers_in FROM PUBLIC;
+COMMENT ON FUNCTION answer_readers_in IS 'Returns the rules of each reader in a destination''s rules, in order.';
+GRANT EXECUTE ON FUNCTION answer_readers_in TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION reader_key(reader jsonb) RETURNS text LANGUAGE sql IMMUTABLE
+    RETURN (reader ->> 'reader') || ' ' || (reader ->> 'name') || coalesce(' ' || (reader ->> 'twin'), '');
+REVOKE ALL ON FUNCTION reader_key FROM PUBLIC;
+COMMENT ON FUNCTION reader_key IS
+    'Identifies a reader within its destination by its plugin and its file name pattern, regardless of its order and '
+    'other settings. `twin` distinguishes readers that share both. Null for the rules of an answer that a person has '
+    'recorded.';
+GRANT EXECUTE ON FUNCTION reader_key TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION active_readers(destination uuid)
+RETURNS TABLE (keys text[], period interval, every interval, is_silent boolean, is_alone boolean, must_decide boolean,
+               added_at timestamptz, began_at timestamptz, silent_for tstzmultirange)
+LANGUAGE plpgsql STABLE ROWS 1 AS $$
+BEGIN
+    RETURN QUERY
+    SELECT public.reader_key(reader) || known.former_keys, make_interval(secs => (reader ->> 'period_seconds')::float8),
+           make_interval(secs => (reader ->> 'every_seconds')::float8), reader ? 'accepts_by_silence',
+           count(*) OVER () = 1,
+           row_number() OVER (ORDER BY reader ? 'accepts_by_silence', reader -> 'period_seconds' DESC, place DESC) = 1,
+           known.added_at,
+           coalesce(
+               known.added_at,
+               (SELECT folder.began_at FROM public.answer_folders AS folder WHERE destination_id = destination),
+               statement_timestamp()
+           ),
+           coalesce(known.silent_for, '{}')
+    FROM public.answer_readers_in(
+        (SELECT rules FROM public.destinations WHERE id = destination)
+    ) WITH ORDINALITY AS own (reader, place)
+    LEFT JOIN public.answer_readers AS known
+        ON known.destination_id = destination AND known.key = public.reader_key(reader);
+END $$;
+REVOKE ALL ON FUNCTION active_readers FROM PUBLIC;
+COMMENT ON FUNCTION active_readers IS
+    'Returns the readers of a destination''s active version. `keys` has the reader''s current key, followed by its '
+    'former ones. `every` is its polling interval. `is_silent`: it treats silence as acceptance. `must_decide` is true '
+    'for the one reader whose answer must accept or refuse the file: the one with the longest period, preferring those '
+    'that expect an answer. For the others, "received" is enough.';
+GRANT EXECUTE ON FUNCTION active_readers TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION sync_readers() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -1256,7 +1565,8 @@ BEGIN
         SELECT one FROM answer_readers_in(NEW.rules) AS one WHERE old_keys <> '{}' AND reader_key(one) <> ALL (old_keys)
         ORDER BY EXISTS (SELECT FROM unnest(gone) AS other WHERE other -> 'reader' = one -> 'reader') DESC
     LOOP
-        -- A reader whose pattern or component is corrected stays the same reader.
+        -- A reader whose pattern or plugin was corrected gets a new key, but is still the same reader. Find its former
+        -- self among the removed ones.
         former := (
             SELECT one
             FROM unnest(gone) AS one
@@ -1267,7 +1577,7 @@ BEGIN
         );
         gone := array_remove(gone, former);
         has_added := has_added OR former IS NULL;
-        -- Its silence counts anew, because it may have looked at the wrong files.
+        -- `silent_for` is not carried over, because the reader may have been reading the wrong files.
         INSERT INTO answer_readers (destination_id, key, former_keys, added_at)
         SELECT NEW.id, reader_key(arrived), array_remove(reader_key(former) || known.former_keys, NULL),
                CASE WHEN former IS NULL THEN clock_timestamp() ELSE known.added_at END
@@ -1279,15 +1589,16 @@ BEGIN
     UPDATE answer_folders
     SET overdue_noted_until = NULL
     WHERE destination_id = NEW.id AND overdue_noted_until IS NOT NULL;
-    -- A longer period takes back the silence that has counted too early.
+    -- If a period became longer, silence stops counting for the files whose new period has not ended.
     UPDATE answer_readers
     SET silent_for = silent_for * tstzmultirange(
         tstzrange(NULL, clock_timestamp() - make_interval(secs => (one ->> 'period_seconds')::float8))
     )
     FROM answer_readers_in(NEW.rules) AS one
     WHERE destination_id = NEW.id AND key = reader_key(one);
-    -- Unreadable answers that nobody has dismissed are read again after any change.
-    -- Waybill itself dismisses only halves.
+    -- Give the changed readers the answers that no reader recognized, and give an added reader the unreadable ones that
+    -- a person dismissed. Those that Waybill itself dismissed are only truncated copies. Unreadable answers that nobody
+    -- has dismissed need no reset, because a round reads them again after any change.
     UPDATE answers
     SET read_at = NULL, outcome = NULL, reading = NULL
     WHERE new_keys <> '{}'
@@ -1310,7 +1621,71 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION sync_readers FROM PUBLIC;
 COMMENT ON FUNCTION sync_readers IS
-    'Notes when a reader was added, and has the kept answers read again after a change.';
+    'Updates `answer_readers` after a change of a destination''s readers, noting when a reader was added, and has the '
+    'stored answers read again.';
+
+CREATE OR REPLACE FUNCTION answer_waits(
+    destination uuid, of_job uuid, ends_after timestamptz DEFAULT NULL, ends_before timestamptz DEFAULT 'infinity'
+) RETURNS TABLE (
+    job uuid, sent_at timestamptz, period interval, began_at timestamptz, is_silent boolean, silent_for tstzmultirange,
+    lacks_answer boolean
+)
+LANGUAGE plpgsql STABLE ROWS 2 SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN QUERY
+    SELECT sent.id, sent.at, reader.period, reader.began_at, reader.is_silent, reader.silent_for,
+           CASE
+               -- No answer is expected to a refused file, or from a reader that was added after the file was sent.
+               WHEN verdict.result = 'refused' OR sent.at < reader.added_at THEN false
+               WHEN reader.is_silent THEN reader.must_decide AND (verdict.pending_rows > 0) IS TRUE
+               WHEN reader.must_decide AND (verdict.result <> 'received' AND verdict.pending_rows = 0) IS NOT TRUE
+                   THEN true
+               -- With several readers, each needs an answer of its own, unless a person has recorded one.
+               ELSE NOT reader.is_alone
+                   AND NOT EXISTS (
+                       SELECT FROM answer_parts AS part
+                       WHERE part.job_id = sent.id
+                         AND (
+                             SELECT outcome = 'read' AND coalesce(reader_key(rules) = ANY (reader.keys), true)
+                             FROM answers
+                             WHERE id = part.answer_id
+                         )
+                         AND (
+                             NOT reader.must_decide
+                             OR file_result IS DISTINCT FROM 'received'
+                             OR named_rows > 0
+                             OR counted_accepted > 0
+                         )
+                       OFFSET 0
+                   )
+           END
+    FROM active_readers(destination) AS reader
+    CROSS JOIN LATERAL (
+        SELECT id, delivery_authorized_at
+        FROM export_jobs
+        WHERE id = of_job
+        UNION ALL
+        SELECT job_id, authorized_at
+        -- `quotes` has the identifiers of sent files, with exactly one of the kind 'key' for each.
+        FROM quotes
+        WHERE of_job IS NULL
+          AND destination_id = destination
+          AND kind = 'key'
+          AND authorized_at BETWEEN ends_after - reader.period AND ends_before - reader.period
+        OFFSET 0
+    ) AS sent (id, at)
+    LEFT JOIN LATERAL (SELECT result, pending_rows FROM job_answers WHERE job_id = sent.id LIMIT 1) AS verdict ON true
+    -- Nothing is awaited for a file whose period had ended before its destination got the reader.
+    WHERE sent.at + reader.period > reader.began_at;
+END $$;
+REVOKE ALL ON FUNCTION answer_waits FROM PUBLIC;
+COMMENT ON FUNCTION answer_waits IS
+    'Returns one row for each reader and sent file, which says whether the reader still lacks its answer to the file. '
+    'It covers the job `of_job`, or, if that is null, each file whose period ends between `ends_after` and '
+    '`ends_before`.';
+GRANT EXECUTE ON FUNCTION answer_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION claim_answer_folder(
     served uuid[], digests text[], new_token uuid, lease interval, OUT destination uuid, OUT was_requested boolean
@@ -1340,7 +1715,7 @@ BEGIN
           tried_at IS NULL
           OR requested_at > tried_at
           OR destinations.updated_at > tried_at
-          -- The reply to a commit is read at once.
+          -- An API's reply to a commit is already stored, and is read without delay.
           OR EXISTS (
               SELECT FROM answers
               WHERE destination_id = own.id
@@ -1349,13 +1724,15 @@ BEGIN
                 AND about_job IS NOT NULL
                 AND rereads IS NULL
           )
-          -- A round takes a session, so jobs get a turn before it goes on, however short `every_seconds` is.
+          -- The last round left work for later (`due_at`). A round occupies a session on the partner's server, so
+          -- queued jobs get up to 30 seconds to run first, however short `every_seconds` is.
           OR CASE
               WHEN due_at > tried_at AND due_at < clock_timestamp()
                   THEN due_at < clock_timestamp() - interval '30 seconds'
                       OR NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued')
+              -- Otherwise poll at each reader's interval while a recent file may be answered, or else hourly.
               ELSE EXISTS (
-                  SELECT FROM readers_in_force(own.id) AS reader
+                  SELECT FROM active_readers(own.id) AS reader
                   WHERE tried_at < clock_timestamp() - reader.every
                     AND (
                         tried_at < clock_timestamp() - interval '1 hour'
@@ -1363,7 +1740,8 @@ BEGIN
                             SELECT FROM quotes
                             WHERE destination_id = own.id
                               AND kind = 'key'
-                              -- Silence needs a listing after the period, which begins only with the publish.
+                              -- Silence counts only after a listing that follows the end of the period. That period
+                              -- begins at the publish, a little after `authorized_at`, hence the margin.
                               AND authorized_at > least(
                                   statement_timestamp() - period,
                                   CASE
@@ -1386,8 +1764,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION claim_answer_folder FROM PUBLIC;
 COMMENT ON FUNCTION claim_answer_folder IS
-    'Begins a round at a destination whose rules in force are the caller''s. While no answer is expected, a round is '
-    'due once an hour.';
+    'Claims one destination at which a round is due, and returns it, or null if there is none. `served` lists the '
+    'caller''s destinations, and `digests` the digest of its answer rules for each, which must be that of the active '
+    'version. `was_requested` says that a person asked for the round. While no answer is expected, a round is due once '
+    'an hour.';
 GRANT EXECUTE ON FUNCTION claim_answer_folder TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION skip_old_answers(destination uuid, names text[], sizes bigint[], times bigint[])
@@ -1418,8 +1798,9 @@ BEGIN
         SELECT gen_random_uuid(), tenant_id, id, file.name, file.bytes, file.modified, clock_timestamp(),
                clock_timestamp(), 'other_kind', 'Waybill', 'It was there before our first file.', clock_timestamp()
         FROM destinations, unnest(names, sizes, times) AS file (name, bytes, modified)
-        -- A server's clock may be wrong, and some servers give all files one early date.
-        -- So only a backlog is judged by it.
+        -- If nothing was sent yet, every file is old. Otherwise only modification times can tell, but a server's clock
+        -- may be wrong, and some servers give all files the same early date. So the times are trusted only for a
+        -- backlog of more than 100 files.
         WHERE id = destination
           AND (
               first_job IS NULL
@@ -1435,9 +1816,24 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION skip_old_answers FROM PUBLIC;
 COMMENT ON FUNCTION skip_old_answers IS
-    'At a reader''s first listing, records the files that cannot be about a delivery of ours, so that they are never '
-    'fetched. Returns when the first job that was sent was created.';
+    'At a reader''s first listing, stores the files that predate our first delivery as dismissed answers, so that they '
+    'are never fetched. The arrays describe the listed files. Returns the creation time of the destination''s first '
+    'job that passed cutoff 2.';
 GRANT EXECUTE ON FUNCTION skip_old_answers TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION request_answers(tenant uuid, destination uuid) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    INSERT INTO answer_folders (destination_id, requested_at)
+    SELECT id, clock_timestamp() FROM destinations WHERE tenant_id = tenant AND id = destination AND rules ? 'answers'
+    ON CONFLICT (destination_id) DO UPDATE SET requested_at = excluded.requested_at;
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION request_answers FROM PUBLIC;
+COMMENT ON FUNCTION request_answers IS
+    'Requests a round at a destination. That round also reads unreadable answers again. Returns false if the '
+    'destination has no reader.';
+GRANT EXECUTE ON FUNCTION request_answers TO waybill_api;
 
 CREATE OR REPLACE FUNCTION begin_reading(of_answer uuid, token uuid, with_rules jsonb) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -1458,8 +1854,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION begin_reading FROM PUBLIC;
 COMMENT ON FUNCTION begin_reading IS
-    'Begins to read an answer, and ends any other reading of it. One that has been read to its end is read again only '
-    'through queue_rereading.';
+    'Begins a reading under `token`, and discards any unfinished reading of the answer. Returns false in recovery '
+    'mode, or if the answer was already read successfully. Such an answer is read again only through queue_rereading.';
 GRANT EXECUTE ON FUNCTION begin_reading TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION discard_findings(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
@@ -1469,7 +1865,8 @@ BEGIN
     DELETE FROM public.answer_parts WHERE answer_id = of_answer;
 END $$;
 REVOKE ALL ON FUNCTION discard_findings FROM PUBLIC;
-COMMENT ON FUNCTION discard_findings IS 'Removes the findings of a reading that did not come to its end.';
+COMMENT ON FUNCTION discard_findings IS
+    'Deletes the parts of an answer and their findings about rows, for a reading that is not going to count.';
 
 CREATE OR REPLACE FUNCTION store_findings(of_answer uuid, token uuid, findings finding[]) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -1477,37 +1874,41 @@ DECLARE
     answer answers;
     kinds text[];
     unquoted uuid[];
-    carried jsonb;
+    jobs_by_row jsonb;
     part_of bigint[] := array_fill(0::bigint, ARRAY[cardinality(findings)], ARRAY[coalesce(findings[1].number, 1)]);
     found_part bigint;
     place integer;
-    named record;
+    grouped record;
 BEGIN
     SELECT * INTO answer FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE;
     IF NOT FOUND THEN
         RETURN false;
     END IF;
+    -- The kinds of identifiers that the reader's rules allow for matching.
     kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by') WHERE answer.about_job IS NULL);
+    -- A finding that names a row but no delivery is matched through the jobs whose files had that row.
     unquoted := ARRAY(
         SELECT digest
         FROM unnest(findings)
         WHERE 'rows' = ANY (kinds) AND quote IS NULL AND subject = 'row' AND fitting_jobs IS NULL
     );
-    SELECT jsonb_object_agg(digest, jobs::text) INTO carried
+    SELECT jsonb_object_agg(digest, jobs::text) INTO jobs_by_row
     FROM (SELECT * FROM jobs_with_rows(unquoted, answer.listed_at) WHERE NOT answer.rules ? 'quotes_labels'
           UNION ALL
           SELECT * FROM jobs_with_labels(unquoted) WHERE answer.rules ? 'quotes_labels') AS found;
-    FOR named IN
+    -- Find or create the part for each group of findings. `label` is set if the host has already matched them, or has
+    -- left them to a person.
+    FOR grouped IN
         SELECT quote, quoted_as,
                CASE
                    WHEN quote IS NULL
                        AND subject = 'row'
                        AND 'rows' = ANY (kinds)
                        AND answer.rules ->> 'query' IS NOT NULL
-                   THEN coalesce(carried ->> digest::text, '{}')
+                   THEN coalesce(jobs_by_row ->> digest::text, '{}')
                END AS jobs,
                fitting_jobs, tied_by, why_untied,
-               -- A person decides on each doubtful return by itself.
+               -- Each doubtful return gets its own part, so that a person can decide on it separately.
                CASE
                    WHEN fitting_jobs = '{}' THEN why_untied
                    ELSE coalesce(tied_by || ' of ' || fitting_jobs[1], why_untied || ' ' || number)
@@ -1518,17 +1919,20 @@ BEGIN
         ORDER BY min(number)
     LOOP
         found_part := CASE
-            WHEN named.label IS NOT NULL
-                THEN part_as_matched(of_answer, named.label, named.fitting_jobs, named.tied_by, named.why_untied)
+            WHEN grouped.label IS NOT NULL
+                THEN part_as_matched(
+                    of_answer, grouped.label, grouped.fitting_jobs, grouped.tied_by, grouped.why_untied
+                )
             ELSE find_or_match_part(
-                answer, named.quote, CASE WHEN named.quoted_as IS NULL THEN kinds ELSE ARRAY[named.quoted_as] END,
-                named.jobs::uuid[]
+                answer, grouped.quote, CASE WHEN grouped.quoted_as IS NULL THEN kinds ELSE ARRAY[grouped.quoted_as] END,
+                grouped.jobs::uuid[]
             )
         END;
-        FOREACH place IN ARRAY named.numbers LOOP
+        FOREACH place IN ARRAY grouped.numbers LOOP
             part_of[place] := found_part;
         END LOOP;
     END LOOP;
+    -- Store the findings, and add their counts and their worst result for the whole file to each part.
     WITH finding AS MATERIALIZED (SELECT *, part_of[number] AS part_id FROM unnest(findings)),
     added AS (
         INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason, is_warning)
@@ -1574,8 +1978,24 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION store_findings FROM PUBLIC;
 COMMENT ON FUNCTION store_findings IS
-    'Sorts findings with consecutive numbers into the parts of an answer. False if another reading has begun.';
+    'Stores a chunk of findings, whose numbers must be consecutive, in the parts of an answer, and matches new parts '
+    'to jobs. Returns false if another reading has begun.';
 GRANT EXECUTE ON FUNCTION store_findings TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION end_report(of_answer uuid, token uuid) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE answer_parts
+    SET grouped_by = 'ended ' || number
+    WHERE answer_id = (
+        SELECT id FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE
+    )
+      AND grouped_by NOT IN ('ended ' || number, 'unclear')
+$$;
+REVOKE ALL ON FUNCTION end_report FROM PUBLIC;
+COMMENT ON FUNCTION end_report IS
+    'Closes the parts of one report (one file in an archive), so that the next report gets its own parts. If two '
+    'reports shared a part, their counts would add up, and a refusal in one would hide an acceptance in the other.';
+GRANT EXECUTE ON FUNCTION end_report TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION finish_reading(
     of_answer uuid, token uuid, ended_as text, why text, digest bytea, signer text, decrypted boolean
@@ -1597,6 +2017,7 @@ BEGIN
     ELSIF ended_as <> 'read' THEN
         PERFORM discard_findings(of_answer);
     END IF;
+    -- Some doubts about a match show only once all findings are stored. A doubtful part is left to a person.
     WITH doubted AS MATERIALIZED (
         SELECT id, doubt_about_match(answer, part) AS doubt
         FROM answer_parts AS part
@@ -1612,7 +2033,7 @@ BEGIN
         of_answer := answer.rereads;
         needed_person := NOT replace_reading(answer);
     END IF;
-    -- The reader may have been changed during this reading.
+    -- If the reader was changed during this reading, the answer is read again with the new one.
     PERFORM queue_rereading(of_answer)
     FROM destinations
     WHERE id = answer.destination_id AND rules #>> '{answers,digest}' <> answer.rules ->> 'digest';
@@ -1628,8 +2049,48 @@ BEGIN
     RETURN true;
 END $$;
 REVOKE ALL ON FUNCTION finish_reading FROM PUBLIC;
-COMMENT ON FUNCTION finish_reading IS 'Ends a reading, so that its findings count. False if another reading has begun.';
+COMMENT ON FUNCTION finish_reading IS
+    'Ends a reading with the outcome `ended_as`: read, unreadable (`why` gives the reason), or other_kind (the file is '
+    'not an answer). The findings count only if it is read. `digest` is the SHA-256 of the reader. Returns false if '
+    'another reading has begun.';
 GRANT EXECUTE ON FUNCTION finish_reading TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION retire_incomplete_answer(incomplete uuid, whole uuid, reason text) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT dismiss_answer(earlier.tenant_id, earlier.id, 'Waybill', reason)
+    FROM answers AS earlier
+    JOIN answers AS later USING (destination_id, name)
+    WHERE earlier.id = incomplete
+      AND earlier.outcome = 'unreadable'
+      AND later.id = whole
+      AND later.outcome <> 'unreadable'
+$$;
+REVOKE ALL ON FUNCTION retire_incomplete_answer FROM PUBLIC;
+COMMENT ON FUNCTION retire_incomplete_answer IS
+    'Dismisses the unreadable answer `incomplete`, which was fetched while the partner was still writing it. The '
+    'caller has checked that its content is a prefix of the answer `whole`.';
+GRANT EXECUTE ON FUNCTION retire_incomplete_answer TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION queue_rereading(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    -- The size -2 and the hash of the id give the row a unique key of its own. An answer is thus queued only once.
+    INSERT INTO answers (
+        id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, sha256, about_job, page_bytes,
+        added_by, rereads
+    )
+    SELECT gen_random_uuid(), tenant_id, destination_id, name, -2, hashtextextended(id::text, 0), listed_at, sha256,
+           about_job, page_bytes, added_by, id
+    FROM answers
+    WHERE id = of_answer
+      AND outcome = 'read'
+      AND reader IS NOT NULL
+      AND EXISTS (SELECT FROM uploads WHERE id = upload_id AND removed_at IS NULL)
+    ON CONFLICT DO NOTHING;
+END $$;
+REVOKE ALL ON FUNCTION queue_rereading FROM PUBLIC;
+COMMENT ON FUNCTION queue_rereading IS
+    'Queues a second reading of an answer by adding its temporary row. Does nothing unless a reader has read the '
+    'answer and its content is still kept.';
 
 CREATE OR REPLACE FUNCTION discard_rereading(of_answer uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -1641,7 +2102,8 @@ BEGIN
     END IF;
 END $$;
 REVOKE ALL ON FUNCTION discard_rereading FROM PUBLIC;
-COMMENT ON FUNCTION discard_rereading IS 'Removes the row of a second reading, with the findings that it still has.';
+COMMENT ON FUNCTION discard_rereading IS
+    'Deletes the temporary row of a second reading, and any findings that it still has.';
 GRANT EXECUTE ON FUNCTION discard_rereading TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION identifiers_in(of_answer uuid) RETURNS TABLE (part answer_parts, identifier uuid)
@@ -1662,8 +2124,127 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION identifiers_in FROM PUBLIC;
 COMMENT ON FUNCTION identifiers_in IS
-    'Digests by which the parts of two readings can be compared: of the delivery that each quotes, or else of its '
-    'rows.';
+    'Returns digests of what each part of an answer refers to: the delivery that it quotes, or else each of its rows. '
+    'Parts of two readings correspond if they share such a digest.';
+
+CREATE OR REPLACE FUNCTION inherit_matches(second answers) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    -- The reasons for leaving a part unmatched that depend on what was known at the time of the reading.
+    choices CONSTANT text[] := '{fits_several,repeated,after_loss}';
+BEGIN
+    -- A new part can take over the earlier outcome if all its counterparts in the first reading agree on the job.
+    WITH shared AS (
+        SELECT DISTINCT array_agg((part).id) FILTER (WHERE reading = second.id) AS new_parts,
+               array_agg((part).id) FILTER (WHERE reading <> second.id) AS old_parts
+        FROM unnest(ARRAY[second.id, second.rereads]) AS reading, identifiers_in(reading)
+        GROUP BY identifier
+    ),
+    counterpart AS (
+        SELECT new_part, min(old_part) AS old_part
+        FROM shared, unnest(new_parts) AS new_part, unnest(old_parts) AS old_part
+        GROUP BY new_part
+        HAVING count(DISTINCT (SELECT concat(job_id) FROM answer_parts WHERE id = old_part)) = 1
+    )
+    UPDATE answer_parts AS part
+    SET (job_id, tied_by, why_untied, fitting_jobs, decided_by, decided_because) = (
+        earlier.job_id, earlier.tied_by, earlier.why_untied, earlier.fitting_jobs, earlier.decided_by,
+        earlier.decided_because
+    )
+    FROM counterpart
+    JOIN answer_parts AS earlier ON earlier.id = old_part
+    WHERE part.id = new_part
+      AND coalesce(earlier.why_untied = ANY (choices), part.why_untied = ANY (choices), part.quote IS NOT NULL);
+
+    -- Manual matches are stored by identifier, so that they survive a reading that lacks the identifier. A new part
+    -- gets one if all its identifiers were matched to the same job.
+    INSERT INTO manual_matches
+    SELECT second.rereads, identifier, (array_agg((part).job_id))[1], min((part).decided_by),
+           min((part).decided_because)
+    FROM identifiers_in(second.rereads)
+    GROUP BY identifier
+    HAVING bool_or((part).tied_by = 'person') AND count(DISTINCT concat((part).job_id)) = 1
+    ON CONFLICT DO NOTHING;
+    UPDATE answer_parts
+    SET (job_id, tied_by, why_untied, decided_by, decided_because) = (job, 'person', NULL, person, reason)
+    FROM (
+        SELECT (part).id AS matched, (array_agg(job_id))[1] AS job, min(decided_by) AS person,
+               min(decided_because) AS reason
+        FROM identifiers_in(second.id) AS named
+        LEFT JOIN LATERAL (
+            SELECT * FROM manual_matches WHERE answer_id = second.rereads AND identifier = named.identifier LIMIT 1
+        ) AS decided ON true
+        GROUP BY 1
+        HAVING count(job_id) = count(*) AND count(DISTINCT job_id) = 1
+    ) AS manual
+    WHERE id = matched;
+END $$;
+REVOKE ALL ON FUNCTION inherit_matches FROM PUBLIC;
+COMMENT ON FUNCTION inherit_matches IS
+    'Carries matches over from the first reading to the second, where both refer to the same delivery or rows. This '
+    'preserves a person''s matches, and also the earlier choice among several jobs, which depended on what was known '
+    'then.';
+
+CREATE OR REPLACE FUNCTION differences_of(second answers) RETURNS TABLE (job uuid, digest uuid, named_as text[], change jsonb)
+LANGUAGE plpgsql STABLE SET work_mem = '32MB' AS $$
+DECLARE
+    results CONSTANT jsonb := '["received", "accepted", "partly_accepted", "refused"]';
+BEGIN
+    RETURN QUERY
+    WITH part AS (
+        SELECT one.*, answer_id = second.id AS is_new,
+               (rules ->> 'accepts_unnamed_rows')::boolean AS accepts_unnamed_rows,
+               bool_or(grouped_by = 'unclear') OVER (PARTITION BY answer_id) AS is_incomplete
+        FROM answer_parts AS one
+        JOIN answers ON answers.id = answer_id
+        WHERE answer_id IN (second.id, second.rereads) AND grouped_by NOT LIKE 'written off %'
+    ),
+    of_file AS (
+        SELECT job_id, is_new,
+               jsonb_build_object(
+                   'result', results -> (nullif(max(severity(file_result)), 0) - 1),
+                   'is_incomplete', bool_or(is_incomplete),
+                   'accepts_unnamed_rows', bool_or(accepts_unnamed_rows AND file_result IS NULL),
+                   'accepted_rows', sum(
+                       (SELECT count(*) FROM answer_rows WHERE part_id = part.id AND result = 'accepted')
+                   ),
+                   'counts', jsonb_build_object(
+                       'total', max(counted_rows),
+                       'accepted', sum(counted_accepted),
+                       'pending', sum(counted_pending),
+                       'refused', sum(counted_refused)
+                   )
+               ) AS says
+        FROM part
+        WHERE job_id IS NOT NULL OR named_rows = 0
+        GROUP BY job_id, is_new
+    ),
+    compared AS (
+        SELECT job_id, NULL::uuid AS row_digest, NULL::text[] AS words, 'file' AS kind,
+               (array_agg(says) FILTER (WHERE NOT is_new))[1] AS earlier,
+               (array_agg(says) FILTER (WHERE is_new))[1] AS later
+        FROM of_file
+        GROUP BY job_id
+        UNION ALL
+        SELECT job_id, row_digest, coalesce(max(nullif(row_key, '{}')), max(words)), 'row',
+               results -> (max(severity(result)) FILTER (WHERE NOT is_new) - 1),
+               results -> (max(severity(result)) FILTER (WHERE is_new) - 1)
+        FROM part,
+             LATERAL (
+                 SELECT row_digest, words, row_key, result FROM answer_rows WHERE part_id = part.id OFFSET 0
+             ) AS reported
+        GROUP BY job_id, row_digest
+        HAVING bool_or(result <> 'accepted')
+    )
+    SELECT job_id, row_digest, words, jsonb_build_object('kind', kind, 'earlier', earlier, 'later', later)
+    FROM compared
+    WHERE earlier IS DISTINCT FROM later AND (job_id IS NOT NULL OR later IS NOT NULL)
+    ORDER BY job_id, words NULLS FIRST;
+END $$;
+REVOKE ALL ON FUNCTION differences_of FROM PUBLIC;
+COMMENT ON FUNCTION differences_of IS
+    'Compares a second reading with the first. Returns one row for each job whose file has a different result or '
+    'counts, and one for each row whose result differs and that either reading names without accepting it. `digest` '
+    'and `named_as` identify the row, and `change` has the earlier and the later result.';
 
 CREATE OR REPLACE FUNCTION record_differences(second answers) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -1694,6 +2275,7 @@ BEGIN
         CONTINUE WHEN (changed.job).id IS NULL;
         INSERT INTO pending_verdicts VALUES ((changed.job).id) ON CONFLICT DO NOTHING;
         counting_parts := ARRAY(SELECT (part).id FROM parts_of_job((changed.job).id) WHERE answer_id <> second.rereads);
+        -- If the whole file counted as refused, the refusal of any of its rows may have been retracted.
         IF (SELECT result FROM job_answers WHERE job_id = (changed.job).id) = 'refused' THEN
             changed.retracted := ARRAY(
                 SELECT key
@@ -1702,6 +2284,8 @@ BEGIN
                 WHERE position <@ positions
             );
         END IF;
+        -- Do not send a row again if only the first reading refused it, and no other answer refuses it or the whole
+        -- file.
         PERFORM cancel_sending_again(changed.job, array_agg(key), array_agg(clock_timestamp()))
         FROM unnest(changed.retracted) AS key
         WHERE NOT is_refused_in(counting_parts, key)
@@ -1710,15 +2294,17 @@ BEGIN
               FROM answer_parts
               WHERE id = ANY (counting_parts)
           ) IS NOT TRUE;
-        -- The next verdict must raise these refusals, even if as many others are gone.
+        -- A verdict raises a problem when the count of refusals grows. Reset the count, so that new refusals are raised
+        -- even if the same number of old ones are gone.
         UPDATE job_answers SET refusals = 0 WHERE job_id = (changed.job).id AND changed.has_new_refusals;
     END LOOP;
     RETURN FOUND;
 END $$;
 REVOKE ALL ON FUNCTION record_differences FROM PUBLIC;
 COMMENT ON FUNCTION record_differences IS
-    'Stores the differences of a second reading, and takes back the releases of rows that it no longer refuses. True '
-    'if there are any.';
+    'Stores the differences between a second reading and the first, and requests new verdicts for the affected jobs. '
+    'Rows that were marked to be sent again, but are not refused in the second reading, lose that mark. Returns true '
+    'if there are differences.';
 
 CREATE OR REPLACE FUNCTION replace_parts(second answers) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -1726,18 +2312,19 @@ DECLARE
     written_off bigint[];
     last_number integer;
 BEGIN
-    -- A write-off covers the parts from before it.
-    -- Their refusals stay, so that no later reading makes those rows due again.
+    -- A write-off covers the refusals that existed when it was made. Those refusals are kept in parts of their own, so
+    -- that no later reading makes the rows due again.
     written_off := ARRAY(
         SELECT id
         FROM answer_parts
         WHERE id = ANY (old_parts)
           AND refusals > 0
-          AND coalesce(refused_at, (SELECT read_at FROM answers
-          WHERE id = answer_id)) <= refusals_written_off_at(job_id)
+          AND coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id))
+              <= refusals_written_off_at(job_id)
     );
-    -- Refusals that are only read again raise no problem. They keep their time, so that a write-off still covers them.
-    -- record_differences has reset the count of each job that has a new refusal.
+    -- Refusals that the second reading merely repeats raise no new problem. They keep their original time, so that a
+    -- write-off still covers them. Jobs with a new refusal are excluded, because record_differences has reset their
+    -- count.
     UPDATE answer_parts AS part
     SET refused_at = (
         SELECT max(coalesce(earlier.refused_at, (SELECT read_at FROM answers WHERE id = second.rereads)))
@@ -1750,7 +2337,8 @@ BEGIN
     WHERE part.answer_id = second.id
       AND part.refusals > 0
       AND (SELECT known.refusals FROM job_answers AS known WHERE known.job_id = part.job_id) > 0;
-    UPDATE answer_rows AS said SET row_key = (SELECT max(row_key) FROM findings_about(said.row_digest))
+    -- Keep the row keys that were already found for refused labels.
+    UPDATE answer_rows AS reported SET row_key = (SELECT max(row_key) FROM findings_about(reported.row_digest))
     WHERE part_id = ANY (ARRAY(SELECT id FROM answer_parts WHERE answer_id = second.id)) AND row_key = '{}';
     DELETE FROM answer_notices WHERE part_id = ANY (old_parts);
     DELETE FROM answer_rows
@@ -1770,7 +2358,8 @@ BEGIN
     WHERE id = second.rereads;
 END $$;
 REVOKE ALL ON FUNCTION replace_parts FROM PUBLIC;
-COMMENT ON FUNCTION replace_parts IS 'Gives an answer the parts of its second reading.';
+COMMENT ON FUNCTION replace_parts IS
+    'Replaces the parts of an answer with those of its second reading, but keeps the refusals that were written off.';
 
 CREATE OR REPLACE FUNCTION replace_reading(second answers) RETURNS boolean
 LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
@@ -1779,6 +2368,7 @@ DECLARE
     differs boolean := false;
 BEGIN
     SELECT * INTO first FROM answers WHERE id = second.rereads FOR NO KEY UPDATE;
+    -- Lock the destination's ledgers (`row_records`), so that no build takes a row while its result changes.
     PERFORM FROM row_records WHERE destination_id = first.destination_id ORDER BY id FOR NO KEY UPDATE;
     IF NOT EXISTS (SELECT FROM uploads WHERE id = first.upload_id AND removed_at IS NULL)
        OR (
@@ -1789,15 +2379,16 @@ BEGIN
                WHERE answer_id = first.id
                  AND job.row_count > 0
                  AND NOT EXISTS (
-                     SELECT FROM rows_in_file_of(job) AS carried
+                     SELECT FROM rows_in_file_of(job) AS in_file
                      JOIN row_batches AS batch ON batch.id = batch_id
-                     JOIN row_records AS known ON known.id = record_id
+                     JOIN row_records AS ledger ON ledger.id = record_id
                      WHERE retired_at IS NULL AND EXISTS (SELECT FROM row_entries WHERE batch_id = batch.id OFFSET 0)
                  )
            )
        )
     THEN
-        -- The ledger no longer has the rows that the first reading has matched, so that one stands.
+        -- Keep the first reading: the answer's content is gone, or the ledger has lost the rows that it was matched
+        -- with.
         NULL;
     ELSIF second.outcome = 'read' THEN
         PERFORM resolve_rows(second.id), inherit_matches(second), resolve_rows(second.id);
@@ -1820,8 +2411,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION replace_reading FROM PUBLIC;
 COMMENT ON FUNCTION replace_reading IS
-    'Ends a second reading. If the reader has failed, the first one keeps counting. True if a person has new '
-    'differences to see.';
+    'Ends a second reading, which normally replaces the first. If the changed reader could not read the answer, the '
+    'first reading still counts, and the failure is stored as a difference. Returns true if there are new differences '
+    'for a person to review.';
 
 CREATE OR REPLACE FUNCTION payments_named(of_answer uuid, digests uuid[], keys uuid[], quoted text[]) RETURNS TABLE (
     number bigint, job uuid, is_exact boolean, is_quoted boolean, was_refused boolean, amount text, currency text
@@ -1840,34 +2432,34 @@ BEGIN
                  FROM entries_of_row(asked.digest) AS one
                  UNION
                  SELECT true, batch_id, position, file, NULL
-                 FROM places_of_label(asked.digest)
+                 FROM uses_of_label(asked.digest)
                  UNION
                  SELECT false, batch_id, position, NULL, one.key
                  FROM entries_of_row(asked.key) AS one
              ) AS found
     ),
-    carrier AS MATERIALIZED (
+    candidate AS MATERIALIZED (
         SELECT batch.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions
         FROM row_batches AS batch, jobs_with_batch(batch) AS one
         WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place)) AND (one.job).publish_intended_at < seen_at
     )
-    SELECT place.number - 1, carrier.id, place.is_exact,
-           bool_or(EXISTS (SELECT FROM quotes WHERE job_id = carrier.id AND quote = place.quote OFFSET 0)),
+    SELECT place.number - 1, candidate.id, place.is_exact,
+           bool_or(EXISTS (SELECT FROM quotes WHERE job_id = candidate.id AND quote = place.quote OFFSET 0)),
            bool_or(
                EXISTS (
-                   SELECT FROM findings_about(place.key) AS said,
-                          LATERAL (SELECT * FROM answer_parts WHERE id = said.part_id OFFSET 0) AS part
-                   WHERE said.result = 'refused'
-                     AND part.job_id = carrier.id
+                   SELECT FROM findings_about(place.key) AS reported,
+                          LATERAL (SELECT * FROM answer_parts WHERE id = reported.part_id OFFSET 0) AS part
+                   WHERE reported.result = 'refused'
+                     AND part.job_id = candidate.id
                      AND (SELECT listed_at FROM answers WHERE id = part.answer_id) < seen_at
                )
            ),
            sum(sent.amount)::text, nullif(min(sent.currency), '')
     FROM place
-    JOIN carrier
-        ON carrier.batch_id = place.batch_id
-            AND place.position <@ carrier.positions
-            AND coalesce(place.file = carrier.file, true)
+    JOIN candidate
+        ON candidate.batch_id = place.batch_id
+            AND place.position <@ candidate.positions
+            AND coalesce(place.file = candidate.file, true)
     LEFT JOIN LATERAL (
         SELECT * FROM row_amounts WHERE batch_id = place.batch_id AND position = place.position LIMIT 1
     ) AS sent ON true
@@ -1876,7 +2468,11 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION payments_named FROM PUBLIC;
 COMMENT ON FUNCTION payments_named IS
-    'For each record of an answer, what was sent before it under its digest or its key. Rows of one file that share a '
+    'For each record of an answer, returns the payments with its identifiers that were sent before the answer was '
+    'seen. The arrays have one element for each record: the digest of the key or label that names its row, the digest '
+    'of a row key that it gives beside a label, and the file identifier that it quotes. `number` is the record''s '
+    'index, from 0. `is_exact`: the payment was found by `digests`, not by `keys`. `is_quoted`: the record also names '
+    'the payment''s file. `was_refused`: an earlier answer has refused or returned it. Rows of one file that share a '
     'label are one payment.';
 GRANT EXECUTE ON FUNCTION payments_named TO waybill_worker;
 
@@ -1897,8 +2493,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION note_returns FROM PUBLIC;
 COMMENT ON FUNCTION note_returns IS
-    'Marks the parts of an answer that return rows, and the batches of those, so that builds look for returns only '
-    'there.';
+    'Marks the matched parts of an answer that refuse rows as returns. Also sets `has_returns` on the batches of their '
+    'files, so that builds need to search only those batches for returned rows.';
 
 CREATE OR REPLACE FUNCTION note_silence(destination uuid, round uuid, digest text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -1906,18 +2502,20 @@ DECLARE
     round_began timestamptz := (
         SELECT tried_at FROM answer_folders WHERE destination_id = destination AND token = round
     );
-    -- A refusal of an earlier file may have been lost, and be gone from the partner's folder.
+    -- Silence does not count for files sent before the last restore or failover that lost data. Their refusal may have
+    -- been lost with it, and may be gone from the partner's folder.
     last_loss timestamptz := (
         SELECT max(recorded_at)
         FROM accepted_losses
         WHERE job_id IS NULL AND was_lost_since(recorded_at - interval '1 microsecond')
     );
 BEGIN
-    -- A longer period that commits meanwhile could not take back what this round adds.
+    -- Block changes of the rules. If a longer period committed meanwhile, sync_readers could not take back the range
+    -- that this round adds.
     PERFORM FROM destinations WHERE id = destination FOR SHARE;
     INSERT INTO answer_readers AS known (destination_id, key, silent_for)
     SELECT destination, keys[1], tstzmultirange(tstzrange(since, round_began - period))
-    FROM readers_in_force(destination), greatest(began_at - period, last_loss) AS since
+    FROM active_readers(destination), greatest(began_at - period, last_loss) AS since
     WHERE is_silent
       AND since < round_began - period
       AND NOT installation_in_recovery_mode()
@@ -1936,9 +2534,60 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION note_silence FROM PUBLIC;
 COMMENT ON FUNCTION note_silence IS
-    'After a round that has fetched everything, lets silence count for the periods that had ended when it began, '
-    'unless an answer is unread, unreadable or untied.';
+    'Called after a round that has fetched every answer. Lets silence count for the files whose period had ended when '
+    'the round began, unless an answer is unread, unreadable or unmatched. `round` is the round''s token, and `digest` '
+    'identifies the answer rules that it used.';
 GRANT EXECUTE ON FUNCTION note_silence TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION silence_about(of_job uuid) RETURNS jsonb
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    file_sent_at timestamptz := greatest(job.delivery_authorized_at, job.publish_intended_at);
+    waits record;
+BEGIN
+    SELECT file_sent_at + max(period) FILTER (WHERE is_silent) AS until,
+           bool_and(file_sent_at <@ silent_for) FILTER (WHERE is_silent) AS counts,
+           bool_or(lacks_answer) AS lacks_answer
+    INTO waits
+    FROM answer_waits(job.destination_id, of_job);
+    IF waits.until IS NULL
+       OR waits.lacks_answer
+       OR job.status <> 'Completed'
+       OR EXISTS (
+           SELECT FROM job_answers
+           WHERE job_id = of_job
+             AND (
+                 result = 'refused'
+                 OR is_disputed
+                 OR counts_disagree
+                 OR has_unplaced_doubts
+                 OR refused_groups + pending_rows > 0
+                 OR (result = 'partly_accepted' AND refused_rows = 0)
+             )
+       )
+       OR EXISTS (
+           SELECT FROM events
+           WHERE job_id = of_job
+             AND type = 'job.contradicted'
+             AND detail ->> 'status' = 'Completed'
+             AND NOT was_misread(job_id, detail)
+       )
+    THEN
+        RETURN NULL;
+    END IF;
+    RETURN jsonb_build_object('until', waits.until, 'state', CASE
+        WHEN waits.counts THEN 'accepted' WHEN was_lost_since(file_sent_at) THEN 'lost'
+        WHEN waits.until > statement_timestamp() THEN 'open' ELSE 'unconfirmed' END);
+END $$;
+REVOKE ALL ON FUNCTION silence_about FROM PUBLIC;
+COMMENT ON FUNCTION silence_about IS
+    'Returns the status of acceptance by silence for the rows of a delivered file that no answer names: the end of the '
+    'period (`until`), and a `state`. That is accepted, open (the period has not ended), unconfirmed (it has ended, '
+    'but note_silence has not covered it yet), or lost (a restore or failover may have lost a refusal). Null if '
+    'silence is not agreed, or if anything else leaves those rows in doubt.';
+GRANT EXECUTE ON FUNCTION silence_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION count_undecided_mentions(mentions answer_parts) RETURNS bigint
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
@@ -1957,15 +2606,15 @@ BEGIN
         FROM answer_rows AS mention
         WHERE part_id = mentions.id
           AND NOT EXISTS (
-              SELECT FROM findings_about(mention.row_digest) AS said
-              WHERE said.result <> 'received' AND said.part_id = ANY (parts)
+              SELECT FROM findings_about(mention.row_digest) AS reported
+              WHERE reported.result <> 'received' AND reported.part_id = ANY (parts)
               OFFSET 0
           )
     );
 END $$;
 REVOKE ALL ON FUNCTION count_undecided_mentions FROM PUBLIC;
 COMMENT ON FUNCTION count_undecided_mentions IS
-    'Of the rows that an answer mentions without a result, those that no other answer and no person has decided.';
+    'Counts the rows in a part of mentions that neither another answer nor a person has decided.';
 
 CREATE OR REPLACE FUNCTION has_undecided_mentions(of_answer uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -1976,7 +2625,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION has_undecided_mentions FROM PUBLIC;
 COMMENT ON FUNCTION has_undecided_mentions IS
-    'True if dismissing an answer would hide a row that the partner may have refused.';
+    'True if an answer mentions a row that is still undecided. Dismissing the answer would then hide a row that the '
+    'partner may have refused.';
 
 CREATE OR REPLACE FUNCTION unmatched_parts(of_job uuid)
 RETURNS TABLE (part answer_parts, answer_name text, listed_at timestamptz, lists_returns boolean)
@@ -2005,7 +2655,7 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION unmatched_parts FROM PUBLIC;
 COMMENT ON FUNCTION unmatched_parts IS
-    'The parts that fit a job but are matched to none, in answers that nobody has dismissed.';
+    'Returns the unmatched parts that may be about a job, from answers that nobody has dismissed.';
 GRANT EXECUTE ON FUNCTION unmatched_parts TO waybill_api;
 
 CREATE OR REPLACE FUNCTION count_unmatched(
@@ -2021,7 +2671,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION count_unmatched FROM PUBLIC;
 COMMENT ON FUNCTION count_unmatched IS
-    'Counts the unmatched parts that fit a job, for the database roles that may not read the parts themselves.';
+    'Counts the unmatched parts that may be about a job, for the database roles that may not read the parts '
+    'themselves. Also counts the possible returns among them and their undecided mentions, and names the answer to '
+    'review first.';
 GRANT EXECUTE ON FUNCTION count_unmatched TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -2032,15 +2684,15 @@ DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
     RETURN QUERY
-    SELECT said.key, fitting.listed_at,
+    SELECT reported.key, fitting.listed_at,
            jsonb_build_object(
                'answer', (fitting.part).answer_id,
                'answer_name', fitting.answer_name,
                'seen_at', fitting.listed_at,
-               'is_possible_return', fitting.lists_returns AND said.result = 'refused',
-               'code', said.code,
-               'quoted', said.words,
-               'reason', said.reason
+               'is_possible_return', fitting.lists_returns AND reported.result = 'refused',
+               'code', reported.code,
+               'quoted', reported.words,
+               'reason', reported.reason
            )
     FROM unmatched_parts(of_job) AS fitting,
          LATERAL (
@@ -2052,12 +2704,12 @@ BEGIN
              SELECT NULL, (fitting.part).file_result, (fitting.part).file_code,
                     array_remove(ARRAY[(fitting.part).quote], NULL), (fitting.part).file_reason
              WHERE (fitting.part).file_result = 'refused'
-         ) AS said;
+         ) AS reported;
 END $$;
 REVOKE ALL ON FUNCTION unmatched_records FROM PUBLIC;
 COMMENT ON FUNCTION unmatched_records IS
-    'What the unmatched parts that fit a job do not accept, by the digest of each row''s key. A refusal of the whole '
-    'file has no digest.';
+    'Returns the findings, other than acceptances, of the unmatched parts that may be about a job, each with the '
+    'digest of its row''s key. A refusal of the whole file has no digest.';
 GRANT EXECUTE ON FUNCTION unmatched_records TO waybill_api;
 
 CREATE OR REPLACE FUNCTION unknown_refused_rows(of_job uuid) RETURNS SETOF uuid
@@ -2068,8 +2720,8 @@ BEGIN
     END IF;
     -- Only a ledger can show that the file did not have a row.
     IF EXISTS (
-        SELECT FROM export_jobs AS job, rows_in_file_of(job) AS carried
-        WHERE job.id = of_job AND (SELECT true FROM row_entries WHERE batch_id = carried.batch_id LIMIT 1)
+        SELECT FROM export_jobs AS job, rows_in_file_of(job) AS in_file
+        WHERE job.id = of_job AND (SELECT true FROM row_entries WHERE batch_id = in_file.batch_id LIMIT 1)
     ) THEN
         RETURN QUERY SELECT row_digest FROM refused_rows_in_ledger(of_job) WHERE record_id IS NULL;
     END IF;
@@ -2088,9 +2740,9 @@ DECLARE
         SELECT batch.id
         FROM public.rows_in_file_of(job)
         JOIN public.row_batches AS batch ON batch.id = batch_id
-        JOIN public.row_records AS known ON known.id = batch.record_id
-        WHERE known.query = of_query
-          AND known.retired_at IS NULL
+        JOIN public.row_records AS ledger ON ledger.id = batch.record_id
+        WHERE ledger.query = of_query
+          AND ledger.retired_at IS NULL
           AND EXISTS (SELECT FROM public.row_entries WHERE batch_id = batch.id)
     );
     ignores_mentions boolean := public.was_accepted_by_hand(job.id);
@@ -2108,7 +2760,7 @@ BEGIN
             max(place) FILTER (WHERE result = 'accepted') AS accepted,
             max(place) FILTER (WHERE result = 'received') AS received
         FROM (
-            -- A mention counts as the latest word on its row, so that no later acceptance of the file passes over it.
+            -- A mention is placed in the last part, so that no later acceptance of the whole file decides its row.
             SELECT row_digest, is_group, result,
                    CASE WHEN is_mention THEN cardinality(parts) ELSE part.place END - 1 AS place
             FROM unnest(parts) WITH ORDINALITY AS part (id, place),
@@ -2117,9 +2769,10 @@ BEGIN
                      FROM public.answer_rows
                      WHERE part_id = part.id
                      OFFSET 0
-                 ) AS said
+                 ) AS reported
             WHERE NOT (is_mention AND ignores_mentions)
             UNION ALL
+            -- The rows of the file itself. A null place marks a digest as one that the file had.
             SELECT entry.key, NULL, NULL, NULL
             FROM public.rows_in_file_of(job) AS one
             JOIN public.row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
@@ -2132,8 +2785,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION tally_named_rows FROM PUBLIC;
 COMMENT ON FUNCTION tally_named_rows IS
-    'Counts the rows and groups that these parts name, by the positions of the parts that refuse, accept and receive '
-    'them. Only a ledger can show that the job''s file did not have a row.';
+    'Counts the rows and groups that `parts` name. They are grouped by kind, and by the index in `parts` (from 0) of '
+    'the first part that refuses them, the last that accepts them, and the last that reports them as received. The '
+    'kind is group, row, or unknown_row for a row that the job''s file did not have, which only the ledger of '
+    '`of_query` can show.';
 
 CREATE OR REPLACE FUNCTION count_refused_rows(
     of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint, OUT has_doubtful_labels boolean,
@@ -2147,21 +2802,24 @@ BEGIN
                count(*) FILTER (WHERE NOT is_current AND filters_sent_rows(record_id)) AS retried,
                count(*) FILTER (WHERE is_disputed) AS contradicted, count(*) AS total
         FROM refused_rows_in_ledger(of_job)
-        WHERE is_current IS NOT FALSE OR (delivery_of_sent_row(row_digest)).kind IS DISTINCT FROM 'skip'
+        WHERE is_current IS NOT FALSE OR (batch_of_sent_row(row_digest)).kind IS DISTINCT FROM 'skip'
     ),
     refused AS (
         SELECT count(*) AS total, count(*) FILTER (WHERE is_disputed) AS contradicted
         FROM row_verdicts(of_job)
         WHERE result = 'refused' AND NOT is_group
     )
-    -- A row that the partner accepts after its skip is disputed too, because it may have been settled another way.
+    -- A row that the partner accepts after it was written off (a batch of the kind 'skip') is disputed too, because it
+    -- may have been settled another way in the meantime.
     SELECT waiting, retried,
            one.contradicted + CASE WHEN refused.contradicted = 0 THEN 0 ELSE (
-               SELECT count(*) FROM row_verdicts(of_job) WHERE is_disputed
-                   AND (delivery_of_sent_row(row_digest)).kind = 'skip'
+               SELECT count(*)
+               FROM row_verdicts(of_job)
+               WHERE is_disputed AND (batch_of_sent_row(row_digest)).kind = 'skip'
            ) END,
            refused.total - one.total
-    INTO releasable, released, disputed, written_off FROM undecided_or_retried AS one, refused;
+    INTO releasable, released, disputed, written_off
+    FROM undecided_or_retried AS one, refused;
     IF releasable > 0 AND refusals_are_written_off(of_job) THEN
         written_off := written_off + releasable;
     END IF;
@@ -2170,7 +2828,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION count_refused_rows FROM PUBLIC;
 COMMENT ON FUNCTION count_refused_rows IS
-    'How the refused rows of a job stand, for the logins that may not read the rows themselves.';
+    'Counts a job''s refused rows by status, for the database roles that may not read the rows themselves. '
+    '`releasable`: the row still counts as sent, and is not disputed. `released`: it was marked to be sent again, or '
+    'was sent again. `disputed`: the partner has also accepted it. `written_off`: a person has written it off. '
+    '`has_doubtful_labels`: see doubt_about_labels.';
 GRANT EXECUTE ON FUNCTION count_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -2204,7 +2865,7 @@ BEGIN
                    coalesce(accepts_unnamed_rows, false) AS accepts_unnamed_rows, rules ->> 'query' AS query,
                    rules ? 'reads_returns' AS lists_returns, named.*,
                    EXISTS (
-                       SELECT FROM answer_parts WHERE answer_id = tied.answer_id AND grouped_by = 'unclear'
+                       SELECT FROM answer_parts WHERE answer_id = matched.answer_id AND grouped_by = 'unclear'
                    ) AS is_incomplete,
                    jsonb_build_object(
                        'total', (part).counted_rows,
@@ -2212,13 +2873,13 @@ BEGIN
                        'pending', (part).counted_pending,
                        'refused', (part).counted_refused
                    ) AS counts
-            FROM parts_of_job(job) AS tied,
-                 LATERAL (SELECT rules FROM answers WHERE id = tied.answer_id OFFSET 0) AS answer,
+            FROM parts_of_job(job) AS matched,
+                 LATERAL (SELECT rules FROM answers WHERE id = matched.answer_id OFFSET 0) AS answer,
                  LATERAL (
                      SELECT
                          count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND NOT is_group) AS refused_rows,
                          count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND is_group) AS refused_groups,
-                         -- The partner has not called a row pending that the host has only found in its text.
+                         -- A mention is stored as 'received', but the partner has not reported it as pending.
                          count(*) FILTER (WHERE result = 'received' AND code <> 'mentioned without a result') > 0
                              AS names_pending
                      FROM answer_rows
@@ -2242,7 +2903,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION facts_for_verdicts FROM PUBLIC;
 COMMENT ON FUNCTION facts_for_verdicts IS
-    'What the answers say of each job that awaits a verdict. Its locks keep that true until the transaction ends.';
+    'For each job in `pending_verdicts`, returns its current verdict (`earlier`) and what its answers say (`facts`). '
+    'It locks the jobs'' verdicts, so that the facts stay valid until the transaction ends.';
 GRANT EXECUTE ON FUNCTION facts_for_verdicts TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE OR REPLACE FUNCTION record_verdict(of_job uuid, verdict jsonb, change text) RETURNS void
@@ -2250,74 +2912,91 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
     earlier job_answers := (SELECT one FROM job_answers AS one WHERE job_id = of_job);
-    now job_answers := jsonb_populate_record(earlier, verdict);
+    updated job_answers := jsonb_populate_record(earlier, verdict);
 BEGIN
     DELETE FROM pending_verdicts WHERE job_id = of_job;
     IF NOT FOUND OR (change = 'none' AND EXISTS (SELECT FROM parts_of_job(of_job))) THEN
         RETURN;
-    ELSIF now.disputed_rows > earlier.disputed_rows THEN
-        -- A person who releases a row after its acceptance knows of it.
-        PERFORM cancel_sending_again(job, array_agg(row_digest), array_agg((
-                    SELECT max((SELECT read_at FROM answers WHERE id = part.answer_id))
-                    FROM findings_about(one.row_digest) AS said JOIN answer_parts AS part ON part.id = said.part_id
-                    WHERE said.result = 'accepted' AND part.job_id = of_job)))
-        FROM row_verdicts(of_job) AS one WHERE is_disputed;
+    ELSIF updated.disputed_rows > earlier.disputed_rows THEN
+        -- The partner has accepted rows that it had refused, so they must not be sent again. Only decisions from before
+        -- the acceptance are canceled, because a person who decided later knew of it.
+        PERFORM cancel_sending_again(
+            job, array_agg(row_digest),
+            array_agg((
+                SELECT max((SELECT read_at FROM answers WHERE id = part.answer_id))
+                FROM findings_about(one.row_digest) AS reported
+                JOIN answer_parts AS part ON part.id = reported.part_id
+                WHERE reported.result = 'accepted' AND part.job_id = of_job
+            ))
+        )
+        FROM row_verdicts(of_job) AS one
+        WHERE is_disputed;
     END IF;
     DELETE FROM job_answers WHERE job_id = of_job;
-    SELECT of_job, job.row_count, answer_id, listed_at INTO now.job_id, now.total_rows, now.answer_id, now.answered_at
+    SELECT of_job, job.row_count, answer_id, listed_at
+    INTO updated.job_id, updated.total_rows, updated.answer_id, updated.answered_at
     FROM parts_of_job(of_job) ORDER BY listed_at DESC LIMIT 1;
     -- A second reading may have taken away the job's only answer.
     IF NOT FOUND THEN
         RETURN;
     END IF;
-    now.raised_at := CASE change WHEN 'raised' THEN clock_timestamp() ELSE earlier.raised_at END;
-    now.needs_look := earlier.result IS DISTINCT FROM now.result OR earlier.needs_look;
-    INSERT INTO job_answers SELECT (now).*;
-    IF change = 'raised' AND now.result = 'partly_accepted' THEN
-        -- Without its state, an open problem is announced again.
+    updated.raised_at := CASE change WHEN 'raised' THEN clock_timestamp() ELSE earlier.raised_at END;
+    updated.needs_look := earlier.result IS DISTINCT FROM updated.result OR earlier.needs_look;
+    INSERT INTO job_answers SELECT (updated).*;
+    IF change = 'raised' AND updated.result = 'partly_accepted' THEN
+        -- Clearing the state of a problem that is already open makes it be announced again.
         INSERT INTO problems (tenant_id, destination_id, delivery_key)
         VALUES (job.tenant_id, job.destination_id, owed_key(job))
         ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
         SET raised_at = excluded.raised_at, state = NULL, is_about_rows = false;
     END IF;
-    -- Otherwise only a host that fetches answers does this, and a person can record one where there is no reader.
+    -- Normally a host that fetches answers requests the checks. A person can record an answer for a destination without
+    -- a reader, so it is done here for such answers.
     PERFORM request_checks_after_answer() WHERE answers_added_by(of_job) IS NOT NULL;
-    -- For other jobs a look does this, but a purged job has none.
+    -- A contradiction is normally announced by the check of the partner's server, but a purged job gets no checks.
     IF job.purged_at IS NOT NULL
-       AND earlier.result IS DISTINCT FROM now.result
-       AND (job.status = 'Completed') = (now.result = 'refused')
+       AND earlier.result IS DISTINCT FROM updated.result
+       AND (job.status = 'Completed') = (updated.result = 'refused')
     THEN
-        PERFORM announce_contradiction(job.id, CASE now.result
+        PERFORM announce_contradiction(job.id, CASE updated.result
             WHEN 'refused' THEN 'The partner refused a delivery that is recorded as Completed.'
-            ELSE 'The partner has answered a delivery that is recorded as Failed.' END, now.result = 'refused');
+            ELSE 'The partner has answered a delivery that is recorded as Failed.' END, updated.result = 'refused');
     END IF;
     PERFORM announce(
         'job.answered', job.tenant_id, job.destination_id, job.id,
         jsonb_build_object(
             'delivery_key', job.delivery_key,
-            'answer', now.answer_id,
-            'result', now.result,
+            'answer', updated.answer_id,
+            'result', updated.result,
             'rows', job.row_count,
-            'accepted_rows', now.accepted_rows,
-            'refused_rows', now.refused_rows,
+            'accepted_rows', updated.accepted_rows,
+            'refused_rows', updated.refused_rows,
             'summary', CASE
-                WHEN now.result = 'partly_accepted' OR now.accepted_rows > 0
-                    THEN to_char(now.accepted_rows, 'FM999,999,999,999') || ' of '
+                WHEN updated.result = 'partly_accepted' OR updated.accepted_rows > 0
+                    THEN to_char(updated.accepted_rows, 'FM999,999,999,999') || ' of '
                         || to_char(job.row_count, 'FM999,999,999,999') || ' accepted'
             END
         )
     );
 END $$;
 REVOKE ALL ON FUNCTION record_verdict FROM PUBLIC;
-COMMENT ON FUNCTION record_verdict IS 'Stores and announces the host''s verdict, but only for a job that awaits one.';
+COMMENT ON FUNCTION record_verdict IS
+    'Stores the host''s verdict on a job, and announces it. Does nothing unless the job is in `pending_verdicts`. '
+    '`change` compares the verdict with the earlier one: none, updated, or raised (the result changed, or more is '
+    'refused or disputed).';
 GRANT EXECUTE ON FUNCTION record_verdict TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE OR REPLACE FUNCTION request_checks_after_answer() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     WITH ended AS (
-        SELECT job.id, job.attempt_id, job.purged_at FROM job_answers JOIN export_jobs AS job ON job.id = job_id
-        WHERE needs_look AND job.status <> 'Delivering' LIMIT 1000 FOR UPDATE OF job_answers SKIP LOCKED),
+        SELECT job.id, job.attempt_id, job.purged_at
+        FROM job_answers
+        JOIN export_jobs AS job ON job.id = job_id
+        WHERE needs_look AND job.status <> 'Delivering'
+        LIMIT 1000
+        FOR UPDATE OF job_answers SKIP LOCKED
+    ),
     requested AS (
         INSERT INTO looks AS look (job_id, attempt_id, purpose, next_at, until)
         SELECT id, attempt_id, 'acknowledgment', clock_timestamp(), clock_timestamp() FROM ended WHERE purged_at IS NULL
@@ -2325,16 +3004,37 @@ BEGIN
         SET purpose = CASE WHEN look.ended_at IS NULL THEN look.purpose ELSE excluded.purpose END,
             until = CASE WHEN look.ended_at IS NULL THEN look.until ELSE excluded.until END,
             next_at = least(look.next_at, excluded.next_at), ended_at = NULL
-        -- A look that is under way may have read the standing before it changed.
+        -- A check in progress may have read the verdict before it changed. Such a job keeps `needs_look`, and a later
+        -- call requests its check.
         WHERE look.token IS NULL OR look.expires_at < clock_timestamp()
-        RETURNING job_id)
+        RETURNING job_id
+    )
     UPDATE job_answers SET needs_look = false
     WHERE job_id IN (SELECT job_id FROM requested UNION ALL SELECT id FROM ended WHERE purged_at IS NOT NULL);
 END $$;
 REVOKE ALL ON FUNCTION request_checks_after_answer FROM PUBLIC;
 COMMENT ON FUNCTION request_checks_after_answer IS
-    'Makes a look due for each job whose result has changed, so that the reconciler weighs it.';
+    'Schedules a check of the partner''s server (a row of `looks`) for each job whose result has changed '
+    '(`job_answers.needs_look`). In that check, the reconciler weighs the new result as evidence.';
 GRANT EXECUTE ON FUNCTION request_checks_after_answer TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION is_partly_accepted(changed export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM export_jobs AS job
+        JOIN job_answers ON job_id = job.id
+        WHERE job.tenant_id = changed.tenant_id
+          AND job.delivery_key = changed.delivery_key
+          AND result = 'partly_accepted'
+          -- A replacement that has sent nothing may fail.
+          AND (job.id = changed.id OR changed.status <> 'Failed')
+    );
+END $$;
+REVOKE ALL ON FUNCTION is_partly_accepted FROM PUBLIC;
+COMMENT ON FUNCTION is_partly_accepted IS
+    'True if the partner has partly accepted a file of this delivery, so that the job''s change must be skipped. The '
+    'callers ask before creating a replacement, before its publish fence, and before correcting a job to Failed, which '
+    'makes all its rows owed again. Each of those would send the accepted rows a second time.';
 
 REVOKE EXECUTE ON FUNCTION guard_partly_accepted() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION guard_partly_accepted() RETURNS trigger
@@ -2346,7 +3046,7 @@ BEGIN
     RETURN NEW;
 END $$;
 REVOKE ALL ON FUNCTION guard_partly_accepted FROM PUBLIC;
-COMMENT ON FUNCTION guard_partly_accepted IS 'Skips the replacement of a partly accepted file.';
+COMMENT ON FUNCTION guard_partly_accepted IS 'Skips the insertion of a job that would replace a partly accepted file.';
 
 CREATE OR REPLACE FUNCTION set_environment(wanted text, OUT environment text, OUT disabled integer)
 LANGUAGE plpgsql SET search_path = pg_catalog, public, pg_temp AS $$
@@ -2366,7 +3066,8 @@ BEGIN
     END IF;
     original := coalesce(former.name, 'production');
     IF installation_in_recovery_mode() AND original <> wanted THEN
-        -- Their names become free for this environment's destinations, although they may have open jobs.
+        -- The id is appended to each name, which frees the name for a destination of the new environment even if the
+        -- copied destination still has open jobs.
         WITH changed AS (
             UPDATE destinations
             SET enabled = false, name = format('%s (%s)', replace(name, format(' (%s)', id), ''), id)
@@ -2390,8 +3091,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION set_environment FROM PUBLIC;
 COMMENT ON FUNCTION set_environment IS
-    'Names the database''s environment, unless it is in use for another. It returns the one that it has then, and how '
-    'many destinations of a copy it disabled.';
+    'Sets the database''s environment to wanted. It changes nothing if a destination was written since the environment '
+    'was last set, unless the database is in recovery mode. Returns the environment that the database has afterwards, '
+    'and the number of copied destinations that were disabled.';
 
 CREATE OR REPLACE FUNCTION acquire_login_lock(destination uuid, who uuid, presented bytea, seconds float8,
                                 OUT admitted boolean, OUT refused jsonb)
@@ -2400,7 +3102,8 @@ DECLARE
     account text := (SELECT lower(endpoint) FROM destinations WHERE id = destination);
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended(account, 2));
-    -- A refusal stands while its destination needs attention. Whoever was refused needs a few seconds to record that.
+    -- A refusal applies for as long as its destination needs attention. It also applies for the first 15 seconds,
+    -- because the host that was refused needs a moment to mark the destination.
     SELECT login.refusal
     INTO refused
     FROM destinations AS member
@@ -2425,14 +3128,16 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION acquire_login_lock FROM PUBLIC;
 COMMENT ON FUNCTION acquire_login_lock IS
-    'Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead.';
+    'Acquires or renews the login lock of the destination''s endpoint for the holder "who". presented is a digest that '
+    'identifies the credential. If the server is known to have refused this destination or credential, the lock is not '
+    'acquired, and the stored error is returned in refused.';
 GRANT EXECUTE ON FUNCTION acquire_login_lock TO waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION release_login_lock(destination uuid, who uuid, presented bytea, refused jsonb, is_unreadable boolean)
 RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- With this lock, nobody sees the turn free without also seeing the refusal.
+    -- The advisory lock ensures that a host which finds the login lock free also sees the refusal.
     PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 2)) FROM destinations WHERE id = destination;
     UPDATE logins
     SET holder = NULL, expires_at = NULL, refusal = refused,
@@ -2446,14 +3151,15 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION release_login_lock FROM PUBLIC;
 COMMENT ON FUNCTION release_login_lock IS
-    'Gives the turn back, and records it if the server refused the login or the credential could not be read.';
+    'Releases the login lock. It records the error in refused if the server refused the login, and with is_unreadable '
+    'that the credential could not be read.';
 GRANT EXECUTE ON FUNCTION release_login_lock TO waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION clear_refused_login() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- The refusal is over for all who share the login, or it would stop this destination again. The others may belong
-    -- to another tenant, so they still wait to be resumed.
+    -- Clear the refusal for all destinations that share the credential, or their copy of it would stop this destination
+    -- again. They may belong to another tenant, so each of them still has to be resumed.
     UPDATE logins SET credentials = NULL, refusal = NULL, refused_at = NULL
     WHERE OLD.attention_since IS NOT NULL
       AND refusal IS NOT NULL
@@ -2464,8 +3170,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION clear_refused_login FROM PUBLIC;
 COMMENT ON FUNCTION clear_refused_login IS
-    'Allows a new login when a person resumes the destination, or when another of our sessions turns out to have '
-    'caused the refusal.';
+    'Clears a recorded refusal, so that hosts try to log in again. It runs when a person resumes the destination, or '
+    'when it turns out that the server refused the login only because we had another session open.';
 
 CREATE OR REPLACE FUNCTION destinations_with_same_refusal(destination uuid) RETURNS TABLE (other uuid, is_at_source boolean)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -2474,15 +3180,117 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 REVOKE ALL ON FUNCTION destinations_with_same_refusal FROM PUBLIC;
 COMMENT ON FUNCTION destinations_with_same_refusal IS
-    'The destinations that wait for the same refused or unreadable credential as this one, which is among them.';
+    'Returns the destinations that are stopped by the same refused or unreadable credential as this one, including '
+    'this one. is_at_source is true if the credential is for a source database, and not for the partner''s server.';
 GRANT EXECUTE ON FUNCTION destinations_with_same_refusal TO waybill_api;
+
+CREATE OR REPLACE FUNCTION protection_of(description jsonb) RETURNS text[] LANGUAGE sql IMMUTABLE
+    RETURN array_remove(ARRAY[
+        CASE WHEN description
+            ?| '{partner.toml.options.recipients,settings.recipients,zip_password_file,zip_password_env}'
+            THEN 'encryption' END,
+        CASE WHEN description ?| '{signing_key_file,signing_key_env}' THEN 'signing' END,
+        CASE WHEN description ->> 'rules.approval' = 'true' THEN 'approval' END
+    ], NULL);
+REVOKE ALL ON FUNCTION protection_of FROM PUBLIC;
+COMMENT ON FUNCTION protection_of IS
+    'Returns which of encryption, signing and approval a version of a destination has. description holds its settings '
+    'as flat keys, as in destination_versions.';
+GRANT EXECUTE ON FUNCTION protection_of TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION protection_gaps(destination uuid) RETURNS TABLE (version_digest text, missing text[])
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
+    WITH active AS (
+        SELECT description, chosen_at, own.revision, own.rules
+        FROM public.destination_versions JOIN public.destinations AS own ON own.id = destination_id
+        WHERE destination_id = destination AND in_force_since IS NOT NULL
+    ), at_workers AS (
+        SELECT digest, revision, chosen_at, public.protection_of(description) AS protection,
+               public.is_still_served(served) AS is_running
+        FROM public.served_versions AS served
+        JOIN public.destination_versions USING (destination_id, digest)
+        LEFT JOIN public.hosts ON hosts.id = served.host_id
+        WHERE destination_id = destination AND stopped_at IS NULL AND coalesce('worker' = ANY (roles), true)
+    ), required (kind) AS (
+        SELECT unnest(array_remove(public.protection_of(description), 'approval')) FROM active
+        UNION
+        -- Protection that a running worker's version has. Approval is a special case: only the active version can turn
+        -- it on, so an outdated version that asked for it would stop every host. It therefore counts only for a version
+        -- that was never active and does not have a lower revision.
+        SELECT kind FROM active, at_workers AS other, unnest(protection) AS kind
+        WHERE is_running
+          AND (kind <> 'approval'
+               OR (other.chosen_at IS NULL AND other.revision NOT BETWEEN 1 AND active.revision - 1))
+        UNION
+        -- Protection that a running worker has found in bundle files that it refused to load.
+        SELECT jsonb_array_elements_text(report -> 'refused_protection' -> destination::text)
+        FROM public.hosts
+        WHERE stopped_at IS NULL AND seen_at > statement_timestamp() - interval '30 seconds' AND 'worker' = ANY (roles)
+    )
+    SELECT own.digest, ARRAY(
+        SELECT kind FROM required
+        WHERE NOT CASE
+            -- The database enforces approvals for every host.
+            WHEN kind = 'approval' THEN rules @> '{"keeping": {"approval": true}}'
+            -- This kind names one file of a set. A description does not list those files, so each host compares its own
+            -- with those of the active version.
+            WHEN kind LIKE 'encryption of %' THEN 'encryption' = ANY (own.protection)
+                OR coalesce(rules #> '{protection,encrypted_members}' ? substring(kind FROM ' of (.*)'), false)
+            ELSE kind = ANY (own.protection)
+        END
+        ORDER BY kind
+    )
+    FROM active, at_workers AS own;
+END $$;
+REVOKE ALL ON FUNCTION protection_gaps FROM PUBLIC;
+COMMENT ON FUNCTION protection_gaps IS
+    'Returns a row for each worker that serves the destination and has not stopped: the digest of its version, and the '
+    'required kinds of protection that this version lacks.';
+GRANT EXECUTE ON FUNCTION protection_gaps TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION missing_protection(destination uuid) RETURNS text[]
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT coalesce((
+        SELECT missing
+        FROM protection_gaps(destination) JOIN served_versions AS served ON digest = version_digest
+        WHERE destination_id = destination AND is_still_served(served)
+        ORDER BY cardinality(missing), missing LIMIT 1
+    ), '{}')
+$$;
+REVOKE ALL ON FUNCTION missing_protection FROM PUBLIC;
+COMMENT ON FUNCTION missing_protection IS
+    'Returns the protection that the destination''s jobs wait for, which is what the best-equipped running worker '
+    'still lacks. It is empty if a running worker lacks nothing, or if none is running.';
+GRANT EXECUTE ON FUNCTION missing_protection TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION note_query_check(destination uuid, checked text, why text, certain boolean) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    INSERT INTO query_checks AS known
+    SELECT destination_id, digest, why, certain
+    FROM destination_versions
+    WHERE destination_id = destination AND digest = checked AND in_force_since IS NOT NULL
+    ON CONFLICT (destination_id) DO UPDATE
+    SET digest = excluded.digest, fault = excluded.fault, is_certain = excluded.is_certain
+    -- A success is never overwritten for the same version, so the result does not flip between hosts that disagree. Nor
+    -- does a failure to reach the database overwrite a definite error.
+    WHERE known.digest <> excluded.digest
+       OR (known.fault IS NOT NULL AND (excluded.is_certain OR NOT known.is_certain));
+$$;
+REVOKE ALL ON FUNCTION note_query_check FROM PUBLIC;
+COMMENT ON FUNCTION note_query_check IS
+    'Records the result of checking the queries of the version with the digest "checked", if that is the active '
+    'version. why is the error, or null on success. certain is false if the database could not be asked.';
+GRANT EXECUTE ON FUNCTION note_query_check TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION query_errors() RETURNS SETOF query_checks LANGUAGE sql STABLE AS $$
     SELECT known.* FROM public.query_checks AS known JOIN public.destination_versions USING (destination_id, digest)
     WHERE fault IS NOT NULL AND in_force_since IS NOT NULL
 $$;
 REVOKE ALL ON FUNCTION query_errors FROM PUBLIC;
-COMMENT ON FUNCTION query_errors IS 'The failed checks of versions that are in force.';
+COMMENT ON FUNCTION query_errors IS 'Returns the failed query checks of all active versions.';
 GRANT EXECUTE ON FUNCTION query_errors TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION destinations_among(tenants uuid[], wanted uuid[]) RETURNS SETOF destinations LANGUAGE sql STABLE AS $$
@@ -2493,7 +3301,8 @@ CREATE OR REPLACE FUNCTION destinations_among(tenants uuid[], wanted uuid[]) RET
     SELECT * FROM public.destinations WHERE wanted IS NULL AND tenants IS NULL
 $$;
 REVOKE ALL ON FUNCTION destinations_among FROM PUBLIC;
-COMMENT ON FUNCTION destinations_among IS 'The wanted destinations of these tenants. A null array stands for all.';
+COMMENT ON FUNCTION destinations_among IS
+    'Returns the destinations whose id is in wanted and whose tenant is in tenants. A null array does not filter.';
 GRANT EXECUTE ON FUNCTION destinations_among TO PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION guard_retired() FROM PUBLIC;
@@ -2506,13 +3315,75 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION guard_retired FROM PUBLIC;
 COMMENT ON FUNCTION guard_retired IS
-    'Refuses to queue a job for a retired destination. The files of a set that is being built are no new jobs.';
+    'Refuses to queue a job for a retired destination. The jobs that an existing job creates for the files of its set, '
+    'or for its pieces, are exempt.';
+
+CREATE OR REPLACE FUNCTION is_still_served(served served_versions) RETURNS boolean LANGUAGE sql STABLE
+    RETURN coalesce((SELECT stopped_at IS NULL AND seen_at > statement_timestamp() - interval '30 seconds'
+                     FROM hosts WHERE id = served.host_id),
+                    served.recorded_at > statement_timestamp() - interval '30 seconds');
+REVOKE ALL ON FUNCTION is_still_served FROM PUBLIC;
+COMMENT ON FUNCTION is_still_served IS
+    'True if the host that serves this version has not stopped, and was seen in the last 30 seconds. A host that is '
+    'not yet in the table hosts counts from the time when it recorded the version.';
+GRANT EXECUTE ON FUNCTION is_still_served TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION disabled_by_recovery(destination uuid) RETURNS text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT CASE WHEN detail ? 'needs_person' THEN detail ->> 'reason' END
+    FROM audit
+    WHERE target = destination::text AND action IN ('disable_destination', 'retire_destination')
+    ORDER BY id DESC LIMIT 1
+$$;
+REVOKE ALL ON FUNCTION disabled_by_recovery FROM PUBLIC;
+COMMENT ON FUNCTION disabled_by_recovery IS
+    'Returns the reason why the recovery after a restore disabled a destination. Null if it did not, or if a person '
+    'has disabled or retired the destination since.';
+GRANT EXECUTE ON FUNCTION disabled_by_recovery TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION note_sources(destination uuid, notes jsonb) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    DELETE FROM source_notes WHERE destination_id = destination AND NOT notes ? kind;
+    INSERT INTO source_notes SELECT destination, key, value FROM jsonb_each_text(notes)
+    ON CONFLICT (destination_id, kind) DO UPDATE SET note = excluded.note;
+$$;
+REVOKE ALL ON FUNCTION note_sources FROM PUBLIC;
+COMMENT ON FUNCTION note_sources IS
+    'Replaces the warnings about a destination''s sources. notes maps the name of a doctor''s check to its text.';
+GRANT EXECUTE ON FUNCTION note_sources TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION queries_sharing_source(of_destination uuid, of_query text)
+RETURNS TABLE (destination uuid, query text, address text)
+LANGUAGE sql STABLE AS $$
+    WITH reader AS MATERIALIZED (
+        -- A relative path is resolved within its bundle, so the partner's name is part of the address.
+        SELECT destination_id, part[1] AS query,
+               concat_ws(
+                   ' ', part[2], value, CASE WHEN part[2] = 'url_file' AND value !~ '^"?/' THEN partner END
+               ) AS address
+        FROM destination_versions
+        JOIN destinations ON id = destination_id, jsonb_each_text(description),
+            regexp_match(
+                CASE WHEN key LIKE 'queries.%.url%' THEN key END, '^queries\.(.+)\.(url|url_file|url_env)$'
+            ) AS part
+        WHERE in_force_since IS NOT NULL AND part IS NOT NULL
+    )
+    SELECT *
+    FROM reader
+    WHERE address = (SELECT address FROM reader WHERE destination_id = of_destination AND query = of_query)
+$$;
+REVOKE ALL ON FUNCTION queries_sharing_source FROM PUBLIC;
+COMMENT ON FUNCTION queries_sharing_source IS
+    'Returns the queries of all active versions that have the same url_file or url_env as this query, including '
+    'itself. A literal url never matches another destination''s, because it is stored as a digest that differs for '
+    'each destination.';
 
 CREATE OR REPLACE FUNCTION note_refused_source(of_destination uuid, of_query text, version text, why text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     WITH reader AS MATERIALIZED (
         SELECT DISTINCT ON (destination) destination, query, address
-        FROM readers_of_source(of_destination, of_query)
+        FROM queries_sharing_source(of_destination, of_query)
         WHERE version = (
             SELECT digest FROM destination_versions WHERE destination_id = of_destination AND in_force_since IS NOT NULL
         )
@@ -2521,7 +3392,7 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     stopped AS (
         UPDATE destinations
         SET attention_since = clock_timestamp(),
-            -- Each gets the name of its own query, because the refused one may be another tenant's.
+            -- Each destination's message names its own query, because the refused query may be another tenant's.
             attention_why = replace(
                 why, to_json(of_query)::text, (SELECT to_json(query)::text FROM reader WHERE destination = id)
             )
@@ -2543,23 +3414,40 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
 $$;
 REVOKE ALL ON FUNCTION note_refused_source FROM PUBLIC;
 COMMENT ON FUNCTION note_refused_source IS
-    'Stops all destinations that share a source whose login was refused, so that none tries it again.';
+    'After a source database has refused a login, marks all destinations that share the source as needing attention, '
+    'so that none of them tries the credential again. Does nothing unless version is the digest of the active version. '
+    'why is the error message.';
 GRANT EXECUTE ON FUNCTION note_refused_source TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION note_unusable_source(of_destination uuid, of_query text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     INSERT INTO logins (destination_id, cause)
     SELECT destination, 'source ' || address
-    FROM readers_of_source(of_destination, of_query)
+    FROM queries_sharing_source(of_destination, of_query)
     WHERE destination = of_destination AND query = of_query
     ON CONFLICT (destination_id) DO UPDATE
     SET cause = excluded.cause
 $$;
 REVOKE ALL ON FUNCTION note_unusable_source FROM PUBLIC;
 COMMENT ON FUNCTION note_unusable_source IS
-    'Records that a destination waits for an address that cannot be used, so that all who do are resumed together. '
-    'Trying it locks no account, so the other destinations are not stopped.';
+    'Records that a destination is stopped by a source address that cannot be used, so that all destinations stopped '
+    'by it are resumed together. It does not stop the others, because trying such an address cannot lock an account.';
 GRANT EXECUTE ON FUNCTION note_unusable_source TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION announce(what text, tenant uuid, destination uuid, job uuid, about jsonb) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    event bigint;
+BEGIN
+    INSERT INTO events (type, tenant_id, destination_id, job_id, detail)
+    VALUES (what, tenant, destination, job, about) RETURNING id INTO event;
+    PERFORM add_to_channel(event, kind || ':' || name)
+    FROM webhooks
+    WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant;
+END $$;
+REVOKE ALL ON FUNCTION announce FROM PUBLIC;
+COMMENT ON FUNCTION announce IS
+    'Writes an event of type `what` with the detail `about`, and an outbox row for each channel that subscribes to it.';
 
 REVOKE EXECUTE ON FUNCTION announce_attention() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION announce_attention() RETURNS trigger
@@ -2579,7 +3467,8 @@ SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
            'tenant', event.tenant_id, 'destination', event.destination_id, 'job', event.job_id,
            'destination_name', (SELECT name FROM destinations WHERE id = event.destination_id),
            'file', (
-               -- A job gets its file's name only when it may be sent, but only that name says which order a piece is.
+               -- A job gets `expected_file_name` only at cutoff 2. For a piece, the name of its kept file is used until
+               -- then, because only the name tells a reader which piece it is, such as which purchase order.
                SELECT coalesce(
                    job.expected_file_name,
                    (
@@ -2595,8 +3484,61 @@ SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
            )) AS data
 FROM events AS event;
 COMMENT ON VIEW event_data IS
-    'The events as their readers get them, with the names that destination and file have now.';
+    'The events as their readers get them. The names of the destination and the file are those at the time of reading.';
 GRANT SELECT ON event_data TO waybill_api, waybill_dispatcher, waybill_reader;
+
+CREATE OR REPLACE FUNCTION latest_contradiction(job uuid) RETURNS text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT detail ->> 'why' FROM events WHERE job_id = job AND type = 'job.contradicted' ORDER BY id DESC LIMIT 1
+$$;
+REVOKE ALL ON FUNCTION latest_contradiction FROM PUBLIC;
+COMMENT ON FUNCTION latest_contradiction IS
+    'Returns the message of the latest event that contradicted a job''s outcome, or null if there is none.';
+GRANT EXECUTE ON FUNCTION latest_contradiction TO waybill_api, waybill_corrector, waybill_reader, waybill_recovery;
+
+CREATE OR REPLACE FUNCTION number_events(most integer) RETURNS bigint
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    last bigint;
+    numbered bigint;
+BEGIN
+    IF NOT EXISTS (SELECT FROM events WHERE position IS NULL) THEN
+        RETURN (SELECT last_position FROM event_stream);
+    END IF;
+    -- This lock lets only one host at a time assign positions, so that they become visible in ascending order.
+    SELECT last_position INTO last FROM event_stream FOR UPDATE;
+    UPDATE events SET position = last + next.number
+    FROM (SELECT id, row_number() OVER (ORDER BY id) AS number
+          FROM (SELECT id FROM events WHERE position IS NULL ORDER BY position, id LIMIT most) AS page) AS next
+    WHERE events.id = next.id;
+    GET DIAGNOSTICS numbered = ROW_COUNT;
+    UPDATE event_stream SET last_position = last + numbered;
+    RETURN last + numbered;
+END $$;
+REVOKE ALL ON FUNCTION number_events FROM PUBLIC;
+COMMENT ON FUNCTION number_events IS
+    'Gives positions to committed events, up to `most` of them, and returns the highest position so far.';
+
+CREATE OR REPLACE FUNCTION advance_events(most integer) RETURNS bigint
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    here record := database_history();
+    last bigint := number_events(most);
+BEGIN
+    -- After a failover, positions may be assigned a second time. `event_timelines` records up to which position the
+    -- cursors of each PostgreSQL timeline are valid. The check keeps a poll that finds nothing new from writing.
+    IF NOT EXISTS (SELECT FROM event_timelines
+                   WHERE system = here.system AND timeline = here.timeline AND last_position >= last) THEN
+        INSERT INTO event_timelines AS known (system, timeline, last_position) VALUES (here.system, here.timeline, last)
+        ON CONFLICT (system, timeline) DO UPDATE SET last_position = greatest(known.last_position, last);
+    END IF;
+    RETURN last;
+END $$;
+REVOKE ALL ON FUNCTION advance_events FROM PUBLIC;
+COMMENT ON FUNCTION advance_events IS
+    'Gives positions to committed events, up to `most` of them. It records the highest position for the present '
+    'timeline, and returns it.';
+GRANT EXECUTE ON FUNCTION advance_events TO waybill_api;
 
 CREATE OR REPLACE FUNCTION kept_file_rules_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -2612,8 +3554,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION kept_file_rules_of FROM PUBLIC;
 COMMENT ON FUNCTION kept_file_rules_of IS
-    'The rules of a job''s destination for keeping and approving files, and any need for an approval that the job has '
-    'brought along.';
+    'Returns the rules of a job''s destination for keeping and approving files. If the job was moved from a '
+    'destination that requires approval, that requirement (carried_rules) is included.';
 GRANT EXECUTE ON FUNCTION kept_file_rules_of TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION needs_second_person(kept kept_files) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -2626,8 +3568,37 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION needs_second_person FROM PUBLIC;
 COMMENT ON FUNCTION needs_second_person IS
-    'True if the destination asked for approvals when the file was built, or does so now.';
+    'True if the file must be approved by someone other than its authors, because the destination required approval '
+    'when the file was built, or requires it at present.';
 GRANT EXECUTE ON FUNCTION needs_second_person TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION authors_of(own export_jobs) RETURNS text[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN ARRAY(
+        WITH job AS (
+            SELECT id, created_by FROM export_jobs WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+        )
+        SELECT created_by
+        FROM job
+        UNION
+        SELECT actor
+        FROM job
+        JOIN audit ON audit.tenant_id = own.tenant_id AND audit.target = job.id::text AND audit.action = 'edit'
+    );
+END $$;
+REVOKE ALL ON FUNCTION authors_of FROM PUBLIC;
+COMMENT ON FUNCTION authors_of IS
+    'Returns everyone who has created or edited a job of this delivery. None of them counts as a second person.';
+
+CREATE OR REPLACE FUNCTION awaits_approval(kept kept_files) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN kept.is_fixed AND CASE WHEN public.needs_second_person(kept) THEN NOT kept.approved_by_second_person
+                                  ELSE kept.waits_because IS NOT NULL AND kept.approved_by IS NULL END;
+END $$;
+REVOKE ALL ON FUNCTION awaits_approval FROM PUBLIC;
+COMMENT ON FUNCTION awaits_approval IS 'True if a kept file needs an approval that it does not have yet.';
+GRANT EXECUTE ON FUNCTION awaits_approval TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION approve_with_token(named uuid, person text, is_identified boolean, checksum bytea, token uuid)
 RETURNS text
@@ -2646,7 +3617,8 @@ BEGIN
         RETURN 'NotWaiting';
     END IF;
     is_second := needs_second_person(kept);
-    -- Where the token is not known, every token with that name counts.
+    -- Find an author of the job who issued the approver's token, and so could have used it. If the caller does not say
+    -- which token was used, every token with the approver's name is considered.
     SELECT author
     INTO issuing_author
     FROM api_tokens AS used, unnest(issuers_of(used)) AS issuer, unnest(authors_of(own)) AS author
@@ -2663,6 +3635,7 @@ BEGIN
     ELSIF checksum <> checksum_to_approve(own) THEN
         RETURN 'OtherChecksum';
     END IF;
+    -- The approval covers the job's own file and the waiting files of its set.
     UPDATE kept_files
     SET approved_by = person, approved_at = clock_timestamp(), approved_by_second_person = is_second,
         token_issued_by = issuing_author
@@ -2676,13 +3649,17 @@ BEGIN
         )
     );
     PERFORM wake_set(coalesce(set_of(own), own.replaces_job_id, own.id));
-    -- Beside an unknown outcome, a replacement is not the job that says how its delivery stands.
+    -- If an earlier job of the delivery has an unknown outcome, wake_set looks at that job and misses the replacement.
     PERFORM wake_job(own.id) WHERE own.replaces_job_id IS NOT NULL;
     RETURN 'Approved';
 END $$;
 REVOKE ALL ON FUNCTION approve_with_token FROM PUBLIC;
 COMMENT ON FUNCTION approve_with_token IS
-    'Approves a kept file, or all files of a set. Any other result than Approved has changed nothing.';
+    'Approves the kept file of the job "named", or all files of its set. is_identified says that the person is signed '
+    'in or used a token, and checksum is the SHA-256 of what they reviewed. Returns Approved, or else changes nothing '
+    'and returns NotWaiting (no file awaits approval), NotIdentified, SamePerson (the approver is an author), '
+    'TokenFromAuthor (an author issued the token, which independent_approver forbids), ChecksumMissing or '
+    'OtherChecksum.';
 GRANT EXECUTE ON FUNCTION approve_with_token TO waybill_api;
 
 CREATE OR REPLACE FUNCTION guard_kept_file(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -2701,7 +3678,7 @@ BEGIN
         IF kept.is_fixed THEN
             RAISE EXCEPTION 'job % must send its kept file, and no other', changed.id USING ERRCODE = 'WB009';
         END IF;
-        -- An earlier attempt kept a file that is not the one that leaves.
+        -- The kept file is from an earlier attempt, and this attempt sends a different one.
         DELETE FROM kept_files WHERE job_id = changed.id;
     ELSIF awaits_approval(kept) THEN
         RAISE EXCEPTION 'the file of job % is not approved', changed.id USING ERRCODE = 'WB009';
@@ -2716,7 +3693,54 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION guard_kept_file FROM PUBLIC;
 COMMENT ON FUNCTION guard_kept_file IS
-    'Refuses cutoff 2 for a file that is not the approved one, or that would follow a missing file of its set.';
+    'Refuses cutoff 2 (the authorization to send) if the file lacks a required approval or is not the file that the '
+    'job must send. For a set, it also refuses if the set cannot be completed, or an earlier file is not delivered '
+    'yet.';
+
+CREATE OR REPLACE FUNCTION announce_wait_for_approval(named uuid) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM announce(
+        'job.awaits_approval', job.tenant_id, job.destination_id, job.id,
+        jsonb_build_object('status', 'Queued', 'delivery_key', job.delivery_key)
+    )
+    FROM export_jobs AS job
+    JOIN kept_files AS kept ON kept.job_id = job.id
+    WHERE job.id = named AND awaits_approval(kept);
+END $$;
+REVOKE ALL ON FUNCTION announce_wait_for_approval FROM PUBLIC;
+COMMENT ON FUNCTION announce_wait_for_approval IS
+    'Emits the event job.awaits_approval if the job''s file needs an approval.';
+
+CREATE OR REPLACE FUNCTION note_content(named uuid, attempt uuid, content bytea) RETURNS TABLE (earlier_job uuid, earlier_key text)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (
+        SELECT one FROM export_jobs AS one WHERE id = named AND attempt_id = attempt AND status = 'Running'
+    );
+BEGIN
+    IF own.id IS NULL THEN
+        RETURN;
+    END IF;
+    -- If two jobs record the same content at the same moment, this lock makes the second one see the first.
+    PERFORM pg_advisory_xact_lock(hashtextextended(content::text, 3));
+    INSERT INTO content_digests AS noted (job_id, destination_id, digest)
+    VALUES (own.id, own.destination_id, content)
+    ON CONFLICT (job_id) DO UPDATE
+    SET digest = excluded.digest, noted_at = excluded.noted_at
+    WHERE noted.digest <> excluded.digest;
+    RETURN QUERY
+    SELECT job.id, job.delivery_key
+    FROM content_digests AS other CROSS JOIN LATERAL (SELECT * FROM export_jobs WHERE id = other.job_id OFFSET 0) AS job
+    WHERE other.destination_id = own.destination_id AND other.digest = content AND job.delivery_key <> own.delivery_key
+      AND other.noted_at < (SELECT noted_at FROM content_digests WHERE job_id = own.id)
+      AND (job.status NOT IN ('Canceled', 'Rejected', 'Stopped') OR set_has_begun(set_of(job)))
+    ORDER BY other.noted_at DESC LIMIT 1;
+END $$;
+REVOKE ALL ON FUNCTION note_content FROM PUBLIC;
+COMMENT ON FUNCTION note_content IS
+    'Detects duplicate content. It records the digest of the input of a job''s builder, and returns the latest earlier '
+    'delivery to the destination that has the same digest and was sent or may still be sent.';
+GRANT EXECUTE ON FUNCTION note_content TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION keep_files(named uuid, attempt uuid, files jsonb, keep_for interval, second_person boolean, why text)
 RETURNS text
@@ -2730,7 +3754,8 @@ DECLARE
     fixed boolean;
     file kept_files;
 BEGIN
-    -- A cancellation takes this lock too, so it either finds the members or prevents them.
+    -- A cancellation takes this lock too. So it either sees the member jobs that are created below, or commits first
+    -- and prevents their creation.
     SELECT * INTO own
     FROM export_jobs
     WHERE id = named AND attempt_id = attempt AND status = 'Running'
@@ -2740,7 +3765,7 @@ BEGIN
     ELSIF own.stop_request_id IS NOT NULL THEN
         RETURN 'StopRecorded';
     ELSIF EXISTS (SELECT FROM kept_files WHERE job_id = named AND is_fixed) THEN
-        -- This call is repeated, because the answer to the first one was lost.
+        -- The worker is repeating its call, because the reply to the first one was lost.
         RETURN 'Waits';
     ELSIF cardinality(stored) <> (
         SELECT count(*)
@@ -2774,8 +3799,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION keep_files FROM PUBLIC;
 COMMENT ON FUNCTION keep_files IS
-    'Ties stored files to the job that built them, and creates a member for each but the last. After Waits, the job '
-    'returns to the queue.';
+    'Records the stored files that an attempt has built. The job "named" gets the last file, and a member job is '
+    'created for each of the others. why is the reason why a suspicious file needs approval, or null. Returns Leaves '
+    'if the attempt may go on to send the file, and Waits if the job must go back to the queue to wait for an approval '
+    'or for its members. NotOwner and StopRecorded (a stop was requested) mean that nothing was recorded.';
 GRANT EXECUTE ON FUNCTION keep_files TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION file_for_replacement(tenant uuid, key text) RETURNS SETOF kept_files
@@ -2791,9 +3818,10 @@ BEGIN
     ) AS latest
     JOIN public.kept_files AS kept ON kept.job_id = (one).id
     WHERE (SELECT removed_at FROM public.uploads WHERE id = kept.upload_id) IS NULL
-      -- A replacement has the scope of the original, and the job before it may have been edited.
+      -- A replacement gets the original job's scope. If the latest job was edited to another scope, its file does not
+      -- fit.
       AND (one).scope = (SELECT scope FROM public.export_jobs WHERE id = coalesce((one).replaces_job_id, (one).id))
-      -- Its rows may be in another file by now.
+      -- The file cannot be reused if its rows must not be sent, for example because another file has them.
       AND NOT EXISTS (
           SELECT FROM public.row_files
           WHERE upload_id = kept.upload_id
@@ -2801,12 +3829,13 @@ BEGIN
       )
       AND NOT public.set_is_superseded(one)
       AND NOT public.must_be_rebuilt(tenant, key)
-      -- A run that is called canceled has sent nothing, and never will.
+      -- A run that is reported as canceled has sent nothing, and retrying one of its pieces must not change that.
       AND (
           (one).piece_of IS NULL
           OR NOT EXISTS (SELECT FROM public.jobs_of_set((one).piece_of) WHERE (job).status IN ('Canceled', 'Stopped'))
       )
-      -- The file or its name may be what failed. A set and a resend have no other file to send.
+      -- After a failed build, the file or its name may be the cause, so it is built again. A set or a resend cannot be
+      -- built again, and keeps its file.
       AND (
           (one).failure_reason IS DISTINCT FROM 'BuildFailed'
           OR (one).resends IS NOT NULL
@@ -2814,7 +3843,9 @@ BEGIN
       );
 END $$;
 REVOKE ALL ON FUNCTION file_for_replacement FROM PUBLIC;
-COMMENT ON FUNCTION file_for_replacement IS 'The kept file that a replacement of this delivery would send.';
+COMMENT ON FUNCTION file_for_replacement IS
+    'Returns the kept file that a replacement of this delivery would send. No row if there is none, or if it cannot be '
+    'reused.';
 GRANT EXECUTE ON FUNCTION file_for_replacement TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION discard_kept_file(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -2846,8 +3877,63 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION discard_kept_file FROM PUBLIC;
 COMMENT ON FUNCTION discard_kept_file IS
-    'Discards the kept file, and its approval, when an edit changes what the file was built from. The need for an '
-    'approval follows the job to another destination.';
+    'Called when a job is edited. If the scope or destination has changed, it discards the kept file and its approval. '
+    'A job that moves to another destination still needs approval if it did before. Raises an error for a resend, set, '
+    'run or piece, whose files are already built.';
+
+CREATE OR REPLACE FUNCTION kept_until(upload uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT max(coalesce(job.publish_intended_at, kept.built_at) + kept.keep)
+        FROM public.kept_files AS kept
+        CROSS JOIN LATERAL (SELECT * FROM public.export_jobs WHERE id = kept.job_id OFFSET 0) AS job
+        WHERE upload IN (kept.upload_id, kept.clear_upload_id, kept.rows_upload_id)
+          AND (
+              job.status = 'Completed'
+              OR job.publish_intended_at IS NOT NULL
+              OR (SELECT delivery_forgotten FROM public.export_jobs WHERE id = job.member_of)
+          )
+    );
+END $$;
+REVOKE ALL ON FUNCTION kept_until FROM PUBLIC;
+COMMENT ON FUNCTION kept_until IS
+    'Returns when stored content may be removed under the keep_files setting, counted from the last time that it was '
+    'sent. Null if it has not been sent.';
+GRANT EXECUTE ON FUNCTION kept_until TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION describe_kept_file(named uuid) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT to_jsonb(kept) || jsonb_build_object(
+            'rows', row_count,
+            'content', public.describe_upload(upload_id),
+            'clear_text', public.describe_upload(clear_upload_id),
+            'row_tables', public.describe_upload(rows_upload_id),
+            'kept_until', public.kept_until(upload_id),
+            'needs_second_person', public.needs_second_person(kept),
+            'awaits_approval', public.awaits_approval(kept)
+        )
+        FROM public.kept_files AS kept
+        WHERE job_id = named
+    );
+END $$;
+REVOKE ALL ON FUNCTION describe_kept_file FROM PUBLIC;
+COMMENT ON FUNCTION describe_kept_file IS
+    'Returns a job''s kept file as JSON, with its stored content and its approval status.';
+GRANT EXECUTE ON FUNCTION describe_kept_file TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION supersedes_resend(later export_jobs, earlier export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN later.resends = earlier.resends
+        AND later.delivery_key <> earlier.delivery_key
+        AND later.created_at > earlier.created_at
+        -- Resending only the last file of a set does not supersede a resend of the whole set.
+        AND (public.set_of(later) IS NOT NULL OR public.set_of(earlier) IS NULL OR earlier.member_of IS NOT NULL);
+END $$;
+REVOKE ALL ON FUNCTION supersedes_resend FROM PUBLIC;
+COMMENT ON FUNCTION supersedes_resend IS
+    'True if both jobs resend the same delivery, and the later one supersedes the earlier.';
+GRANT EXECUTE ON FUNCTION supersedes_resend TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION is_refused(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -2893,8 +3979,9 @@ CREATE OR REPLACE FUNCTION separate_retry_of(job export_jobs) RETURNS SETOF expo
 $$;
 REVOKE ALL ON FUNCTION separate_retry_of FROM PUBLIC;
 COMMENT ON FUNCTION separate_retry_of IS
-    'Version 0.5.0 rebuilt an unapproved file as a new delivery, under one of these two keys. Building it once more '
-    'would send its data twice.';
+    'Returns the job, if any, that retried this canceled job as a separate delivery. Version 0.5.0 rebuilt an '
+    'unapproved file that way, under one of the two keys above. If such a job exists, another rebuild would send the '
+    'data twice.';
 
 CREATE OR REPLACE FUNCTION ended_unapproved(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -2910,7 +3997,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION ended_unapproved FROM PUBLIC;
 COMMENT ON FUNCTION ended_unapproved IS
-    'True if a job was refused or canceled while it awaited an approval, and its file came from queries.';
+    'True if a job was refused or canceled while it awaited approval, and its file was built from queries. False for '
+    'an uploaded file, a member of a set, a piece or a resend.';
 
 CREATE OR REPLACE FUNCTION can_be_rebuilt(original export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -2918,7 +4006,9 @@ BEGIN
     RETURN ended_unapproved(original) AND NOT EXISTS (SELECT FROM separate_retry_of(original));
 END $$;
 REVOKE ALL ON FUNCTION can_be_rebuilt FROM PUBLIC;
-COMMENT ON FUNCTION can_be_rebuilt IS 'True of a canceled original that a person may replace nevertheless.';
+COMMENT ON FUNCTION can_be_rebuilt IS
+    'True if a person may retry this job although it is canceled, because its file was never approved and no separate '
+    'retry exists.';
 GRANT EXECUTE ON FUNCTION can_be_rebuilt TO waybill_api, waybill_corrector;
 
 CREATE OR REPLACE FUNCTION must_be_rebuilt(tenant uuid, key text) RETURNS boolean
@@ -2946,7 +4036,7 @@ BEGIN
     );
 END $$;
 REVOKE ALL ON FUNCTION describe_refusal FROM PUBLIC;
-COMMENT ON FUNCTION describe_refusal IS 'Who has refused a job''s file, and why. Null if nobody has.';
+COMMENT ON FUNCTION describe_refusal IS 'Returns as JSON who refused a job''s file, and why. Null if nobody did.';
 GRANT EXECUTE ON FUNCTION describe_refusal TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -2979,7 +4069,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION describe_unapproved_file FROM PUBLIC;
 COMMENT ON FUNCTION describe_unapproved_file IS
-    'What a file of this job''s delivery that was not approved adds to the job''s conditions.';
+    'Returns the part of a job''s conditions that concerns unapproved files of its delivery: the latest refusal, and '
+    'whether the file can or must be rebuilt. Null if the delivery has no canceled job.';
 GRANT EXECUTE ON FUNCTION describe_unapproved_file TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
@@ -3034,7 +4125,8 @@ END $$;
 REVOKE ALL ON FUNCTION compare_with_refused_files FROM PUBLIC;
 COMMENT ON FUNCTION compare_with_refused_files IS
     'Compares what a running job has built with the last refused file of its delivery, and with the refused files of '
-    'its destination that still need attention.';
+    'its destination that still need attention. Returns a JSON array of up to five refusals. Each says whether the '
+    'content is the same, and how many of the refused rows the new file repeats, in all and without a change.';
 GRANT EXECUTE ON FUNCTION compare_with_refused_files TO waybill_worker;
 
 REVOKE EXECUTE ON FUNCTION guard_upload() FROM PUBLIC;
@@ -3048,7 +4140,90 @@ BEGIN
     RETURN NEW;
 END $$;
 REVOKE ALL ON FUNCTION guard_upload FROM PUBLIC;
-COMMENT ON FUNCTION guard_upload IS 'No job is accepted without its content.';
+COMMENT ON FUNCTION guard_upload IS
+    'Refuses a new delivery whose uploaded file is incomplete or was removed. The row lock keeps the file from being '
+    'removed until the delivery commits.';
+
+CREATE OR REPLACE FUNCTION describe_upload(upload uuid) RETURNS jsonb LANGUAGE plpgsql STABLE STRICT AS $$
+BEGIN
+    RETURN (
+        SELECT to_jsonb(one) || jsonb_build_object('sha256', encode(sha256, 'hex'), 'removed', removed_at IS NOT NULL)
+        FROM public.uploads AS one
+        WHERE id = upload
+    );
+END $$;
+REVOKE ALL ON FUNCTION describe_upload FROM PUBLIC;
+COMMENT ON FUNCTION describe_upload IS 'Returns as JSON what a host needs in order to read stored content.';
+GRANT EXECUTE ON FUNCTION describe_upload TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION database_history(OUT system bigint, OUT timeline bigint) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    SELECT control.system_identifier
+               # (origin.jobs_oid # 'public.export_jobs'::regclass::oid::bigint)
+               # coalesce((SELECT mark FROM public.restores ORDER BY id DESC LIMIT 1), 0),
+           ('x' || lpad(substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8), 16, '0'))::bit(64)::bigint
+    INTO STRICT system, timeline
+    FROM pg_control_system() AS control, public.database_origin AS origin;
+END $$;
+REVOKE ALL ON FUNCTION database_history FROM PUBLIC;
+COMMENT ON FUNCTION database_history IS
+    'Returns the system identifier and timeline of this database. They change when commits may have been lost.';
+GRANT EXECUTE ON FUNCTION database_history TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION history_is_known(job uuid, known_system bigint, known_timeline bigint, as_proof boolean)
+    RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    here record := public.database_history();
+BEGIN
+    IF here.system = known_system AND here.timeline = known_timeline THEN
+        -- This is the usual case. But if the database has left its original history, even a job that was written in the
+        -- present history may change only after an acceptance, which the last statement looks for.
+        IF as_proof OR job IS NULL
+           OR EXISTS (SELECT FROM public.database_origin WHERE system = here.system AND timeline = here.timeline) THEN
+            RETURN true;
+        END IF;
+    END IF;
+    IF job IS NULL THEN
+        -- Only an advance acceptance of lossless failovers covers a row that is not a job. It does not cover a restore,
+        -- or an earlier failover that came after the row was written and was accepted with possible losses.
+        RETURN here.system = known_system AND EXISTS (
+            SELECT FROM public.accepted_losses AS accepted
+            WHERE accepted.standing AND accepted.fences_intact AND accepted.system = here.system
+              AND NOT EXISTS (SELECT FROM public.accepted_losses AS lost
+                              WHERE lost.id < accepted.id AND lost.job_id IS NULL AND lost.system = here.system
+                                AND NOT (lost.standing AND lost.fences_intact) AND lost.timeline > known_timeline));
+    END IF;
+    RETURN EXISTS (
+        SELECT FROM public.accepted_losses AS accepted
+        WHERE (accepted.job_id IS NULL OR accepted.job_id = job)
+          AND accepted.system = here.system
+          AND (accepted.timeline = here.timeline OR accepted.standing)
+          AND (
+              NOT as_proof
+              OR (
+                  accepted.fences_intact
+                  AND (
+                      accepted.job_id IS NOT NULL
+                      -- An acceptance for all jobs is no proof if fences may have been lost at any time since the job
+                      -- was last written, that is, on a later timeline or in another system.
+                      OR NOT EXISTS (
+                          SELECT FROM public.accepted_losses AS lost
+                          WHERE NOT lost.fences_intact
+                            AND (lost.job_id IS NULL OR lost.job_id = job)
+                            AND (lost.system <> known_system OR lost.timeline > known_timeline)
+                      )
+                  )
+              )
+          )
+    );
+END $$;
+REVOKE ALL ON FUNCTION history_is_known FROM PUBLIC;
+COMMENT ON FUNCTION history_is_known IS
+    'True if a row with this known_system and known_timeline can be trusted, because it was written in the present '
+    'history or a person has accepted the loss. For a job, as_proof asks whether a missing publish fence proves that '
+    'nothing was published, which requires an acceptance with fences_intact. If job is null, the row is a schedule, '
+    'counter, ledger or automatic retry, which only an advance acceptance of lossless failovers covers.';
+GRANT EXECUTE ON FUNCTION history_is_known TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION installation_in_recovery_mode() RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -3060,8 +4235,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION installation_in_recovery_mode FROM PUBLIC;
 COMMENT ON FUNCTION installation_in_recovery_mode IS
-    'True from a restore or failover until a person accepts it for all jobs. New jobs wait too, because their keys '
-    'may have been used and forgotten.';
+    'True from a restore or failover until a person accepts it for all jobs. New jobs wait too, because their delivery '
+    'keys may have been used by jobs that the database has lost.';
 GRANT EXECUTE ON FUNCTION installation_in_recovery_mode TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION check_witnessed_fence(job uuid, attempt uuid, fenced_at timestamptz) RETURNS boolean
@@ -3070,7 +4245,7 @@ BEGIN
     IF EXISTS (
         SELECT FROM public.export_jobs WHERE id = job AND attempt_id = attempt AND publish_intended_at IS NOT NULL
     )
-       -- A person has spoken of the loss since.
+       -- A person has accepted the loss for all jobs since this fence was committed.
        OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND recorded_at > fenced_at)
     THEN
         RETURN false;
@@ -3088,8 +4263,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION check_witnessed_fence FROM PUBLIC;
 COMMENT ON FUNCTION check_witnessed_fence IS
-    'Takes a publish fence that a host saw committed. If the database has forgotten it, records that, and a restore '
-    'unless all jobs are held already. Answers true if that is new.';
+    'Checks that the database has a publish fence that a host saw committed. If the fence is missing, records it in '
+    'forgotten_fences, and declares a restore unless the installation is already in recovery mode. Returns true if the '
+    'loss was not known before.';
 GRANT EXECUTE ON FUNCTION check_witnessed_fence TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
@@ -3106,7 +4282,9 @@ BEGIN
         );
 END $$;
 REVOKE ALL ON FUNCTION was_lost_since FROM PUBLIC;
-COMMENT ON FUNCTION was_lost_since IS 'True if a restore or a failover may have lost publishes from after this moment.';
+COMMENT ON FUNCTION was_lost_since IS
+    'True if a restore or failover may have lost publishes that happened after this moment. A loss does not count if '
+    'everything was restored from the journals, or if it was accepted in advance as a lossless failover.';
 GRANT EXECUTE ON FUNCTION was_lost_since TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -3116,8 +4294,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION job_in_recovery_mode FROM PUBLIC;
 COMMENT ON FUNCTION job_in_recovery_mode IS
-    'True from a restore or failover until a person releases the job. Its key may have been delivered in the time '
-    'that was lost.';
+    'True from a restore or failover until a person accepts the loss for this job or for all jobs. Until then, the '
+    'job''s delivery key may have been delivered without the database knowing it.';
 GRANT EXECUTE ON FUNCTION job_in_recovery_mode TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION automatic_retry_in_recovery_mode(destination uuid) RETURNS boolean
@@ -3128,13 +4306,14 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION automatic_retry_in_recovery_mode FROM PUBLIC;
 COMMENT ON FUNCTION automatic_retry_in_recovery_mode IS
-    'True if the destination''s standing order is from before a restore or failover. It replaces nothing until a '
-    'person gives it again.';
+    'True if the destination''s automatic retry was turned on before a restore or failover. It creates no replacements '
+    'until a person turns it on again.';
 GRANT EXECUTE ON FUNCTION automatic_retry_in_recovery_mode TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION guard_job_in_recovery_mode() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
-    -- The corrector's login writes only what a named person has learned from the partner.
+    -- The database role `waybill_corrector` is exempt, because it writes only what a named person has learned from the
+    -- partner.
     IF public.job_in_recovery_mode(OLD) AND current_user <> 'waybill_corrector' THEN
         RETURN NULL;
     END IF;
@@ -3142,15 +4321,16 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION guard_job_in_recovery_mode FROM PUBLIC;
 COMMENT ON FUNCTION guard_job_in_recovery_mode IS
-    'Skips every change of a held job, except that it is recorded as delivered or settled by a named person. The '
-    'writer sees a statement that met no row.';
+    'Skips every change to a job in recovery mode, unless the job is recorded as delivered or is settled by a named '
+    'person. To the writer, it looks as if the statement matched no row.';
 
 CREATE OR REPLACE FUNCTION guard_retry_in_recovery_mode() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     RETURN CASE WHEN public.automatic_retry_in_recovery_mode(NEW.destination_id) THEN NULL ELSE NEW END;
 END $$;
 REVOKE ALL ON FUNCTION guard_retry_in_recovery_mode FROM PUBLIC;
-COMMENT ON FUNCTION guard_retry_in_recovery_mode IS 'Skips the replacement that a held standing order would create.';
+COMMENT ON FUNCTION guard_retry_in_recovery_mode IS
+    'Skips the insertion of a replacement by an automatic retry that is in recovery mode.';
 
 CREATE OR REPLACE FUNCTION defer_deadline_in_recovery_mode() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
@@ -3164,7 +4344,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION defer_deadline_in_recovery_mode FROM PUBLIC;
 COMMENT ON FUNCTION defer_deadline_in_recovery_mode IS
-    'Leaves the deadline of a held delivery to be judged after its release: the file may have arrived in time.';
+    'Keeps a delivery from being marked as late while one of its jobs is in recovery mode, because the file may have '
+    'arrived in time. The deadline is checked again afterwards.';
 
 CREATE OR REPLACE FUNCTION close_job_in_recovery_mode(tenant uuid, job uuid) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -3173,12 +4354,13 @@ BEGIN
     SET status = 'Completed', delivery_forgotten = true, lease_expires_at = NULL, failure_reason = NULL
     WHERE tenant_id = tenant AND id = job AND NOT delivery_forgotten
       AND ((status IN ('Queued', 'Running', 'Delivering') AND public.job_in_recovery_mode(closed))
-           -- A replacement that the database has forgotten delivered its key.
+           -- The job failed, but a replacement that was lost in the restore may have delivered its key.
            OR (status = 'Failed' AND replaces_job_id IS NULL AND public.job_in_recovery_mode(closed)
                AND NOT EXISTS (SELECT FROM public.export_jobs AS other
                                WHERE other.tenant_id = tenant AND other.delivery_key = closed.delivery_key
                                  AND other.status IN ('Queued', 'Running', 'Delivering', 'Completed')))
-           -- It was released, and may have met its own file.
+           -- The job ran again after the loss was accepted, and found its final name occupied. The file with that name
+           -- may be its own, sent after the backup.
            OR (failure_reason = 'FinalNameOccupied' AND delivery_authorized_at IS NULL
                AND EXISTS (SELECT FROM public.accepted_losses AS accepted
                            WHERE coalesce(accepted.job_id, job) = job AND accepted.recorded_at > created_at)));
@@ -3186,8 +4368,90 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION close_job_in_recovery_mode FROM PUBLIC;
 COMMENT ON FUNCTION close_job_in_recovery_mode IS
-    'A change of state outside allowed_transitions, possible only for a job that a restore affected.';
+    'Records a job as delivered when a person has learned that the partner has its file, and marks it with '
+    'delivery_forgotten. This transition is not in allowed_transitions, and is possible only for a job that a restore '
+    'has affected. Returns false if the job does not qualify.';
 GRANT EXECUTE ON FUNCTION close_job_in_recovery_mode TO waybill_corrector;
+
+CREATE OR REPLACE FUNCTION job_is_consistent(job export_jobs) RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    broken text := CASE
+        WHEN job.status <> ALL ('{Queued,Running,Delivering,Canceled,Rejected,Stopped,Failed,Completed,OutcomeUnknown}')
+            THEN 'status'
+        WHEN job.failure_reason <> ALL (
+            '{BuildFailed,AttemptsExhausted,NotDelivered,FinalNameOccupied,OriginalDelivered}'
+        ) THEN 'failure_code'
+        WHEN (job.status = 'Failed') <> (job.failure_reason IS NOT NULL) THEN 'failure'
+        WHEN (job.status = 'Rejected') <> (job.rejection IS NOT NULL) THEN 'rejection'
+        WHEN (job.replaces_job_id IS NULL) <> (job.replacement_reason IS NULL) THEN 'replacement'
+        WHEN job.overwrite_agreement_ref IS NOT NULL AND job.replaces_job_id IS NULL THEN 'overwrite'
+        WHEN job.cannot_upload_statement IS NOT NULL
+            AND (job.replaces_job_id IS NULL OR job.cannot_upload_statement = '')
+        THEN 'cannot_upload'
+        WHEN job.version < 1 OR job.attempt_count < 0 OR job.sweep_count < 0 OR job.row_count < 0 THEN 'counts'
+        WHEN job.completed_by_pieces THEN CASE
+            WHEN job.status <> 'Completed'
+                OR num_nonnulls(job.attempt_id, job.lease_expires_at, job.delivery_authorized_at) > 0
+            THEN 'pieces'
+        END
+        -- A job has a lease exactly while an attempt works on it. A job that has ended keeps the attempt's id for the
+        -- audit.
+        WHEN (job.status IN ('Running', 'Delivering')) <> (job.lease_expires_at IS NOT NULL) THEN 'lease'
+        WHEN CASE
+            WHEN job.status IN ('Queued', 'Canceled', 'Rejected')
+                THEN job.attempt_id IS NOT NULL OR job.claimed_by IS NOT NULL
+            ELSE NOT job.delivery_forgotten
+                AND (job.attempt_id IS NULL OR job.claimed_by IS NULL OR job.attempt_count < 1)
+        END THEN 'attempt'
+        WHEN (job.status = 'Canceled') <> (job.cancellation_request_id IS NOT NULL) THEN 'canceled'
+        WHEN job.status = 'Stopped' AND job.stop_request_id IS NULL THEN 'stopped'
+        WHEN job.stop_request_id IS NOT NULL AND job.status IN ('Queued', 'Canceled', 'Rejected', 'Delivering')
+            THEN 'stop_queued'
+        -- Cutoff 2 (the authorization to send) records these four columns together, and every later status needs them.
+        WHEN num_nonnulls(
+            job.expected_file_name, job.expected_file_bytes, job.expected_file_sha256, job.delivery_authorized_at
+        ) NOT IN (0, 4)
+        THEN 'expected'
+        WHEN job.expected_file_bytes < 0 OR octet_length(job.expected_file_sha256) <> 32 OR job.expected_file_name = ''
+            THEN 'expected_values'
+        WHEN CASE
+            WHEN job.status IN ('Delivering', 'Completed', 'OutcomeUnknown')
+                THEN NOT job.delivery_forgotten AND job.delivery_authorized_at IS NULL
+            ELSE job.status <> 'Failed' AND job.delivery_authorized_at IS NOT NULL
+        END THEN 'authorized'
+        WHEN job.publish_intended_at IS NOT NULL AND job.delivery_authorized_at IS NULL THEN 'intended'
+    END;
+BEGIN
+    IF broken IS NOT NULL THEN
+        RAISE check_violation
+            USING CONSTRAINT = 'ck_export_jobs_' || broken,
+                  MESSAGE = format('job %s violates ck_export_jobs_%s', job.id, broken);
+    END IF;
+    RETURN true;
+END $$;
+REVOKE ALL ON FUNCTION job_is_consistent FROM PUBLIC;
+COMMENT ON FUNCTION job_is_consistent IS
+    'Checks the rules that every row of export_jobs must satisfy. Returns true, or raises check_violation with the '
+    'name of the broken rule.';
+GRANT EXECUTE ON FUNCTION job_is_consistent TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION event_is_consistent(kind text, version integer, worker_id text, observed_by text, detail jsonb)
+RETURNS boolean
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    RETURN CASE
+        WHEN kind = 'Claimed' THEN num_nulls(version, worker_id, detail) = 0
+        WHEN kind IN ('DeliveryEvidence', 'ResolvedByRecovery', 'Reconciled', 'Corrected')
+            THEN num_nulls(observed_by, detail) = 0
+        WHEN kind IN ('PublishIntended', 'Finished') THEN detail IS NOT NULL
+        WHEN kind IN ('StoppedByRecovery', 'RequeuedByRecovery') THEN observed_by IS NOT NULL
+        ELSE kind IN ('DeliveryAuthorized', 'Stopped', 'Failed', 'ReleasedByWorker', 'AttemptsExhausted')
+    END;
+END $$;
+REVOKE ALL ON FUNCTION event_is_consistent FROM PUBLIC;
+COMMENT ON FUNCTION event_is_consistent IS
+    'True if kind is a known kind of export_attempt_events, and the event has the fields that this kind requires.';
+GRANT EXECUTE ON FUNCTION event_is_consistent TO PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION guard_export_jobs_insert() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION guard_export_jobs_insert() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -3204,7 +4468,9 @@ BEGIN
     RETURN NEW;
 END $$;
 REVOKE ALL ON FUNCTION guard_export_jobs_insert FROM PUBLIC;
-COMMENT ON FUNCTION guard_export_jobs_insert IS 'Refuses a new job that the login may not create.';
+COMMENT ON FUNCTION guard_export_jobs_insert IS
+    'Refuses a new job that the current database role may not create, or whose version and counters do not have their '
+    'initial values.';
 
 REVOKE EXECUTE ON FUNCTION guard_export_jobs_update() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION guard_export_jobs_update() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -3242,7 +4508,7 @@ BEGIN
         RAISE EXCEPTION 'replacement % keeps the destination of its original', OLD.id USING ERRCODE = 'WB004';
     END IF;
 
-    -- An attempt begins with a claim, and its id leaves the row only with a requeue.
+    -- Only a claim sets the attempt's id, and only a requeue clears it.
     IF NEW.attempt_id IS DISTINCT FROM OLD.attempt_id
        AND NOT (OLD.status = 'Queued' AND NEW.status = 'Running')
        AND NOT (OLD.status = 'Running' AND NEW.status = 'Queued') THEN
@@ -3256,7 +4522,7 @@ BEGIN
         RAISE EXCEPTION 'only a claim records the database of job % anew', OLD.id USING ERRCODE = 'WB003';
     END IF;
 
-    -- The first stop request stands.
+    -- A stop request is set once, and a later one does not replace it.
     IF NEW.stop_request_id IS DISTINCT FROM OLD.stop_request_id
        AND NOT (
            OLD.stop_request_id IS NULL
@@ -3291,7 +4557,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION guard_export_jobs_update FROM PUBLIC;
 COMMENT ON FUNCTION guard_export_jobs_update IS
-    'Refuses edges that the login may not take, and changes of what never changes.';
+    'Refuses a status transition that the current database role may not make, and any change to a column outside the '
+    'step that is allowed to write it.';
 
 REVOKE EXECUTE ON FUNCTION guard_export_attempt_events() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION guard_export_attempt_events() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -3303,20 +4570,20 @@ BEGIN
     RETURN NEW;
 END $$;
 REVOKE ALL ON FUNCTION guard_export_attempt_events FROM PUBLIC;
-COMMENT ON FUNCTION guard_export_attempt_events IS 'Refuses event kinds that the login may not record.';
+COMMENT ON FUNCTION guard_export_attempt_events IS 'Refuses event kinds that the current database role may not record.';
 
 REVOKE EXECUTE ON FUNCTION guard_purged() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION guard_purged() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- The purge itself goes on to mask a piece's value.
+    -- After marking a job as purged, the purge still has to mask a piece's value in the file name.
     IF NEW.expected_file_name <> OLD.expected_file_name
        AND NEW.expected_file_name LIKE '%***%'
        AND to_jsonb(NEW) - 'expected_file_name' = to_jsonb(OLD) - 'expected_file_name'
     THEN
         RETURN NEW;
     END IF;
-    -- A person's replacement has locked its original, so it and a purge take turns.
+    -- A person's retry has locked the original job, so it cannot run at the same time as a purge of that job.
     IF TG_OP = 'UPDATE' OR (SELECT purged_at FROM export_jobs WHERE id = NEW.replaces_job_id) IS NOT NULL THEN
         RAISE EXCEPTION 'the history of this delivery was purged' USING ERRCODE = 'WB007';
     END IF;
@@ -3324,7 +4591,157 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION guard_purged FROM PUBLIC;
 COMMENT ON FUNCTION guard_purged IS
-    'Refuses to change or replace a purged job: its scope, and the evidence for a decision, are gone.';
+    'Refuses to change or replace a purged job, because its scope and the evidence needed for a decision are gone.';
+
+CREATE OR REPLACE VIEW destination_limits AS
+SELECT own.id AS destination_id, ARRAY[own.id] AS members, (own.rules ->> 'sessions')::bigint AS sessions,
+       own.rules -> 'rate' AS rate
+FROM destinations AS own
+WHERE own.rules ?| '{sessions,rate}'
+UNION ALL
+SELECT own.id, ARRAY(SELECT id FROM destinations WHERE lower(endpoint) = lower(own.endpoint)),
+       CASE
+           WHEN limiting.one_session_until > statement_timestamp() THEN 1
+           ELSE (limiting.rules ->> 'endpoint_sessions')::bigint
+       END,
+       limiting.rules -> 'endpoint_rate'
+FROM destinations AS own
+JOIN destinations AS limiting ON lower(limiting.endpoint) = lower(own.endpoint)
+WHERE limiting.rules ?| '{endpoint_sessions,endpoint_rate}' OR limiting.one_session_until > statement_timestamp();
+COMMENT ON VIEW destination_limits IS
+    'Each limit that applies to a destination, with the destinations that count against it.';
+GRANT SELECT ON destination_limits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION exhausted_rates(destination uuid) RETURNS TABLE (rate jsonb, has_room_at timestamptz)
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
+    SELECT bound.rate, oldest.recorded_at + period
+    FROM public.destination_limits AS bound, make_interval(secs => (bound.rate ->> 'seconds')::float8) AS period,
+         LATERAL (SELECT recorded_at FROM public.export_attempt_events AS claimed
+                  WHERE claimed.kind = 'Claimed' AND claimed.detail ->> 'destination_id' = ANY (bound.members::text[])
+                    AND claimed.recorded_at > (SELECT clock_timestamp()) - period
+                  ORDER BY recorded_at DESC OFFSET (bound.rate ->> 'jobs')::bigint - 1 LIMIT 1) AS oldest
+    WHERE bound.destination_id = destination;
+END $$;
+REVOKE ALL ON FUNCTION exhausted_rates FROM PUBLIC;
+COMMENT ON FUNCTION exhausted_rates IS
+    'Returns the rate limits of a destination and of its endpoint that allow no claim at present, each with the time '
+    'at which it allows one again.';
+GRANT EXECUTE ON FUNCTION exhausted_rates TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION exhausted_sessions(destination uuid, who uuid) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT min(bound.sessions)
+        FROM destination_limits AS bound
+        WHERE bound.destination_id = destination
+          AND bound.sessions <= (
+              SELECT count(*)
+              FROM session_slots AS slot
+              WHERE slot.destination_id = ANY (bound.members)
+                AND slot.expires_at >= clock_timestamp()
+                AND slot.turn < ALL (SELECT turn FROM session_slots WHERE holder = who)
+          )
+    );
+END $$;
+REVOKE ALL ON FUNCTION exhausted_sessions FROM PUBLIC;
+COMMENT ON FUNCTION exhausted_sessions IS
+    'Returns the lowest session limit that is used up by the slots ahead of the holder "who", or null if the holder '
+    'may open a session.';
+
+CREATE OR REPLACE FUNCTION admit_claim(destination uuid, attempt uuid, seconds float8) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM public.destination_limits WHERE destination_id = destination) THEN
+        RETURN true;
+    END IF;
+    PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1)) FROM public.destinations WHERE id = destination;
+    IF EXISTS (SELECT FROM public.exhausted_rates(destination)) THEN
+        RETURN false;
+    END IF;
+    RETURN coalesce(public.take_session_slot(destination, attempt, seconds, false), true);
+END $$;
+REVOKE ALL ON FUNCTION admit_claim FROM PUBLIC;
+COMMENT ON FUNCTION admit_claim IS
+    'True if the rate and session limits allow a claim. If sessions are limited, it takes a slot for the attempt for '
+    'this many seconds. Other claims at a limited endpoint wait until the caller commits.';
+GRANT EXECUTE ON FUNCTION admit_claim TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION take_session_slot(destination uuid, who uuid, seconds float8, waits boolean) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    admitted boolean;
+BEGIN
+    IF NOT EXISTS (SELECT FROM destination_limits WHERE destination_id = destination AND sessions IS NOT NULL) THEN
+        RETURN NULL;
+    END IF;
+    PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1)) FROM destinations WHERE id = destination;
+    DELETE FROM session_slots WHERE destination_id = destination AND expires_at < clock_timestamp();
+    admitted := (SELECT exhausted_sessions(destination, who)) IS NULL;
+    IF admitted OR waits THEN
+        INSERT INTO session_slots (holder, destination_id, expires_at)
+        VALUES (who, destination, clock_timestamp() + make_interval(secs => seconds))
+        ON CONFLICT (holder) DO UPDATE SET expires_at = excluded.expires_at;
+    END IF;
+    RETURN admitted;
+END $$;
+REVOKE ALL ON FUNCTION take_session_slot FROM PUBLIC;
+COMMENT ON FUNCTION take_session_slot IS
+    'Takes or renews a session slot for the holder "who". Returns true if the holder may open a session, false if the '
+    'limit is reached, and null if sessions are not limited. With waits, a holder that gets false keeps its place in '
+    'the queue.';
+GRANT EXECUTE ON FUNCTION take_session_slot TO waybill_reconciler, waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION pass_session_slot(destination uuid, who uuid, successor uuid, seconds float8) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    -- This commit need not be durable. If a crash loses it, the slot merely stays with its previous holder until it
+    -- expires. A claim that relies on the change commits durably afterwards, which flushes this commit too.
+    PERFORM set_config('synchronous_commit', 'off', true);
+    PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1)) FROM destinations WHERE id = destination;
+    -- Give up the slot if others are queued for one. Also give it up if the limit is shared with other destinations,
+    -- because their claims do not queue, so there is no way to see that they are waiting.
+    IF EXISTS (
+        SELECT FROM destination_limits AS bound
+        WHERE bound.destination_id = destination
+          AND bound.sessions IS NOT NULL
+          AND (
+              cardinality(bound.members) > 1
+              OR bound.sessions < (
+                  SELECT count(*)
+                  FROM session_slots
+                  WHERE destination_id = destination AND expires_at >= clock_timestamp()
+              )
+          )
+    ) THEN
+        RETURN false;
+    END IF;
+    -- The server may allow only one session for an account even though no rule says so. An idle session would then lock
+    -- out the account's other destinations, so it is kept only if a new job is ready to use it.
+    IF EXISTS (
+        SELECT FROM destinations AS own
+        JOIN destinations AS other ON lower(other.endpoint) = lower(own.endpoint)
+        WHERE own.id = destination AND other.id <> destination
+    )
+    AND NOT EXISTS (
+        SELECT FROM export_jobs
+        WHERE destination_id = destination
+          AND status = 'Queued'
+          AND attempt_count = 0
+          AND coalesce(not_before <= clock_timestamp(), true)
+    ) THEN
+        RETURN false;
+    END IF;
+    UPDATE session_slots SET holder = successor, expires_at = clock_timestamp() + make_interval(secs => seconds)
+    WHERE holder = who AND expires_at >= clock_timestamp();
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION pass_session_slot FROM PUBLIC;
+COMMENT ON FUNCTION pass_session_slot IS
+    'Transfers the slot of the holder "who" to successor, which is the next attempt of the same host, or the same '
+    'holder if it keeps an idle session open. Returns false if the slot has expired, or if anybody else may need it.';
+GRANT EXECUTE ON FUNCTION pass_session_slot TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION detect_session_limit(
     destination uuid, asking uuid, worker text, login_seconds float8, idle_seconds float8
@@ -3334,9 +4751,12 @@ DECLARE
     was_open boolean;
     may_be_open boolean;
 BEGIN
+    -- An attempt that has passed cutoff 2 has certainly logged in. Its session counts as open if it is still running,
+    -- or finished so recently that the session overlapped with the refused login.
     SELECT bool_or(job.delivery_authorized_at IS NOT NULL
                    AND (job.lease_expires_at > clock_timestamp()
-                        -- A worker uses its own idle session of a destination again; any other one is in the way.
+                        -- A worker reuses its own idle session with a destination, so that one cannot have caused the
+                        -- refusal. Any other session may have stayed open for idle_seconds.
                         OR finished.recorded_at > clock_timestamp() - make_interval(secs =>
                             CASE WHEN job.claimed_by = worker AND job.destination_id = destination THEN login_seconds
                                  ELSE login_seconds + idle_seconds END))),
@@ -3359,9 +4779,42 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION detect_session_limit FROM PUBLIC;
 COMMENT ON FUNCTION detect_session_limit IS
-    'After a refused login: true if that account had just let another of our attempts in, which limits it to one '
-    'session. Null: others are still trying.';
+    'Called after a refused login, to find out whether the server allows only one session. Returns true if another of '
+    'our attempts had a session with the same account at that time, and then limits the endpoint to one session for a '
+    'day. Returns null if other attempts are still running, so that it is too early to tell. asking is the job that '
+    'was refused, login_seconds the time since its login began, and idle_seconds how long workers keep an unused '
+    'session.';
 GRANT EXECUTE ON FUNCTION detect_session_limit TO waybill_reconciler, waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION pause_as_asked(destination uuid, wait interval) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE destinations
+    SET asked_wait_until = greatest(asked_wait_until, statement_timestamp() + wait),
+        paused_until = greatest(asked_wait_until, statement_timestamp() + wait),
+        pause_failures = greatest(pause_failures, 1), paused_at = statement_timestamp(), probe_job_id = NULL,
+        probe_until = NULL,
+        one_session_until = greatest(one_session_until, statement_timestamp() + wait + interval '10 minutes')
+    WHERE id = destination
+$$;
+REVOKE ALL ON FUNCTION pause_as_asked FROM PUBLIC;
+COMMENT ON FUNCTION pause_as_asked IS
+    'Pauses a destination whose server has asked us to wait (Retry-After). For ten minutes after the pause, its jobs '
+    'are sent one at a time, so that the server can turn away at most one of them.';
+GRANT EXECUTE ON FUNCTION pause_as_asked TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION add_wakeup(job uuid, of_priority integer, ready timestamptz) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    message uuid := gen_random_uuid();
+BEGIN
+    INSERT INTO public.outbox (message_id, kind, job_id, created_at)
+    VALUES (message, 'ExportReady', job, clock_timestamp());
+    INSERT INTO public.outbox_claims (message_id, priority, ready_at) VALUES (message, of_priority, ready);
+END $$;
+REVOKE ALL ON FUNCTION add_wakeup FROM PUBLIC;
+COMMENT ON FUNCTION add_wakeup IS
+    'Adds a wake-up for a job to the outbox, to be published no earlier than ready. It runs with the privileges of its '
+    'caller. All wake-ups are written through this function.';
+GRANT EXECUTE ON FUNCTION add_wakeup TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION unconfirmed_positions(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -3374,14 +4827,16 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION unconfirmed_positions FROM PUBLIC;
 COMMENT ON FUNCTION unconfirmed_positions IS
-    'The rows of a batch that have reached the partner only in unconfirmed files of an incomplete set.';
+    'Returns the positions of those rows of a batch that have reached the partner only in unconfirmed files of an '
+    'incomplete set.';
 
 CREATE OR REPLACE FUNCTION unconfirmed_entries(own export_jobs) RETURNS SETOF row_entries
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     of_set uuid := set_of(own);
 BEGIN
-    -- A purge removes acknowledgments, so the partner may have accepted a purged file.
+    -- A purge removes acknowledgments, so the partner may have accepted a purged file. The rows of a set with a purged
+    -- job therefore do not count as unconfirmed.
     IF of_set IS NULL OR EXISTS (SELECT FROM jobs_of_set(of_set) WHERE (job).purged_at IS NOT NULL) THEN
         RETURN;
     END IF;
@@ -3394,7 +4849,8 @@ BEGIN
     WHERE NOT isempty(positions) AND (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id);
 END $$;
 REVOKE ALL ON FUNCTION unconfirmed_entries FROM PUBLIC;
-COMMENT ON FUNCTION unconfirmed_entries IS 'The unconfirmed rows of a job''s set that have no newer version.';
+COMMENT ON FUNCTION unconfirmed_entries IS
+    'Returns the ledger entries of the unconfirmed rows in a job''s set, except for rows that have a newer version.';
 
 CREATE OR REPLACE FUNCTION set_is_superseded(own export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -3420,14 +4876,15 @@ BEGIN
                    WHERE batch_id = batch.id AND NOT is_current AND position <@ positions
                    OFFSET 0
                ) AS entry
+        -- `released_by` is set if a person has decided to send the row again.
         WHERE (entry.released_by IS NOT NULL AND was_given_up)
-           OR (batch.send <> 'all' AND (delivery_of_sent_row(entry.key)).kind = 'file')
+           OR (batch.send <> 'all' AND (batch_of_sent_row(entry.key)).kind = 'file')
     );
 END $$;
 REVOKE ALL ON FUNCTION set_is_superseded FROM PUBLIC;
 COMMENT ON FUNCTION set_is_superseded IS
-    'True if completing a job''s set could make the partner import a row that a later file has too, or that is to '
-    'be sent again because the set was given up.';
+    'True if completing a job''s set could make the partner import a row twice. That is so if a later file also has '
+    'one of its unconfirmed rows, or if the set was given up and such a row is to be sent again.';
 GRANT EXECUTE ON FUNCTION set_is_superseded TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -3440,7 +4897,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION id_range_of FROM PUBLIC;
 COMMENT ON FUNCTION id_range_of IS
-    'The ids that stand for a batch in owed_by. Those of consecutive batches touch, so a long outage makes one range.';
+    'Returns the range of ids that represents a batch in row_debts.owed_by. It begins just after the ledger''s '
+    'previous batch, so the ranges of consecutive batches merge. A row that stays owed through a long outage then '
+    'needs only one range.';
 
 CREATE OR REPLACE FUNCTION covers_batch(own row_batches, other row_batches) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
     SELECT (own).scope_digest = (other).scope_digest AND coalesce((own).period_end >= (other).period_end, true)
@@ -3448,12 +4907,13 @@ CREATE OR REPLACE FUNCTION covers_batch(own row_batches, other row_batches) RETU
 $$;
 REVOKE ALL ON FUNCTION covers_batch FROM PUBLIC;
 COMMENT ON FUNCTION covers_batch IS
-    'False if a batch may lack rows of another just because of its scope, its period or the lag of its source.';
+    'True if the query of batch `own` can be expected to return the rows that batch `other` found. False if it may '
+    'lack them merely because it has another scope, its period ends earlier, or its source database lagged behind.';
 
-CREATE OR REPLACE FUNCTION add_owed_rows(batch row_batches, keys uuid[], digests bigint[], reason text,
-    surplus boolean DEFAULT false)
-RETURNS void
-LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION add_owed_rows(
+    batch row_batches, keys uuid[], digests bigint[], reason text, surplus boolean DEFAULT false
+)
+RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     span int8multirange := id_range_of(batch);
 BEGIN
@@ -3464,7 +4924,10 @@ BEGIN
     UPDATE row_batches SET has_debts = true WHERE id = batch.id AND NOT has_debts AND FOUND;
 END $$;
 REVOKE ALL ON FUNCTION add_owed_rows FROM PUBLIC;
-COMMENT ON FUNCTION add_owed_rows IS 'Records that a batch has found these rows, unless they are owed already.';
+COMMENT ON FUNCTION add_owed_rows IS
+    'Records rows that a batch has found as owed, unless they are owed already. `reason` is the value for '
+    'row_debts.why. `surplus` means that the batch left the rows for a later file, so a decision about its own file '
+    'does not cover them.';
 
 CREATE OR REPLACE FUNCTION owe_again(batch row_batches, keys uuid[], digests bigint[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -3480,32 +4943,35 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION owe_again FROM PUBLIC;
 COMMENT ON FUNCTION owe_again IS
-    'Records that a batch owes rows that it had taken, because they did not arrive or were released.';
+    'Makes rows that a batch had taken owed again, because they did not arrive or a person has decided to send them '
+    'again.';
 
 CREATE OR REPLACE FUNCTION link_owed_rows(of_record integer, keys uuid[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
-    rule text := (SELECT send FROM row_records WHERE id = of_record);
+    send_rule text := (SELECT send FROM row_records WHERE id = of_record);
 BEGIN
-    UPDATE row_debts AS debt
+    UPDATE row_debts AS owed_row
     SET (carried_by, position) = (
         SELECT entry.batch_id, entry.position
         FROM row_entries AS entry
-        WHERE entry.key = debt.key
+        WHERE entry.key = owed_row.key
           AND is_current
-          AND (rule = 'once' OR entry.digest = debt.digest OR entry.batch_id > debt.seen_by)
+          AND (send_rule = 'once' OR entry.digest = owed_row.digest OR entry.batch_id > owed_row.seen_by)
     )
     WHERE key = ANY (keys)
-      AND (carried_by IS NOT NULL OR (SELECT true FROM row_entries WHERE key = debt.key AND is_current));
+      AND (carried_by IS NOT NULL OR (SELECT true FROM row_entries WHERE key = owed_row.key AND is_current));
 END $$;
 REVOKE ALL ON FUNCTION link_owed_rows FROM PUBLIC;
 COMMENT ON FUNCTION link_owed_rows IS
-    'Ties each of these debts to the batch that has its row now, in the owed version or a newer one.';
+    'Points each of these owed rows to the batch that currently has it, in the owed version or a newer one. If no '
+    'batch has it, the link is cleared.';
 
 CREATE OR REPLACE FUNCTION mark_owed_rows_seen(own row_batches, keys uuid[], digests bigint[]) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- This form finds each debt by its index, whatever the planner believes of the table's size.
-    INSERT INTO row_debts AS debt (key, batch_id, owed_by, digest, why, seen_by, carried_by, position)
+    -- This statement only updates existing rows. It is written as an upsert because ON CONFLICT always finds a row by
+    -- its index, whatever the planner estimates for the table's size.
+    INSERT INTO row_debts AS owed_row (key, batch_id, owed_by, digest, why, seen_by, carried_by, position)
     SELECT DISTINCT ON (one.key) one.key, own.id, '{}', one.digest, 'due', own.id, entry.batch_id, entry.position
     FROM unnest(keys, digests) AS one (key, digest)
     CROSS JOIN LATERAL (SELECT FROM row_debts WHERE key = one.key AND batch_id <> own.id LIMIT 1) AS owed
@@ -3518,30 +4984,41 @@ BEGIN
     ON CONFLICT (key) DO UPDATE
     SET seen_by = own.id, is_missing = false, digest = excluded.digest, carried_by = excluded.carried_by,
         position = excluded.position,
-        balanced_by = CASE WHEN own.kind = 'skip' OR owed_row_is_blocked(debt, excluded.digest)
-            THEN debt.balanced_by END,
-        why = CASE WHEN own.kind = 'skip' OR owed_row_is_blocked(debt, excluded.digest) THEN debt.why ELSE 'due' END;
+        balanced_by = CASE
+            WHEN own.kind = 'skip' OR owed_row_is_blocked(owed_row, excluded.digest) THEN owed_row.balanced_by
+        END,
+        why = CASE
+            WHEN own.kind = 'skip' OR owed_row_is_blocked(owed_row, excluded.digest) THEN owed_row.why
+            ELSE 'due'
+        END;
 END $$;
 REVOKE ALL ON FUNCTION mark_owed_rows_seen FROM PUBLIC;
 COMMENT ON FUNCTION mark_owed_rows_seen IS
-    'Notes that a batch was offered these rows. The offered version takes over a debt.';
+    'Records that a batch''s query has returned these rows. For each one that another batch had found and that is '
+    'still owed, the returned version becomes the owed one. The row becomes due, unless it is blocked or the batch is '
+    'a skip.';
 
 CREATE OR REPLACE FUNCTION owed_row_is_blocked(debt row_debts, offered bigint) RETURNS boolean LANGUAGE sql IMMUTABLE
     RETURN (debt).why = 'unsure' OR ((debt).why IN ('held', 'late') AND (debt).digest = offered);
 REVOKE ALL ON FUNCTION owed_row_is_blocked FROM PUBLIC;
 COMMENT ON FUNCTION owed_row_is_blocked IS
-    'True if no build may take an owed row. A held or late row is free once its values have changed.';
+    'True if no build may take an owed row, where `offered` is the digest of the values that the query has returned. A '
+    'row that may have been sent already is always blocked. One that is on hold or late is blocked until its values '
+    'change.';
 
 CREATE OR REPLACE FUNCTION arrived_rows(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF batch.kind = 'skip' THEN
         RETURN CASE WHEN batch.built_at IS NULL THEN '{}' ELSE batch.held END;
     END IF;
-    RETURN (SELECT coalesce(range_agg(positions), '{}') FROM jobs_with_batch(batch)
-    WHERE outcome_of_rows(job) = 'arrived');
+    RETURN (
+        SELECT coalesce(range_agg(positions), '{}') FROM jobs_with_batch(batch) WHERE outcome_of_rows(job) = 'arrived'
+    );
 END $$;
 REVOKE ALL ON FUNCTION arrived_rows FROM PUBLIC;
-COMMENT ON FUNCTION arrived_rows IS 'The positions of a batch that have arrived, or that a person has written off.';
+COMMENT ON FUNCTION arrived_rows IS
+    'Returns the positions of those rows of a batch that have arrived. For a finished skip, these are the rows that a '
+    'person has written off.';
 
 CREATE OR REPLACE FUNCTION batches_delivering_owed_rows(of_record integer) RETURNS TABLE (payer bigint, arrived int4multirange)
 LANGUAGE plpgsql STABLE ROWS 1 AS $$
@@ -3562,24 +5039,28 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION batches_delivering_owed_rows FROM PUBLIC;
 COMMENT ON FUNCTION batches_delivering_owed_rows IS
-    'The batches in which owed rows have arrived. Those debts are over, also before update_owed_rows has removed them.';
+    'Returns each batch of a ledger that has taken owed rows and has arrived at least in part: its id as `payer`, and '
+    'the positions that have arrived. The rows at those positions are not owed, even before update_owed_rows has '
+    'deleted them from row_debts.';
 
 CREATE OR REPLACE FUNCTION owed_rows_in(of_record integer) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
-    SELECT debt.*
+    SELECT owed_row.*
     FROM public.row_batches AS origin
-    JOIN public.row_debts AS debt ON debt.batch_id = origin.id
+    JOIN public.row_debts AS owed_row ON owed_row.batch_id = origin.id
     WHERE origin.record_id = of_record
       AND origin.has_debts
+      -- The subquery runs once, and maps each batch's id to its positions that have arrived.
       AND NOT coalesce(
-          debt.position <@ (
-              (SELECT jsonb_object_agg(payer, arrived)
-              FROM public.batches_delivering_owed_rows(of_record)) ->> carried_by::text
+          owed_row.position <@ (
+              (SELECT jsonb_object_agg(payer, arrived) FROM public.batches_delivering_owed_rows(of_record))
+                  ->> carried_by::text
           )::int4multirange,
           false
       )
 $$;
 REVOKE ALL ON FUNCTION owed_rows_in FROM PUBLIC;
-COMMENT ON FUNCTION owed_rows_in IS 'The debts of a record whose rows have not arrived.';
+COMMENT ON FUNCTION owed_rows_in IS
+    'Returns the owed rows of a ledger, without those in row_debts that have arrived meanwhile.';
 
 CREATE OR REPLACE FUNCTION rows_to_owe_again(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -3594,8 +5075,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION rows_to_owe_again FROM PUBLIC;
 COMMENT ON FUNCTION rows_to_owe_again IS
-    'The positions of a batch that did not arrive, and become debts at the next build. Until then, a replacement can '
-    'send the kept file.';
+    'Returns the positions of those rows of a batch that did not arrive, and that the ledger does not yet list as owed '
+    'again. The next build records them as owed. Until then, a replacement can send the kept file.';
 
 CREATE OR REPLACE FUNCTION report_stuck_owed_rows(of_record integer) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -3606,7 +5087,8 @@ BEGIN
     WHERE record_id = of_record
       AND has_debts
       AND (rows_dropped > 0 OR (SELECT true FROM rows_owed_by(origin) WHERE needs_person LIMIT 1))
-      -- The conflict would wait for whoever changes that problem, and they may be waiting for the record.
+      -- This check prevents a deadlock. ON CONFLICT alone would wait for a transaction that is changing the open
+      -- problem, and that transaction may be waiting for our lock on the ledger.
       AND NOT EXISTS (
           SELECT FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND closed_at IS NULL
       )
@@ -3614,11 +5096,26 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION report_stuck_owed_rows FROM PUBLIC;
 COMMENT ON FUNCTION report_stuck_owed_rows IS
-    'Opens a problem for each file whose owed rows do not leave by themselves.';
+    'Opens a problem for each delivery of a ledger with owed rows that will not be sent until a person acts, or whose '
+    'builder reported fewer rows than it received.';
+
+CREATE OR REPLACE FUNCTION batches_of_delivery(tenant uuid, key text) RETURNS SETOF row_batches
+LANGUAGE plpgsql STABLE ROWS 2 AS $$
+BEGIN
+    RETURN QUERY
+    SELECT batch.*
+    FROM export_jobs AS job, LATERAL (SELECT * FROM row_batches WHERE job_id = job.id OFFSET 0) AS batch
+    WHERE job.tenant_id = tenant AND job.delivery_key = key AND batch.send <> 'all';
+END $$;
+REVOKE ALL ON FUNCTION batches_of_delivery FROM PUBLIC;
+COMMENT ON FUNCTION batches_of_delivery IS
+    'Returns the batches of all jobs and attempts of a delivery key, except those that were taken under send = "all".';
 
 CREATE OR REPLACE FUNCTION rows_owed_by(batch row_batches)
 RETURNS TABLE (key uuid, why text, needs_person boolean, is_carried boolean, is_surplus boolean)
 LANGUAGE sql STABLE AS $$
+    -- The three branches find the stored owed rows of an ordinary batch, those of a piece's batch, and the rows that
+    -- did not arrive but are not yet stored as owed.
     SELECT key, CASE WHEN is_missing THEN 'missing' ELSE why END, needs_person,
            coalesce(
                carried_by <@ (
@@ -3637,7 +5134,8 @@ LANGUAGE sql STABLE AS $$
       AND batch_id <= batch.id
       AND upper(owed_by) > batch.id
       AND owed_by @> batch.id
-      -- A new record begins in 1970, so it finds the rows of a retired one again, unless they are missing.
+      -- The watermark of a new ledger starts at 1970, so that ledger finds the owed rows of a retired one again. A
+      -- retired ledger therefore owes only the rows that are missing from the query.
       AND (is_missing OR (SELECT retired_at IS NULL FROM public.row_records WHERE id = batch.record_id))
     UNION ALL
     SELECT *, false
@@ -3657,8 +5155,9 @@ LANGUAGE sql STABLE AS $$
 $$;
 REVOKE ALL ON FUNCTION rows_owed_by FROM PUBLIC;
 COMMENT ON FUNCTION rows_owed_by IS
-    'The rows that a batch has found, and that are neither delivered nor in its own waiting file. A key may come '
-    'twice.';
+    'Returns the rows that a batch has found, and that are neither delivered nor in its own waiting file. The same key '
+    'may be returned twice. `why` is row_debts.why, or missing. `is_carried` means that the row is in another batch '
+    'that may still arrive, and `is_surplus` that this batch left it for a later file.';
 
 CREATE OR REPLACE FUNCTION batch_has_arrived(batch row_batches) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -3678,7 +5177,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION batch_has_arrived FROM PUBLIC;
 COMMENT ON FUNCTION batch_has_arrived IS
-    'True of a batch that was delivered or skipped, that had nothing to send, or whose rows have all gone to pieces.';
+    'True if a batch is complete and was delivered, was a skip, had nothing to send, or has passed all its rows on to '
+    'pieces.';
 GRANT EXECUTE ON FUNCTION batch_has_arrived TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION is_accounted_for(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -3687,8 +5187,9 @@ BEGIN
         AND (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id)
         AND (
             batch.built_at IS NOT NULL
-            -- Nobody knows which rows a build would have found after it broke off, unless a later one has asked for the
-            -- same time.
+            -- If a build broke off, it is unknown which rows it would have found. They are accounted for only if a
+            -- later batch has queried the same span of time and has arrived. That does not apply to a query that uses
+            -- :period_start, which hides older rows.
             OR EXISTS (
                 SELECT FROM row_batches AS later
                 WHERE record_id = batch.record_id
@@ -3699,54 +5200,75 @@ BEGIN
                   AND batch_has_arrived(later)
             )
                 AND NOT EXISTS (
-                    SELECT FROM row_records AS known
+                    SELECT FROM row_records AS ledger
                     JOIN destination_versions USING (destination_id)
-                    WHERE known.id = batch.record_id
+                    WHERE ledger.id = batch.record_id
                       AND in_force_since IS NOT NULL
                       AND 'period_start' = ANY (parameters)
                 )
         );
 END $$;
 REVOKE ALL ON FUNCTION is_accounted_for FROM PUBLIC;
-COMMENT ON FUNCTION is_accounted_for IS 'True if the record knows every row that a batch should have taken.';
+COMMENT ON FUNCTION is_accounted_for IS
+    'True if the ledger knows every row that a batch should have taken, so that none is lost if its file is never '
+    'sent.';
 
 CREATE OR REPLACE FUNCTION owed_rows_of_piece(batch row_batches)
 RETURNS TABLE (key uuid, why text, needs_person boolean, is_carried boolean)
 LANGUAGE plpgsql STABLE ROWS 10 SET enable_seqscan = off AS $$
 BEGIN
+    -- `returned_at` is set once some of the batch's rows turned out not to have arrived. `was_passed` means that a
+    -- later batch has taken one of its rows, or marked one to be sent again.
     IF batch.returned_at IS NULL AND NOT batch.was_passed AND NOT batch.has_debts THEN
         RETURN;
     END IF;
     RETURN QUERY
     SELECT one.key, CASE WHEN one.is_missing THEN 'missing' ELSE one.why END, one.needs_person,
-           coalesce(carrier.is_open, false)
+           coalesce(carrying_batch.is_open, false)
     FROM (
-        SELECT (debt).carried_by, array_agg(debt) AS debts
+        SELECT (owed_row).carried_by, array_agg(owed_row) AS owed_rows
         FROM (
-            SELECT (SELECT own FROM row_debts AS own WHERE own.key = entry.key) AS debt
+            SELECT (SELECT own FROM row_debts AS own WHERE own.key = entry.key) AS owed_row
             FROM row_entries AS entry
             WHERE batch_id = batch.id
             OFFSET 0
         ) AS found
-        WHERE (debt).owed_by @> batch.id
+        WHERE (owed_row).owed_by @> batch.id
         GROUP BY 1
     ) AS owed
     LEFT JOIN LATERAL (
-        SELECT arrived_rows(other) AS arrived, is_open AND id <> batch.id
-            AND isempty(rows_to_owe_again(other)) AS is_open
+        SELECT arrived_rows(other) AS arrived,
+               is_open AND id <> batch.id AND isempty(rows_to_owe_again(other)) AS is_open
         FROM row_batches AS other
         WHERE id = owed.carried_by
         OFFSET 0
-    ) AS carrier ON true
+    ) AS carrying_batch ON true
     CROSS JOIN LATERAL (
-        SELECT * FROM unnest(owed.debts) WHERE NOT coalesce(position <@ carrier.arrived, false) OFFSET 0
+        SELECT * FROM unnest(owed.owed_rows) WHERE NOT coalesce(position <@ carrying_batch.arrived, false) OFFSET 0
     ) AS one
     WHERE one.is_missing OR (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id);
 END $$;
 REVOKE ALL ON FUNCTION owed_rows_of_piece FROM PUBLIC;
 COMMENT ON FUNCTION owed_rows_of_piece IS
-    'The debts of a piece''s batch. It looks them up by their keys, because thousands of other batches may have debts '
-    'too.';
+    'Returns the owed rows of a piece''s batch, for rows_owed_by. It looks them up by their keys, because the batches '
+    'of thousands of other pieces may have owed rows too.';
+
+CREATE OR REPLACE FUNCTION pieces_owe_rows(run uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM export_jobs AS piece,
+               LATERAL (
+                   SELECT batch
+                   FROM row_batches AS batch
+                   WHERE job_id = piece.id AND (piece.status <> 'Completed' OR was_passed OR has_debts)
+                   OFFSET 0
+               ) AS own
+        WHERE piece_of = run AND EXISTS (SELECT FROM rows_owed_by(batch) OFFSET 0)
+    );
+END $$;
+REVOKE ALL ON FUNCTION pieces_owe_rows FROM PUBLIC;
+COMMENT ON FUNCTION pieces_owe_rows IS
+    'True if a piece of the run owes rows: they must still go into another file, or that file has yet to arrive.';
 
 CREATE OR REPLACE FUNCTION jobs_with_batch(batch row_batches) RETURNS TABLE (job export_jobs, positions int4multirange)
 LANGUAGE plpgsql STABLE AS $$
@@ -3757,6 +5279,7 @@ BEGIN
     JOIN public.kept_files AS kept ON kept.upload_id = file.upload_id AND kept.is_fixed
     WHERE file.batch_id = batch.id
     UNION ALL
+    -- A job without a fixed kept file sends everything that its latest attempt has taken.
     SELECT one, '{[0,)}'
     FROM public.export_jobs AS one
     WHERE id = batch.job_id
@@ -3765,8 +5288,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION jobs_with_batch FROM PUBLIC;
 COMMENT ON FUNCTION jobs_with_batch IS
-    'The jobs whose files have rows of a batch: the one that built it, the members of its set, replacements and '
-    'resends.';
+    'Returns the jobs whose files contain rows of a batch, each with the positions of those rows. These are the job '
+    'that built the batch, the members of its set, and their replacements and resends.';
 GRANT EXECUTE ON FUNCTION jobs_with_batch TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION rows_in_file_of(job export_jobs) RETURNS TABLE (batch_id bigint, positions int4multirange)
@@ -3785,15 +5308,17 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION rows_in_file_of FROM PUBLIC;
 COMMENT ON FUNCTION rows_in_file_of IS
-    'The rows in a job''s file: those of its kept file, or those that its last attempt has taken.';
+    'Returns the rows in a job''s file, as positions in batches. They are those of its kept file if that is fixed, and '
+    'otherwise those that its latest attempt has taken.';
 GRANT EXECUTE ON FUNCTION rows_in_file_of TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION outcome_of_rows(job export_jobs) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     IF job.status = 'Completed' THEN
-        -- After a restore, a job may build again and meet the file that it had sent in the lost time.
-        -- That file has other rows.
+        -- After a restore, a job may build its file again, and then find at the partner the file that it had sent in
+        -- the lost time. A person closes it as delivered (`delivery_forgotten`). The file that arrived has other rows
+        -- than the new build, so the rows of the new build do not count as sent.
         RETURN CASE
             WHEN job.delivery_forgotten
                 AND job.delivery_authorized_at IS NULL
@@ -3808,7 +5333,7 @@ BEGIN
     ELSIF job.status IN ('Queued', 'Running', 'Delivering') THEN
         RETURN 'pending';
     ELSIF job.status = 'OutcomeUnknown' THEN
-        -- The replacement of such a job has carried the same rows.
+        -- The replacement of a job with an unknown outcome has the same rows, so they have arrived if it has.
         RETURN CASE
             WHEN EXISTS (
                 SELECT FROM export_jobs
@@ -3822,8 +5347,8 @@ BEGIN
     ) THEN
         RETURN 'returned';
     END IF;
-    -- A later look, or a replacement, has seen the file of a job that is recorded as failed.
-    -- A dismissal does not settle that.
+    -- The job is recorded as failed, but a later check of the partner's server, or a replacement, may have seen its
+    -- file there. The rows are then unconfirmed, even if a person has dismissed the problem.
     IF (
         EXISTS (
             SELECT FROM events WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = 'Failed'
@@ -3840,16 +5365,19 @@ BEGIN
     ) THEN
         RETURN 'in_doubt';
     END IF;
+    -- A failed piece keeps its rows until a person decides.
     IF job.piece_of IS NOT NULL THEN
         RETURN CASE status_of_piece(job) WHEN 'failed' THEN 'pending' ELSE 'returned' END;
     END IF;
-    -- A set can be completed only with the files that it has.
+    -- A set can be completed only with the files that were built for it. So a failed file keeps its rows until the set
+    -- has ended or is given up.
     RETURN CASE WHEN set_of(job) IS NOT NULL AND NOT set_has_ended(set_of(job)) AND set_given_up_by(set_of(job)) IS NULL
                 THEN 'pending' ELSE 'returned' END;
 END $$;
 REVOKE ALL ON FUNCTION outcome_of_rows FROM PUBLIC;
 COMMENT ON FUNCTION outcome_of_rows IS
-    'What a job means for the rows in its file: arrived, in_doubt, pending (they can still leave with it) or returned.';
+    'Returns what became of the rows in a job''s file: arrived, in_doubt (they may have arrived), pending (they can '
+    'still be sent in this file) or returned (they did not arrive in this file, and will not).';
 GRANT EXECUTE ON FUNCTION outcome_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -3864,15 +5392,17 @@ BEGIN
         held := CASE WHEN is_open OR batch.built_at IS NOT NULL THEN batch.held ELSE '{}' END;
         RETURN;
     END IF;
-    -- A file that has not left gets no returned row back.
-    SELECT coalesce(range_agg(positions) FILTER (WHERE fate = 'arrived'), '{}'),
-           coalesce(range_agg(positions) FILTER (WHERE fate = 'in_doubt'), '{}')
-               + coalesce(range_agg(positions) FILTER (WHERE fate = 'pending'), '{}') * batch.held
+    -- The intersection with `batch.held` keeps a file that is still to be sent from taking back rows that are already
+    -- owed again.
+    SELECT coalesce(range_agg(positions) FILTER (WHERE outcome = 'arrived'), '{}'),
+           coalesce(range_agg(positions) FILTER (WHERE outcome = 'in_doubt'), '{}')
+               + coalesce(range_agg(positions) FILTER (WHERE outcome = 'pending'), '{}') * batch.held
     INTO arrived, unsettled
-    FROM (SELECT positions, public.outcome_of_rows(job) AS fate FROM public.jobs_with_batch(batch) OFFSET 0) AS carrier;
+    FROM (SELECT positions, public.outcome_of_rows(job) AS outcome FROM public.jobs_with_batch(batch) OFFSET 0) AS file;
     held := arrived + unsettled;
     is_open := NOT isempty(unsettled - arrived);
-    -- A partner may import a set when its last file arrives. Until then, newer versions of all its rows must wait.
+    -- A partner may import a set only when its last file arrives. The batch stays open until then, which makes newer
+    -- versions of all its rows wait. Otherwise the older versions could be imported last.
     IF batch.send = 'changes' AND NOT is_open AND NOT isempty(arrived) THEN
         is_open := coalesce(
             (
@@ -3886,8 +5416,21 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION status_of_batch FROM PUBLIC;
 COMMENT ON FUNCTION status_of_batch IS
-    'The values of held and is_open that follow from the present state of the jobs.';
+    'Computes a batch''s `held` (the positions that have arrived or still may) and `is_open` (some are not settled) '
+    'from the present state of its jobs. The stored columns are only as recent as the batch''s last review.';
 GRANT EXECUTE ON FUNCTION status_of_batch TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION entries_of_row(row_digest uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
+BEGIN ATOMIC
+    SELECT * FROM row_entries WHERE key = row_digest AND is_current
+    UNION ALL
+    SELECT * FROM row_entries WHERE key = row_digest AND NOT is_current;
+END;
+REVOKE ALL ON FUNCTION entries_of_row FROM PUBLIC;
+COMMENT ON FUNCTION entries_of_row IS
+    'Returns all ledger entries of one row, given the digest of its key. Current and earlier entries are read '
+    'separately, because each kind has its own partial index.';
+GRANT EXECUTE ON FUNCTION entries_of_row TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION obstacle_of_rows_in(job export_jobs) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -3900,18 +5443,20 @@ BEGIN
             CASE
                 WHEN carried.batch_id IS NOT NULL
                     THEN obstacle_of_rows(carried.batch_id, carried.positions, job.resends IS NOT NULL)
-                WHEN job.resends IS NULL OR record.send = 'changes' THEN 'unrecorded'
+                WHEN job.resends IS NULL OR ledger.send = 'changes' THEN 'unrecorded'
             END
         )
-        FROM row_records AS record
+        FROM row_records AS ledger
         LEFT JOIN rows_in_file_of(job) AS carried
-            ON record.id = (SELECT record_id FROM row_batches WHERE id = carried.batch_id)
-        WHERE record.destination_id = job.destination_id AND record.retired_at IS NULL AND record.send <> 'all'
+            ON ledger.id = (SELECT record_id FROM row_batches WHERE id = carried.batch_id)
+        WHERE ledger.destination_id = job.destination_id AND ledger.retired_at IS NULL AND ledger.send <> 'all'
     );
 END $$;
 REVOKE ALL ON FUNCTION obstacle_of_rows_in FROM PUBLIC;
 COMMENT ON FUNCTION obstacle_of_rows_in IS
-    'Why the file that a job has built or kept must not leave, by the records in force.';
+    'Returns why the destination''s active ledgers forbid sending the file that a job has built or kept, or null if '
+    'they allow it. The code is overtaken if the job''s set is superseded, unrecorded if a ledger has no batch for the '
+    'file, or one of the codes of obstacle_of_rows.';
 GRANT EXECUTE ON FUNCTION obstacle_of_rows_in TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -3919,9 +5464,9 @@ CREATE OR REPLACE FUNCTION obstacle_of_rows(named bigint, positions int4multiran
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     batch row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
-    rule text := (SELECT send FROM row_records WHERE id = batch.record_id);
+    send_rule text := (SELECT send FROM row_records WHERE id = batch.record_id);
 BEGIN
-    IF rule = 'all' THEN
+    IF send_rule = 'all' THEN
         RETURN NULL;
     ELSIF batch.built_at IS NULL OR (batch.send = 'all' AND NOT is_resend) THEN
         RETURN 'unrecorded';
@@ -3929,17 +5474,21 @@ BEGIN
         RETURN 'returned';
     ELSIF is_resend THEN
         -- A resend repeats rows on purpose, but never an older version.
-        RETURN CASE WHEN rule = 'changes' AND batch.was_passed AND EXISTS (
+        RETURN CASE WHEN send_rule = 'changes' AND batch.was_passed AND EXISTS (
             SELECT FROM row_entries AS own, entries_of_row(own.key) AS other
             WHERE own.batch_id = named AND NOT own.is_current AND own.position <@ positions
-              -- Without `+ 0`, a plan may read all later batches for each row, if the statistics do not know them yet.
+              -- `+ 0` keeps the planner from using an index on batch_id. If its statistics do not include the later
+              -- batches yet, it might otherwise read all of them for each row.
               AND other.batch_id + 0 > named AND other.digest IS DISTINCT FROM own.digest
               AND other.position <@ (SELECT held FROM row_batches WHERE id = other.batch_id)) THEN 'outdated' END;
     ELSIF batch.was_passed AND EXISTS (
         SELECT FROM row_entries AS own
         WHERE batch_id = named AND NOT is_current AND position <@ positions
-          AND (released_by IS NOT NULL OR EXISTS (SELECT FROM active_entries_of_row(own.key)
-          WHERE batch_id + 0 > named))) THEN
+          AND (
+              released_by IS NOT NULL
+              OR EXISTS (SELECT FROM active_entries_of_row(own.key) WHERE batch_id + 0 > named)
+          )
+    ) THEN
         RETURN 'decided';
     ELSIF EXISTS (
         SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at AND id <> named
@@ -3947,26 +5496,89 @@ BEGIN
         RETURN CASE WHEN EXISTS (
             SELECT FROM row_entries AS own, active_entries_of_row(own.key) AS other
             WHERE own.batch_id = named AND own.position <@ positions AND other.batch_id <> named
-              AND (rule = 'once' OR other.digest = own.digest OR other.batch_id > named)
+              AND (send_rule = 'once' OR other.digest = own.digest OR other.batch_id > named)
               AND (SELECT revived_at FROM row_batches WHERE id = other.batch_id) > batch.began_at) THEN 'arrived' END;
     END IF;
     RETURN NULL;
 END $$;
 REVOKE ALL ON FUNCTION obstacle_of_rows FROM PUBLIC;
 COMMENT ON FUNCTION obstacle_of_rows IS
-    'Why these rows of a batch must not leave: unrecorded, returned, outdated, decided (skipped or released) or '
-    'arrived (in another file).';
+    'Returns why the rows at these positions of batch `named` must not be sent, or null if they may. unrecorded: the '
+    'batch is unfinished, or was built without filtering out sent rows. returned: some of the rows are owed again. '
+    'outdated: a resend would repeat an older version of a row. decided: a person has since skipped a row, or marked '
+    'it to be sent again. arrived: a row has turned out to have arrived in another file, or may have.';
 GRANT EXECUTE ON FUNCTION obstacle_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION row_conditions(job export_jobs, rules jsonb) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id)
+        OR EXISTS (SELECT FROM query_checks WHERE destination_id = job.destination_id AND fault IS NOT NULL);
+    has_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
+    unprotected text[] := ARRAY(SELECT version_digest FROM protection_gaps(job.destination_id) WHERE missing <> '{}');
+    active destination_versions;
+BEGIN
+    IF NOT (has_notes OR has_one_receiver OR unprotected <> '{}') THEN
+        RETURN NULL;
+    END IF;
+    SELECT * INTO active
+    FROM destination_versions
+    WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL;
+    RETURN jsonb_build_object(
+        'queries', coalesce(rules #> '{rows,queries}', '{}'),
+        'query_digest', active.query_digest,
+        'has_source_notes', has_notes,
+        'unprotected_versions', unprotected,
+        'missing_protection', CASE WHEN unprotected = '{}' THEN '{}' ELSE missing_protection(job.destination_id) END,
+        -- These versions deliver to another account or folder than the active version does.
+        'misdirected_versions', ARRAY(
+            SELECT digest
+            FROM destination_versions
+            WHERE has_one_receiver AND destination_id = job.destination_id AND receiver <> active.receiver
+        ),
+        'waits', CASE WHEN has_one_receiver THEN why_rows_wait(job.destination_id) END,
+        'obstacle', CASE
+            WHEN job.status = 'Queued' AND EXISTS (SELECT FROM kept_files WHERE job_id = job.id AND is_fixed)
+                THEN obstacle_of_rows_in(job)
+        END
+    );
+END $$;
+REVOKE ALL ON FUNCTION row_conditions FROM PUBLIC;
+COMMENT ON FUNCTION row_conditions IS
+    'Returns the part of job_conditions that concerns the ledger, the source and the protection of files (encryption, '
+    'signing and approval), or null if none of that applies. `rules` are the rules of the job''s destination.';
+GRANT EXECUTE ON FUNCTION row_conditions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION guard_rows(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    obstacle text;
+BEGIN
+    -- This lock prevents a race with a review, which makes rows owed again. Either the review waits and then sees that
+    -- this job is being sent, or it has committed before the next statement checks the rows.
+    PERFORM FROM row_records WHERE destination_id = changed.destination_id AND retired_at IS NULL ORDER BY id FOR SHARE;
+    IF FOUND THEN
+        obstacle := coalesce(why_rows_wait(changed.destination_id), obstacle_of_rows_in(changed));
+    END IF;
+    IF obstacle IS NOT NULL THEN
+        RAISE EXCEPTION 'the rows of job % must not leave (%)', changed.id, obstacle USING ERRCODE = 'WB010';
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION guard_rows FROM PUBLIC;
+COMMENT ON FUNCTION guard_rows IS
+    'Raises an error at cutoff 2 if the ledger has not assigned a file''s rows to that file, has taken them back '
+    'since, or is waiting for a person''s decision.';
 
 CREATE OR REPLACE FUNCTION filters_sent_rows(of_record integer) RETURNS boolean LANGUAGE sql STABLE
     RETURN (SELECT send <> 'all' FROM public.row_records WHERE id = of_record);
 REVOKE ALL ON FUNCTION filters_sent_rows FROM PUBLIC;
 COMMENT ON FUNCTION filters_sent_rows IS
-    'False if every file has all rows of the query, so that a release would change nothing.';
+    'True if a ledger keeps rows that were already sent out of later files. Under send = "all" every file has all rows '
+    'of the query, so marking a row to be sent again would change nothing.';
 GRANT EXECUTE ON FUNCTION filters_sent_rows TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION delivery_of_sent_row(of_key uuid) RETURNS row_batches
+CREATE OR REPLACE FUNCTION batch_of_sent_row(of_key uuid) RETURNS row_batches
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 BEGIN
     RETURN (
@@ -3975,8 +5587,10 @@ BEGIN
         WHERE id = (SELECT batch_id FROM row_entries WHERE key = of_key AND is_current)
     );
 END $$;
-REVOKE ALL ON FUNCTION delivery_of_sent_row FROM PUBLIC;
-COMMENT ON FUNCTION delivery_of_sent_row IS 'The file or skip because of which a row counts as sent.';
+REVOKE ALL ON FUNCTION batch_of_sent_row FROM PUBLIC;
+COMMENT ON FUNCTION batch_of_sent_row IS
+    'Returns the batch, a file or a skip, because of which the row with this key counts as sent. Null if there is '
+    'none.';
 
 CREATE OR REPLACE FUNCTION why_rows_wait(destination uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -3987,19 +5601,35 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION why_rows_wait FROM PUBLIC;
 COMMENT ON FUNCTION why_rows_wait IS
-    'What a person must say about a destination''s records before any of its jobs starts.';
+    'Returns what a person must confirm about a destination''s ledgers before any of its jobs may start, as a code of '
+    'why_ledger_waits, or null. If there are several codes, restored comes first and earlier_files last.';
 GRANT EXECUTE ON FUNCTION why_rows_wait TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION why_ledger_waits(known row_records) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN CASE WHEN NOT history_is_known(NULL, known.known_system, known.known_timeline, true) THEN 'restored'
-                WHEN known.receiver <> receiver_in_force(known.destination_id) THEN 'other_receiver'
+                WHEN known.receiver <> active_receiver(known.destination_id) THEN 'other_receiver'
                 WHEN known.question IS NOT NULL THEN known.question
                 WHEN known.lacks_earlier_files THEN 'earlier_files' END;
 END $$;
 REVOKE ALL ON FUNCTION why_ledger_waits FROM PUBLIC;
-COMMENT ON FUNCTION why_ledger_waits IS 'Why a record may no longer say which rows the partner has.';
+COMMENT ON FUNCTION why_ledger_waits IS
+    'Returns why a ledger may be wrong about which rows the partner has, or null if it can be trusted. restored: the '
+    'database was restored or has failed over. other_receiver: the destination delivers to another account or folder. '
+    'earlier_files: the ledger may lack rows that were sent or written off. Any other code is the open question in '
+    'row_records.question.';
+
+CREATE OR REPLACE FUNCTION active_receiver(destination uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT receiver FROM public.destination_versions
+        WHERE destination_id = destination AND in_force_since IS NOT NULL
+    );
+END $$;
+REVOKE ALL ON FUNCTION active_receiver FROM PUBLIC;
+COMMENT ON FUNCTION active_receiver IS
+    'Returns the account and folder to which a destination''s active version delivers.';
 
 CREATE OR REPLACE FUNCTION watermark(of_record integer, scope bytea) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -4007,11 +5637,13 @@ DECLARE
     first_unsettled timestamptz;
     latest timestamptz;
 BEGIN
-    -- The standing is asked for, and not read from the row, so that a preview gets the same answer as a build.
+    -- The watermark must not pass a batch that is unsettled, or whose undelivered rows are not yet stored as owed. Each
+    -- batch's status is computed here, because only a review updates the stored one. A preview thus gets the same
+    -- answer as a build.
     SELECT coalesce(min(began_at), 'infinity') INTO first_unsettled
-    FROM row_batches AS batch, status_of_batch(batch) AS now
+    FROM row_batches AS batch, status_of_batch(batch) AS present
     WHERE record_id = of_record AND (batch.is_open OR batch.held <> applied) AND (rows_taken > 0 OR built_at IS NULL)
-      AND (now.is_open OR NOT applied * int4multirange(int4range(0, rows_read)) <@ now.held);
+      AND (present.is_open OR NOT applied * int4multirange(int4range(0, rows_read)) <@ present.held);
     SELECT (batch).covers_until
     INTO latest
     FROM (
@@ -4029,7 +5661,7 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION watermark FROM PUBLIC;
 COMMENT ON FUNCTION watermark IS
-    'The time up to which builds have found the rows of this scope; 1970 if there is none.';
+    'Returns the time up to which builds have found the rows of this scope, or 1970 if there is no such time yet.';
 GRANT EXECUTE ON FUNCTION watermark TO waybill_api, waybill_worker;
 
 CREATE OR REPLACE FUNCTION delivered_until(of_record integer, scope bytea) RETURNS timestamptz
@@ -4038,6 +5670,7 @@ DECLARE
     owed_since timestamptz;
     withdrawn timestamptz := withdrawn_since(of_record, scope);
 BEGIN
+    -- Late rows, and rows that may have been sent already, wait for a decision and do not keep the watermark back.
     SELECT min(since)
     INTO owed_since
     FROM row_batches AS origin
@@ -4047,7 +5680,8 @@ BEGIN
       AND EXISTS (
           SELECT FROM owed_rows_in(of_record) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
       );
-    -- Where no daily balance looks for withdrawn rows, each build does.
+    -- A withdrawn row must be found if it comes back. If the destination has no daily balance to do that, each build
+    -- reads back far enough.
     IF withdrawn IS NOT NULL THEN
         SELECT least(owed_since, CASE WHEN NOT rules -> 'rows' ? 'balance_seconds' THEN withdrawn END)
         INTO owed_since
@@ -4057,7 +5691,9 @@ BEGIN
     RETURN least(watermark(of_record, scope), owed_since);
 END $$;
 REVOKE ALL ON FUNCTION delivered_until FROM PUBLIC;
-COMMENT ON FUNCTION delivered_until IS 'The watermark, or an earlier time if the query must reach back for owed rows.';
+COMMENT ON FUNCTION delivered_until IS
+    'Returns the value for a query''s :delivered_until. That is the watermark, or an earlier time if the query must '
+    'read further back to find owed or withdrawn rows.';
 GRANT EXECUTE ON FUNCTION delivered_until TO waybill_api, waybill_worker;
 
 CREATE OR REPLACE FUNCTION rewind_watermark(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
@@ -4067,7 +5703,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION rewind_watermark FROM PUBLIC;
 COMMENT ON FUNCTION rewind_watermark IS
-    'Sets :delivered_until back to before a batch that did not arrive, and whose rows do not become debts.';
+    'Moves the watermark back to before a batch, so that the query returns its rows again. It is for a batch whose '
+    'rows did not arrive or are to be sent again, but are not tracked as owed rows, as under send = "all".';
 
 CREATE OR REPLACE FUNCTION extend_lookback_for(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
@@ -4077,13 +5714,15 @@ BEGIN
         SELECT batch_id, min((SELECT min(horizon) FROM row_batches WHERE id IN (batch_id, seen_by))) AS horizon
         FROM (
             SELECT DISTINCT batch_id, seen_by FROM row_debts WHERE key = ANY (keys) AND why IN ('late', 'unsure')
-        ) AS debt
+        ) AS late_row
         GROUP BY batch_id
     ) AS found
     WHERE origin.id = found.batch_id;
 END $$;
 REVOKE ALL ON FUNCTION extend_lookback_for FROM PUBLIC;
-COMMENT ON FUNCTION extend_lookback_for IS 'Lets a query look for these late rows as far back as the balance did.';
+COMMENT ON FUNCTION extend_lookback_for IS
+    'Moves the `since` of the batches that found these late rows back to where the balance began to read (`horizon`). '
+    'Once the rows are due, an ordinary query then reads far enough back to return them.';
 
 CREATE OR REPLACE FUNCTION keep_rows(of_record integer) RETURNS interval LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -4094,14 +5733,15 @@ BEGIN
     );
 END $$;
 REVOKE ALL ON FUNCTION keep_rows FROM PUBLIC;
-COMMENT ON FUNCTION keep_rows IS 'How long a ledger keeps its rows. Null if it keeps them forever.';
+COMMENT ON FUNCTION keep_rows IS 'Returns how long a ledger keeps its rows, or null if it keeps them forever.';
 
 CREATE OR REPLACE FUNCTION earliest_safe_watermark(known row_records) RETURNS timestamptz LANGUAGE sql STABLE
     RETURN (known).purged_until + (statement_timestamp() - (known).purged_until) / 2;
 REVOKE ALL ON FUNCTION earliest_safe_watermark FROM PUBLIC;
 COMMENT ON FUNCTION earliest_safe_watermark IS
-    'With an earlier :delivered_until, a row that the ledger lacks may have been purged. It lies half of the way to '
-    'the forgotten rows, because the query subtracts a margin.';
+    'Returns the earliest :delivered_until with which a row that the ledger lacks can be taken as unsent. With an '
+    'earlier one, the query may return rows that were sent and then purged from the ledger. The result lies halfway '
+    'between the purged time and now, because the query subtracts its own lookback. Null if nothing was purged.';
 
 CREATE OR REPLACE FUNCTION may_read_purged_rows(known row_records, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -4112,7 +5752,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION may_read_purged_rows FROM PUBLIC;
 COMMENT ON FUNCTION may_read_purged_rows IS
-    'True if a new scope would begin in 1970, where it may meet forgotten rows, and no person has allowed that.';
+    'True if the watermark of a new scope would start at 1970 although the ledger was purged, and no person has '
+    'allowed that. The query could then return purged rows, which would be sent a second time.';
 
 CREATE OR REPLACE FUNCTION withdraw_rows(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
@@ -4127,7 +5768,7 @@ BEGIN
     UPDATE row_batches SET withdrawn_at = clock_timestamp() WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM ended));
 END $$;
 REVOKE ALL ON FUNCTION withdraw_rows FROM PUBLIC;
-COMMENT ON FUNCTION withdraw_rows IS 'Makes these owed rows withdrawn.';
+COMMENT ON FUNCTION withdraw_rows IS 'Turns these owed rows into withdrawn rows.';
 
 CREATE OR REPLACE FUNCTION withdraw_unseen_rows(own row_batches) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
@@ -4141,6 +5782,7 @@ BEGIN
             FROM row_batches AS origin
             WHERE record_id = own.record_id AND has_debts AND kind = 'balance' AND covers_batch(own, origin)
         ))
+          -- `balanced_by` is the latest balance that found the row. It is null once a build could have taken the row.
           AND balanced_by < own.id
           AND seen_by < own.id
           AND carried_by IS NULL
@@ -4151,7 +5793,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION withdraw_unseen_rows FROM PUBLIC;
 COMMENT ON FUNCTION withdraw_unseen_rows IS
-    'Withdraws the rows that only balances have seen, and that this complete build or balance has not found again.';
+    'Withdraws the owed rows that only balances have found, and that batch `own` should have found again but did not. '
+    '`own` must be a build or a balance that has read its query''s whole result.';
 
 CREATE OR REPLACE FUNCTION end_withdrawals(of_record integer, keys uuid[]) RETURNS uuid[]
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -4173,8 +5816,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION end_withdrawals FROM PUBLIC;
 COMMENT ON FUNCTION end_withdrawals IS
-    'Returns those of these rows that were withdrawn and need no decision, or null. The caller must take all of them, '
-    'or record them as owed.';
+    'Ends the withdrawal of these rows, because a query has returned them again. Returns the keys of those that were '
+    'withdrawn and need no decision, or null if there are none. The caller must take all of them into a batch, or '
+    'record them as owed.';
 
 CREATE OR REPLACE FUNCTION withdrawn_since(of_record integer, scope bytea) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -4188,9 +5832,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION withdrawn_since FROM PUBLIC;
 COMMENT ON FUNCTION withdrawn_since IS
-    'The watermark with which the query would find the rows that were withdrawn in the last year.';
+    'Returns the watermark with which the query would find the rows that were withdrawn in the last year, or null if '
+    'there are none.';
 
-CREATE OR REPLACE FUNCTION size_of_turn(original uuid, OUT files bigint, OUT row_total bigint) LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION size_of_delivery(original uuid, OUT files bigint, OUT row_total bigint) LANGUAGE plpgsql STABLE AS $$
 BEGIN
     SELECT greatest(count(most), 1), coalesce(sum(most), 0)
     INTO files, row_total
@@ -4210,9 +5855,67 @@ BEGIN
              WHERE (job.tenant_id, job.delivery_key) = (file.tenant_id, file.delivery_key)
          ) AS sent;
 END $$;
-REVOKE ALL ON FUNCTION size_of_turn FROM PUBLIC;
-COMMENT ON FUNCTION size_of_turn IS 'The data files and the rows of a delivery, which may be a set.';
-GRANT EXECUTE ON FUNCTION size_of_turn TO PUBLIC;
+REVOKE ALL ON FUNCTION size_of_delivery FROM PUBLIC;
+COMMENT ON FUNCTION size_of_delivery IS
+    'Returns the number of data files and of rows in the delivery of this original job, which may be a set.';
+GRANT EXECUTE ON FUNCTION size_of_delivery TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION next_counts(
+    destination uuid, moment timestamptz, number bigint, OUT of_date date, OUT first_file bigint,
+    OUT earlier_rows bigint
+)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    zone text := (SELECT coalesce(rules ->> 'time_zone', 'UTC') FROM destinations WHERE id = destination);
+    previous turns := (
+        SELECT one
+        FROM turns AS one
+        WHERE destination_id = destination AND serial IS NOT NULL
+        ORDER BY position DESC LIMIT 1
+    );
+    size record := size_of_delivery(previous.original_job_id);
+    skipped_serials bigint := greatest(number - coalesce(previous.serial, 0) - 1, 0);
+BEGIN
+    BEGIN
+        of_date := (moment AT TIME ZONE zone)::date;
+    EXCEPTION WHEN invalid_parameter_value THEN
+        -- PostgreSQL may not know a new zone, and a destination that has only serial numbers must go on.
+        zone := 'UTC';
+        of_date := (moment AT TIME ZONE zone)::date;
+    END;
+    earlier_rows := coalesce(previous.rows_before, 0) + size.row_total;
+    first_file := coalesce(
+        (
+            SELECT day_serial + (size_of_delivery(original_job_id)).files
+            FROM (
+                SELECT *
+                FROM turns
+                WHERE destination_id = destination AND counted_on = of_date AND serial IS NOT NULL
+                ORDER BY position DESC LIMIT 1
+            ) AS latest
+        ),
+        1
+    );
+    -- A restore may have lost deliveries that no journal has, and their sizes are unknown. Both counts jump ahead by a
+    -- generous estimate, so that they do not repeat a value that the partner has seen.
+    IF was_lost_since(coalesce(
+        (SELECT coalesce(delivery_authorized_at, created_at) FROM export_jobs WHERE id = previous.original_job_id),
+        '-infinity'
+    ))
+    THEN
+        earlier_rows := earlier_rows + (least(skipped_serials, 100) + 1) * greatest(10 * size.row_total, 10000);
+        first_file := first_file + CASE
+            WHEN was_lost_since(of_date::timestamp AT TIME ZONE zone) THEN least(skipped_serials, 10) * size.files
+            ELSE 0
+        END;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION next_counts FROM PUBLIC;
+COMMENT ON FUNCTION next_counts IS
+    'Returns the counts for a job that is about to get the serial number "number", and whose file names show the time '
+    '"moment": its date, the number of its first file on that date, and the total of rows in earlier deliveries.';
+GRANT EXECUTE ON FUNCTION next_counts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION serial_needs_confirmation(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -4228,8 +5931,47 @@ BEGIN
     );
 END $$;
 REVOKE ALL ON FUNCTION serial_needs_confirmation FROM PUBLIC;
-COMMENT ON FUNCTION serial_needs_confirmation IS 'True after a restore, until a person has stated the last number.';
+COMMENT ON FUNCTION serial_needs_confirmation IS
+    'True after a restore, until a person has confirmed the destination''s last serial number.';
 GRANT EXECUTE ON FUNCTION serial_needs_confirmation TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION serial_day_in_doubt(destination uuid) RETURNS date LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    doubted date := (SELECT doubted_until FROM public.serial_numbers WHERE destination_id = destination);
+BEGIN
+    IF doubted IS NULL THEN
+        RETURN NULL;
+    END IF;
+    RETURN (
+        SELECT min(needed)
+        FROM public.destinations,
+             unnest(
+                 ARRAY[
+                     public.time_in_names(public.job_blocking_order(destination)),
+                     public.time_in_names(
+                         (
+                             SELECT id
+                             FROM public.export_jobs
+                             WHERE destination_id = destination AND status = 'Queued'
+                             ORDER BY created_at, id LIMIT 1
+                         )
+                     ),
+                     clock_timestamp()
+                 ]
+             ) AS moment,
+             public.serial_day(rules, moment) AS needed, public.serial_period(rules, needed) AS days
+        WHERE id = destination
+          AND days[1] <= doubted
+          AND NOT EXISTS (
+              SELECT FROM public.spent_serials WHERE destination_id = destination AND day = ANY (days) AND is_confirmed
+          )
+    );
+END $$;
+REVOKE ALL ON FUNCTION serial_day_in_doubt FROM PUBLIC;
+COMMENT ON FUNCTION serial_day_in_doubt IS
+    'For a counter with `reset`, returns the earliest date whose period still needs a confirmation after a restore. It '
+    'considers today and the dates of the jobs that are next. Null if none needs one.';
+GRANT EXECUTE ON FUNCTION serial_day_in_doubt TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION number_was_refused(original uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -4246,7 +5988,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION number_was_refused FROM PUBLIC;
 COMMENT ON FUNCTION number_was_refused IS
-    'True if a delivery has ended, and the partner has refused each of its files that they may have received.';
+    'True if the delivery of this original job has ended, and the partner has refused each of its files that may have '
+    'arrived.';
 
 CREATE OR REPLACE FUNCTION confirm_last_serial(
     destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean
@@ -4257,10 +6000,10 @@ DECLARE
     days date[];
     stated_round integer;
     was_restored boolean;
-    above uuid[];
+    above_stated uuid[];
     refused uuid[];
 BEGIN
-    -- The lock of claims, so that no job takes a number meanwhile.
+    -- Claims take this lock too, so no job gets a number meanwhile.
     PERFORM pg_advisory_xact_lock(hashtextextended(destination::text, 2));
     SELECT serial_day(rules, clock_timestamp()),
            serial_period(rules, coalesce(of_day, serial_day(rules, clock_timestamp()))), round + started_again::integer,
@@ -4270,7 +6013,7 @@ BEGIN
     JOIN destinations ON id = destination_id
     WHERE id = destination;
     stated_round := coalesce((SELECT in_round FROM highest_serial(destination, days)), stated_round);
-    above := ARRAY(
+    above_stated := ARRAY(
         SELECT original_job_id
         FROM turns AS turn
         WHERE destination_id = destination
@@ -4283,14 +6026,15 @@ BEGIN
     refused := ARRAY(
         SELECT original_job_id
         FROM (
-            SELECT original_job_id FROM turns AS turn WHERE original_job_id = ANY (above) ORDER BY turn.serial DESC
-            LIMIT 1000
+            SELECT original_job_id FROM turns AS turn WHERE original_job_id = ANY (above_stated)
+            ORDER BY turn.serial DESC LIMIT 1000
         ) AS highest
         WHERE number_was_refused(original_job_id)
     );
     RETURN QUERY
     SELECT 'too_low', one.job, one.delivery_key, one.serial, one.is_fixed FROM numbered_deliveries(destination) AS one
-    WHERE one.job IN (SELECT unnest(above)) AND one.job <> ALL (refused) AND (one.is_fixed OR NOT one.is_open)
+    WHERE one.job IN (SELECT unnest(above_stated)) AND one.job <> ALL (refused)
+      AND (one.is_fixed OR NOT one.is_open)
     ORDER BY one.serial DESC LIMIT 1;
     IF FOUND THEN
         RETURN;
@@ -4298,21 +6042,23 @@ BEGIN
     RETURN QUERY
     SELECT 'undecided', one.job, one.delivery_key, one.serial, one.is_fixed
     FROM numbered_deliveries(destination) AS one JOIN turns ON original_job_id = one.job
-    WHERE one.job <> ALL (above) AND one.is_open
+    WHERE one.job <> ALL (above_stated) AND one.is_open
       AND CASE WHEN one.job = ANY (renumber) THEN one.is_fixed
                ELSE one.in_doubt AND one.job <> ALL (keep) AND (days IS NULL OR day = ANY (days)) END
     ORDER BY one.serial;
     IF FOUND THEN
         RETURN;
     END IF;
-    -- These deliveries can no longer be retried under their keys, because other files get their numbers and names.
+    -- Free the numbers and names of the refused deliveries. Other files will get them, so these deliveries cannot be
+    -- retried under their keys. Setting `released_by` prevents that.
     UPDATE turns
     SET serial = NULL, released_by = coalesce(released_by, 'the person who freed its serial number')
     WHERE original_job_id = ANY (refused);
     DELETE FROM final_names AS held
     USING unnest(refused) AS original, jobs_of_set(original) AS file
     WHERE NOT held.reused AND (held.tenant_id, held.delivery_key) = ((file.job).tenant_id, (file.job).delivery_key);
-    -- What appears under those names from now on is about the later files. A refusal must have been announced first.
+    -- End their checks of the partner's server (`looks`), because whatever appears under those names from here on
+    -- concerns the later files. The check of a Completed job goes on until its refusal has been announced.
     UPDATE looks SET ended_at = clock_timestamp(), owner = NULL, token = NULL, expires_at = NULL
     FROM unnest(refused) AS original, jobs_of_set(original) AS file,
          jobs_with_keys((file.job).tenant_id, ARRAY[(file.job).delivery_key]) AS one
@@ -4324,7 +6070,7 @@ BEGIN
     -- These deliveries take a new number with their next claim.
     RETURN QUERY
     UPDATE turns SET serial = NULL FROM numbered_deliveries(destination) AS one
-    WHERE original_job_id = one.job AND one.is_open AND one.job = ANY (above || renumber)
+    WHERE original_job_id = one.job AND one.is_open AND one.job = ANY (above_stated || renumber)
     RETURNING NULL::text, one.job, one.delivery_key, one.serial, one.is_fixed;
     IF days IS NOT NULL THEN
         UPDATE spent_serials SET is_confirmed = false WHERE destination_id = destination AND was_restored;
@@ -4341,9 +6087,160 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION confirm_last_serial FROM PUBLIC;
 COMMENT ON FUNCTION confirm_last_serial IS
-    'Records a person''s word on the last number that was used, in the period of a day if the counter has `reset`. It '
-    'returns the deliveries that are in the way, or else those that lose their numbers.';
+    'Records a person''s confirmation that "stated" is the last serial number used. With `reset`, it applies to the '
+    'period of of_day, or of today. started_again says that the counter has wrapped around since the backup. keep and '
+    'renumber are the person''s decisions about open deliveries whose number is in doubt. If any returned row has an '
+    'obstacle, nothing was changed: too_low means that a delivery has a higher number that it cannot give up, and '
+    'undecided that a delivery needs a decision or cannot be renumbered. Otherwise the rows are the deliveries that '
+    'will get a new number.';
 GRANT EXECUTE ON FUNCTION confirm_last_serial TO waybill_api;
+
+CREATE OR REPLACE FUNCTION time_in_names(job uuid) RETURNS timestamptz
+LANGUAGE sql STABLE
+RETURN (
+    SELECT coalesce(original.occurrence, original.created_at)
+    FROM export_jobs AS own
+    JOIN export_jobs AS original ON original.id = coalesce(own.replaces_job_id, own.id)
+    WHERE own.id = job
+);
+REVOKE ALL ON FUNCTION time_in_names FROM PUBLIC;
+COMMENT ON FUNCTION time_in_names IS
+    'Returns the time that {date} and {time} show in a job''s file names: the scheduled time of the original job, or '
+    'else its creation time. The claim passes the same time to plugins.';
+GRANT EXECUTE ON FUNCTION time_in_names TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION serial_day(rules jsonb, moment timestamptz) RETURNS date
+LANGUAGE sql STABLE
+RETURN CASE
+    WHEN rules -> 'counting' ? 'reset' THEN (moment AT TIME ZONE coalesce(rules ->> 'time_zone', 'UTC'))::date
+END;
+REVOKE ALL ON FUNCTION serial_day FROM PUBLIC;
+COMMENT ON FUNCTION serial_day IS
+    'Returns the date of a moment in the destination''s time zone. Null unless its counter has `reset`.';
+GRANT EXECUTE ON FUNCTION serial_day TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION serial_period(rules jsonb, day date) RETURNS date[] LANGUAGE sql STABLE
+RETURN (SELECT array_agg(one::date ORDER BY one)
+        FROM (VALUES ('daily', 'day'), ('monthly', 'month'), ('yearly', 'year')) AS period (reset, unit),
+             date_trunc(unit, day::timestamp) AS start,
+             generate_series(start, start + ('1 ' || unit)::interval - interval '1 day', interval '1 day') AS one
+        WHERE reset = rules #>> '{counting,reset}');
+REVOKE ALL ON FUNCTION serial_period FROM PUBLIC;
+COMMENT ON FUNCTION serial_period IS
+    'Returns all days of the period (day, month or year) that contains this day. Null unless the counter has `reset`.';
+GRANT EXECUTE ON FUNCTION serial_period TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION highest_serial(destination uuid, days date[], OUT in_round integer, OUT number bigint)
+LANGUAGE sql STABLE AS $$
+    SELECT highest.round, highest.serial
+    FROM unnest(days) AS one (day),
+         LATERAL (
+             SELECT round, serial
+             FROM public.turns
+             WHERE destination_id = destination AND day = one.day AND serial IS NOT NULL
+             ORDER BY round DESC, serial DESC LIMIT 1
+         ) AS highest
+    UNION ALL
+    SELECT round, through
+    FROM public.spent_serials
+    WHERE destination_id = destination AND day = ANY (days)
+    ORDER BY 1 DESC, 2 DESC LIMIT 1
+$$;
+REVOKE ALL ON FUNCTION highest_serial FROM PUBLIC;
+COMMENT ON FUNCTION highest_serial IS
+    'Returns the highest number used in the period that has these days, and its round. Both are null if the period has '
+    'used none.';
+GRANT EXECUTE ON FUNCTION highest_serial TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION next_serial(destination uuid, of_day date, OUT in_round integer, OUT number bigint, OUT previous bigint)
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    counter record;
+    days date[];
+BEGIN
+    SELECT round, last, rules, (rules #>> '{serial,first}')::bigint AS first,
+           public.serial_limit(rules, manifest) AS most
+    INTO counter
+    FROM public.serial_numbers
+    JOIN public.destinations ON id = destination_id
+    WHERE id = destination;
+    IF of_day IS NULL THEN
+        in_round := counter.round;
+        previous := counter.last;
+    ELSE
+        days := public.serial_period(counter.rules, of_day);
+        SELECT coalesce(highest.in_round, counter.round), highest.number INTO in_round, previous
+        FROM public.highest_serial(destination, days) AS highest;
+    END IF;
+    number := greatest(previous + 1, counter.first);
+    IF counter.most IS NULL OR NOT counter.rules ? 'counting' THEN
+        RETURN;
+    END IF;
+    IF number > counter.most THEN
+        in_round := in_round + 1;
+        number := counter.first;
+        IF EXISTS (SELECT FROM public.spent_serials WHERE destination_id = destination AND day = ANY (days)) THEN
+            number := NULL;
+        END IF;
+    END IF;
+    -- A period never repeats a number. The counter can therefore wrap around only in a period that began above the
+    -- first number, which happens when `reset` was added during that period.
+    IF EXISTS (
+        SELECT FROM public.turns
+        WHERE destination_id = destination AND day = ANY (days) AND round = in_round - 1 AND serial = number
+    ) THEN
+        number := NULL;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION next_serial FROM PUBLIC;
+COMMENT ON FUNCTION next_serial IS
+    'Returns the next serial number with its round, and the previous number. It does not advance the counter. number '
+    'is null if the period has no numbers left. of_day is the result of serial_day for the job.';
+GRANT EXECUTE ON FUNCTION next_serial TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION free_serial(turn turns) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    days date[] := (SELECT serial_period(rules, turn.day) FROM destinations WHERE id = turn.destination_id);
+BEGIN
+    IF turn.serial IS NULL THEN
+        RETURN false;
+    ELSIF set_has_begun(turn.original_job_id)
+          OR EXISTS (SELECT FROM export_jobs AS original JOIN export_jobs AS job USING (tenant_id, delivery_key)
+                     WHERE original.id = turn.original_job_id
+                       -- If a file with this name was already on the server, the partner has seen the number, whoever
+                       -- wrote that file.
+                       AND ((arrival_of(job)).arrival <> 'never' OR job.failure_reason = 'FinalNameOccupied')) THEN
+        -- The number stays used. A period's used numbers are normally read from `turns`, so if the caller has deleted
+        -- that row, the number is recorded in `spent_serials`.
+        INSERT INTO spent_serials AS spent
+        SELECT turn.destination_id, turn.day, turn.round, turn.serial, false
+        WHERE days IS NOT NULL AND NOT EXISTS (SELECT FROM turns WHERE original_job_id = turn.original_job_id)
+        ON CONFLICT (destination_id, day) DO UPDATE SET round = excluded.round, through = excluded.through
+        WHERE (spent.round, spent.through) < (excluded.round, excluded.through);
+        RETURN false;
+    ELSIF EXISTS (
+        SELECT FROM highest_serial(turn.destination_id, days) WHERE (in_round, number) > (turn.round, turn.serial)
+    )
+       OR EXISTS (
+           SELECT FROM spent_serials
+           WHERE destination_id = turn.destination_id
+             AND day = ANY (days)
+             AND (round, through) = (turn.round, turn.serial)
+       )
+    THEN
+        RETURN false;
+    END IF;
+    UPDATE serial_numbers
+    SET last = last - 1
+    WHERE destination_id = turn.destination_id
+      AND (round, last) = (turn.round, turn.serial)
+      AND coalesce(spent_through < last, true);
+    RETURN FOUND OR days IS NOT NULL;
+END $$;
+REVOKE ALL ON FUNCTION free_serial FROM PUBLIC;
+COMMENT ON FUNCTION free_serial IS
+    'Frees a delivery''s serial number for the next job, and returns whether it did. Only the latest number can be '
+    'freed, and only if no file with it may have arrived and it is not recorded as spent.';
 
 CREATE OR REPLACE FUNCTION sync_counter_reset() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -4356,10 +6253,11 @@ BEGIN
     IF TG_OP = 'INSERT' OR (today IS NULL) = (OLD.rules #> '{counting,reset}' IS NULL) THEN
         RETURN NULL;
     END IF;
-    -- The lock of claims, so that no job takes a number meanwhile.
+    -- Claims take this lock too, so no job gets a number meanwhile.
     PERFORM pg_advisory_xact_lock(hashtextextended(NEW.id::text, 2));
     IF today IS NOT NULL THEN
-        -- The periods that have begun go on from the numbers that they have. No period is longer than a year.
+        -- `reset` was added. Give recent deliveries their dates, so that periods which have begun continue from the
+        -- numbers that they have used. No period is longer than a year, so 400 days are enough.
         UPDATE turns SET day = serial_day(before, coalesce(job.occurrence, job.created_at)) FROM export_jobs AS job
         WHERE job.id = original_job_id AND turns.destination_id = NEW.id AND day IS NULL AND serial IS NOT NULL
           AND job.created_at > clock_timestamp() - interval '400 days';
@@ -4371,8 +6269,8 @@ BEGIN
         SET round = excluded.round, through = excluded.through;
         UPDATE serial_numbers SET spent_through = NULL WHERE destination_id = NEW.id;
     ELSE
-        -- The counter goes on from the latest period.
-        -- Earlier periods have had the numbers that follow, so a new round begins.
+        -- `reset` was removed. The counter continues from the highest number of the latest period. Earlier periods may
+        -- have used the numbers that follow, so a new round begins.
         UPDATE serial_numbers
         SET round = round + 1,
             last = (
@@ -4398,7 +6296,58 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION sync_counter_reset FROM PUBLIC;
 COMMENT ON FUNCTION sync_counter_reset IS
-    'Carries a counter over when it gains or loses `reset`, so that its next number follows its last.';
+    'Converts a destination''s counter when `reset` is added or removed, so that the next number follows the last one.';
+
+CREATE OR REPLACE FUNCTION job_blocking_order(destination uuid) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT (array_agg(job.id ORDER BY job.created_at DESC))[1]
+        FROM (SELECT * FROM public.turns WHERE destination_id = destination ORDER BY position DESC LIMIT 1) AS turn
+        JOIN public.export_jobs AS original ON original.id = turn.original_job_id
+        JOIN public.export_jobs AS job USING (tenant_id, delivery_key)
+        WHERE turn.released_by IS NULL
+          AND original.piece_of IS NULL
+          AND EXISTS (SELECT FROM public.destinations WHERE id = destination AND rules ? 'in_order')
+        HAVING NOT bool_or(job.status = 'Completed')
+    );
+END $$;
+REVOKE ALL ON FUNCTION job_blocking_order FROM PUBLIC;
+COMMENT ON FUNCTION job_blocking_order IS
+    'Returns the newest job of the delivery that blocks the destination''s order. Null if the delivery with the '
+    'highest position is delivered, or a person has let later ones pass it.';
+GRANT EXECUTE ON FUNCTION job_blocking_order TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION job_ahead(job export_jobs) RETURNS uuid
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    working uuid := (SELECT id FROM public.export_jobs
+                     WHERE destination_id = job.destination_id AND status IN ('Running', 'Delivering') LIMIT 1);
+BEGIN
+    -- A member of a set uses the position of its set. A resend of a single file has no position. A job that already has
+    -- a position, or needs none, waits only for a job that is in progress.
+    IF job.member_of IS NOT NULL THEN
+        SELECT * INTO job FROM public.export_jobs WHERE id = job.member_of;
+    END IF;
+    IF EXISTS (SELECT FROM public.turns WHERE original_job_id = coalesce(job.replaces_job_id, job.id))
+       OR (job.resends IS NOT NULL AND (public.set_of(job) IS NULL OR public.set_has_begun(public.set_of(job)))) THEN
+        RETURN working;
+    END IF;
+    RETURN coalesce(
+        (
+            SELECT id
+            FROM public.export_jobs
+            WHERE destination_id = job.destination_id
+              AND status = 'Queued'
+              AND (created_at, id) < (job.created_at, job.id)
+            ORDER BY created_at DESC, id DESC LIMIT 1
+        ),
+        working, public.job_blocking_order(job.destination_id)
+    );
+END $$;
+REVOKE ALL ON FUNCTION job_ahead FROM PUBLIC;
+COMMENT ON FUNCTION job_ahead IS
+    'Returns the job that a queued job must wait for at a destination that keeps the order, or null if it is next.';
+GRANT EXECUTE ON FUNCTION job_ahead TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION admit_in_order(job export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
@@ -4407,33 +6356,88 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION admit_in_order FROM PUBLIC;
 COMMENT ON FUNCTION admit_in_order IS
-    'True if it is this job''s turn. Claims of its destination wait until the caller commits.';
+    'True if this job is next in the delivery order, and the serial number needs no confirmation after a restore. '
+    'Other claims at its destination wait until the caller commits.';
 GRANT EXECUTE ON FUNCTION admit_in_order TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION assign_order_position(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    original uuid := coalesce(job.replaces_job_id, job.id);
+    destination destinations := (SELECT one FROM destinations AS one WHERE id = job.destination_id);
+    turn turns := (SELECT one FROM turns AS one WHERE original_job_id = original);
+    of_day date;
+    taken record;
+BEGIN
+    IF NOT destination.rules ? 'serial' THEN
+        INSERT INTO turns (original_job_id, destination_id)
+        SELECT original, destination.id
+        WHERE turn.original_job_id IS NULL;
+        RETURN;
+    END IF;
+    of_day := serial_day(destination.rules, time_in_names(original));
+    IF turn.serial IS NOT NULL THEN
+        -- A delivery keeps its number across attempts and retries. It gets a new one only if a change of the rules has
+        -- made the number unusable, and no file with that number was kept or authorized.
+        UPDATE turns
+        SET serial = NULL
+        WHERE original_job_id = original
+          AND destination.rules ? 'counting'
+          AND (
+              serial > serial_limit(destination.rules, destination.manifest)
+              OR (of_day IS NOT NULL AND day IS DISTINCT FROM of_day)
+          )
+          AND NOT EXISTS (
+              SELECT FROM export_jobs
+              WHERE tenant_id = job.tenant_id
+                AND delivery_key = job.delivery_key
+                AND (expected_file_name IS NOT NULL OR EXISTS (SELECT FROM kept_files WHERE job_id = id))
+          );
+        IF NOT FOUND THEN
+            RETURN;
+        END IF;
+    END IF;
+    SELECT * INTO taken FROM next_serial(destination.id, of_day);
+    UPDATE serial_numbers
+    SET last = taken.number, round = greatest(round, taken.in_round),
+        spent_through = CASE WHEN round = taken.in_round THEN spent_through END
+    WHERE destination_id = destination.id AND taken.number IS NOT NULL;
+    INSERT INTO turns (original_job_id, destination_id, serial, round, day, counted_on, day_serial, rows_before)
+    SELECT original, destination.id, taken.number, taken.in_round, of_day, counts.*
+    FROM next_counts(destination.id, time_in_names(original), taken.number) AS counts
+    ON CONFLICT (original_job_id) DO UPDATE
+    SET serial = excluded.serial, round = excluded.round, day = excluded.day, counted_on = excluded.counted_on,
+        day_serial = excluded.day_serial, rows_before = excluded.rows_before;
+END $$;
+REVOKE ALL ON FUNCTION assign_order_position FROM PUBLIC;
+COMMENT ON FUNCTION assign_order_position IS
+    'Gives the delivery of a claimed job its position in the delivery order and its serial number, unless it already '
+    'has them.';
 
 CREATE OR REPLACE FUNCTION keep_order(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     turn turns;
     original uuid := coalesce(changed.replaces_job_id, changed.id);
-    has_left_the_line boolean := changed.status IN ('Canceled', 'Stopped')
+    gives_up_position boolean := changed.status IN ('Canceled', 'Stopped')
         OR changed.destination_id <> former.destination_id;
 BEGIN
-    -- It has sent nothing there. If it is built again after a refusal, it takes a new turn.
-    -- A set of which a part has left keeps its turn until a person releases it.
-    IF changed.status = 'Rejected' AND NOT has_left_the_line THEN
-        has_left_the_line := NOT set_has_begun(original)
+    -- A job that was canceled, stopped, rejected or moved has sent nothing to this destination, and gives up its
+    -- position. If it is rebuilt after an approver's refusal, it gets a new one. The exception is a set of which a file
+    -- was sent or is in progress: it keeps its position until a person lets later deliveries pass.
+    IF changed.status = 'Rejected' AND NOT gives_up_position THEN
+        gives_up_position := NOT set_has_begun(original)
             AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = original AND status = 'Running');
     END IF;
-    -- A delivery that has failed keeps its turn, whatever becomes of its retry.
-    IF has_left_the_line AND changed.replaces_job_id IS NOT NULL THEN
-        has_left_the_line := NOT EXISTS (
+    -- A delivery that has failed keeps its position, even if its retry is canceled or rejected.
+    IF gives_up_position AND changed.replaces_job_id IS NOT NULL THEN
+        gives_up_position := NOT EXISTS (
             SELECT FROM jobs_with_keys(changed.tenant_id, ARRAY[changed.delivery_key])
             WHERE status NOT IN ('Canceled', 'Rejected', 'Stopped')
         );
     END IF;
-    IF has_left_the_line THEN
+    IF gives_up_position THEN
         DELETE FROM turns WHERE original_job_id = original RETURNING * INTO turn;
         IF FOUND THEN
-            PERFORM give_back_serial(turn);
+            PERFORM free_serial(turn);
         END IF;
     END IF;
     IF NOT EXISTS (SELECT FROM destinations WHERE id = former.destination_id AND rules ? 'in_order') THEN
@@ -4441,11 +6445,13 @@ BEGIN
     ELSIF changed.status <> 'Running' THEN
         PERFORM wake_next(former.destination_id);
     ELSIF changed.member_of IS NULL AND changed.resends IS NULL THEN
-        PERFORM take_turn(changed);
+        PERFORM assign_order_position(changed);
     END IF;
 END $$;
 REVOKE ALL ON FUNCTION keep_order FROM PUBLIC;
-COMMENT ON FUNCTION keep_order IS 'A claim takes a turn and a number; an end wakes the next job.';
+COMMENT ON FUNCTION keep_order IS
+    'Maintains the delivery order when a job changes. A claimed job gets a position and a serial number, and a job '
+    'that is canceled, stopped, rejected or moved gives them up. When a job ends, the next one is woken.';
 
 CREATE OR REPLACE FUNCTION wake_next(destination uuid) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -4454,7 +6460,7 @@ BEGIN
     FROM export_jobs
     WHERE status = 'Queued'
       AND id IN (
-          turn_holder(destination),
+          job_blocking_order(destination),
           (
               SELECT id
               FROM export_jobs
@@ -4462,7 +6468,7 @@ BEGIN
               ORDER BY created_at, id LIMIT 1
           )
       );
-    -- The job of a set sends its file last.
+    -- If the oldest job belongs to a set, it sends its own file last, so the next file of the set must be woken too.
     PERFORM wake_set(oldest.original)
     FROM (
         SELECT coalesce(replaces_job_id, id) AS original
@@ -4473,7 +6479,7 @@ BEGIN
     WHERE EXISTS (SELECT FROM export_jobs WHERE member_of = oldest.original);
 END $$;
 REVOKE ALL ON FUNCTION wake_next FROM PUBLIC;
-COMMENT ON FUNCTION wake_next IS 'Wakes the job that may be next.';
+COMMENT ON FUNCTION wake_next IS 'Wakes the queued jobs that may be next in a destination''s delivery order.';
 
 CREATE OR REPLACE FUNCTION release_turn(job uuid, who text, OUT released boolean, OUT number bigint, OUT given_back boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -4485,18 +6491,18 @@ BEGIN
     FOR UPDATE;
     released := EXISTS (
         SELECT FROM export_jobs AS holder
-        WHERE id = turn_holder(turn.destination_id)
+        WHERE id = job_blocking_order(turn.destination_id)
           AND coalesce(replaces_job_id, id) = turn.original_job_id
           AND status NOT IN ('Queued', 'Running', 'Delivering')
           AND NOT job_in_recovery_mode(holder)
     );
     number := turn.serial;
-    given_back := CASE WHEN released THEN give_back_serial(turn) ELSE false END;
+    given_back := CASE WHEN released THEN free_serial(turn) ELSE false END;
     IF released THEN
         UPDATE turns
         SET released_by = who, serial = CASE WHEN NOT given_back THEN serial END
         WHERE original_job_id = turn.original_job_id;
-        -- The next job's name has the same number in it.
+        -- The next job gets the same number, and so may need the same file name.
         DELETE FROM final_names
         WHERE given_back
           AND NOT reused
@@ -4505,8 +6511,78 @@ BEGIN
     END IF;
 END $$;
 REVOKE ALL ON FUNCTION release_turn FROM PUBLIC;
-COMMENT ON FUNCTION release_turn IS 'Lets later jobs pass a key that has ended without being delivered.';
+COMMENT ON FUNCTION release_turn IS
+    'Lets later deliveries pass one that has ended without being delivered. That delivery cannot be retried '
+    'afterwards. released is false if it is not the one that blocks the order, is still in progress or is in recovery '
+    'mode. number is its serial number, and given_back says whether the next job gets that number.';
 GRANT EXECUTE ON FUNCTION release_turn TO waybill_api;
+
+CREATE OR REPLACE FUNCTION arrival_of(job export_jobs, OUT arrival text, OUT reason text) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    reason := CASE WHEN job.publish_intended_at IS NOT NULL THEN 'fence'
+                   -- Without its events, nothing shows that a job's file did not arrive.
+                   WHEN job.purged_at IS NOT NULL THEN 'purged' END;
+    IF reason IS NULL THEN
+        reason := CASE
+            WHEN EXISTS (
+                SELECT FROM public.export_attempt_events AS event
+                WHERE event.job_id = job.id
+                  AND event.attempt_id = job.attempt_id
+                  AND (
+                      event.detail @> '{"conclusion": "temporary_taken"}'
+                      OR event.detail @> '{"proof": {"code": "temporary_taken"}}'
+                  )
+            ) THEN 'temporary_taken'
+            WHEN NOT public.history_is_known(job.id, job.known_system, job.known_timeline, true) THEN 'history_lost'
+            WHEN job.status = 'Completed' THEN 'stated'
+            WHEN job.status IN ('Delivering', 'OutcomeUnknown') THEN 'unsettled'
+            WHEN job.failure_reason = 'OriginalDelivered' THEN 'found'
+            WHEN EXISTS (
+                SELECT FROM public.export_attempt_events WHERE job_id = job.id AND detail @? '$.acknowledgments[*].says'
+            ) THEN 'answered'
+        END;
+    END IF;
+    arrival := CASE
+        WHEN job.status = 'Completed' THEN 'certainly'
+        WHEN reason IS NOT NULL THEN 'possibly'
+        ELSE 'never'
+    END;
+END $$;
+REVOKE ALL ON FUNCTION arrival_of FROM PUBLIC;
+COMMENT ON FUNCTION arrival_of IS
+    'Returns whether this job shows that its delivery has arrived (never, possibly or certainly), and the first reason '
+    'that applies: fence (it passed the publish fence), purged (its events are gone), temporary_taken (the partner '
+    'took the temporary file), history_lost (a restore may have lost its fence), stated (it is Completed without a '
+    'fence), unsettled (its outcome is still open), found (it found that an earlier job had delivered) or answered '
+    '(the partner sent an acknowledgment).';
+GRANT EXECUTE ON FUNCTION arrival_of TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION arrival_of_delivery(tenant uuid, key text) RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT CASE
+            WHEN bool_or(arrival = 'certainly') THEN 'certainly'
+            WHEN bool_or(arrival = 'possibly') THEN 'possibly'
+            ELSE 'never'
+        END
+        FROM public.export_jobs AS job, public.arrival_of(job)
+        WHERE job.tenant_id = tenant AND job.delivery_key = key
+    );
+END $$;
+REVOKE ALL ON FUNCTION arrival_of_delivery FROM PUBLIC;
+COMMENT ON FUNCTION arrival_of_delivery IS
+    'Returns the strongest result of arrival_of among the jobs of a delivery: certainly, possibly or never.';
+GRANT EXECUTE ON FUNCTION arrival_of_delivery TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION may_have_arrived(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN coalesce((public.arrival_of(job)).reason IN ('fence', 'purged', 'temporary_taken', 'history_lost'), false);
+END $$;
+REVOKE ALL ON FUNCTION may_have_arrived FROM PUBLIC;
+COMMENT ON FUNCTION may_have_arrived IS
+    'True if this job itself may have published a file, as opposed to having learned about another job''s file. Only '
+    'such jobs are considered when a file or an answer at the partner is attributed to a job.';
+GRANT EXECUTE ON FUNCTION may_have_arrived TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION partner_has_refused(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -4527,9 +6603,44 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION partner_has_refused FROM PUBLIC;
 COMMENT ON FUNCTION partner_has_refused IS
-    'True if the partner has refused the whole file of a job, and has said nothing else that speaks against that.';
+    'True if the partner has refused the whole file of a job, in an answer or an acknowledgment, and nothing else from '
+    'the partner contradicts that.';
 GRANT EXECUTE ON FUNCTION partner_has_refused TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION spent_attempts(job uuid, attempt_count integer) RETURNS integer LANGUAGE sql STABLE
+BEGIN ATOMIC
+    SELECT attempt_count - count(*)::integer
+    FROM export_attempt_events AS event
+    WHERE event.job_id = job AND event.kind = 'ReleasedByWorker' AND event.detail @> '{"uncounted": true}';
+END;
+REVOKE ALL ON FUNCTION spent_attempts FROM PUBLIC;
+COMMENT ON FUNCTION spent_attempts IS
+    'Returns how many of a job''s attempts count against max_attempts. Attempts that a host gave up for a reason of '
+    'its own are marked as uncounted, and are left out.';
+GRANT EXECUTE ON FUNCTION spent_attempts TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION evidence_is_unambiguous(job export_jobs, evidence_kind text) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN CASE evidence_kind
+        WHEN 'attempt' THEN true
+        WHEN 'content' THEN NOT EXISTS (
+            SELECT FROM public.export_jobs AS other
+            WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
+              AND other.expected_file_sha256 = job.expected_file_sha256 AND public.may_have_arrived(other))
+        WHEN 'listing' THEN NOT EXISTS (
+            SELECT FROM public.export_jobs AS other
+            WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
+              AND public.may_have_arrived(other))
+        ELSE false END;
+END $$;
+REVOKE ALL ON FUNCTION evidence_is_unambiguous FROM PUBLIC;
+COMMENT ON FUNCTION evidence_is_unambiguous IS
+    'True if evidence of this kind cannot be about another job of the same delivery. The kind attempt names the '
+    'attempt, and is always unambiguous. The kind content is a checksum, which is ambiguous if another job may have '
+    'arrived with the same content. The kind listing is ambiguous if any other job may have arrived.';
+GRANT EXECUTE ON FUNCTION evidence_is_unambiguous TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION set_destination_of_check() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
@@ -4537,7 +6648,159 @@ BEGIN
     RETURN NEW;
 END $$;
 REVOKE ALL ON FUNCTION set_destination_of_check FROM PUBLIC;
-COMMENT ON FUNCTION set_destination_of_check IS 'Copies the job''s destination into a new look.';
+COMMENT ON FUNCTION set_destination_of_check IS 'Copies the job''s destination into a new row of looks.';
+
+CREATE OR REPLACE VIEW unclear_answers AS
+SELECT DISTINCT ON (look.destination_id, subject) 'unclear_answer' AS kind, look.destination_id, look.job_id, subject
+FROM looks AS look, jsonb_array_elements_text(look.last_found -> 'not_understood') AS subject
+WHERE look.last_found ? 'not_understood'
+  AND (look.ended_at IS NULL OR look.ended_at > statement_timestamp() - interval '7 days')
+ORDER BY look.destination_id, subject, look.job_id DESC;
+COMMENT ON VIEW unclear_answers IS
+    'Files that match the name pattern of the partner''s answers, but could not be attributed to a delivery. Each is '
+    'listed once, with the newest job whose latest check saw it. A week after the checks have ended, condition_facts '
+    'reports it instead.';
+GRANT SELECT ON unclear_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+CREATE OR REPLACE FUNCTION job_ahead_for_name(job export_jobs, final_name text) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    -- A destination that keeps the order already sends its jobs one after the other. And a delivery that holds a name
+    -- must not wait for the jobs in this queue, because they are waiting for it.
+    IF EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND rules ? 'in_order')
+       OR EXISTS (SELECT FROM public.final_names WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key)
+    THEN
+        RETURN NULL;
+    END IF;
+    RETURN (
+        SELECT job_id
+        FROM public.name_waits
+        WHERE destination_id = job.destination_id
+          AND name = final_name
+          AND (due_at, job_id) < (public.first_due(job), job.id)
+        ORDER BY due_at, job_id LIMIT 1
+    );
+END $$;
+REVOKE ALL ON FUNCTION job_ahead_for_name FROM PUBLIC;
+COMMENT ON FUNCTION job_ahead_for_name IS 'The oldest job that waits for this name, if it is older than the given job.';
+GRANT EXECUTE ON FUNCTION job_ahead_for_name TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION wait_for_name(job uuid, attempt uuid, final_name text, seen jsonb, delay double precision) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    INSERT INTO name_waits (job_id, destination_id, name, due_at, attempt_count, file, next_check_at)
+    SELECT id, destination_id, final_name, first_due(own), attempt_count, seen,
+           clock_timestamp() + make_interval(secs => delay)
+    FROM export_jobs AS own
+    WHERE id = job AND attempt_id = attempt AND status = 'Running'
+    FOR SHARE
+    ON CONFLICT (job_id) DO UPDATE
+    SET name = excluded.name, attempt_count = excluded.attempt_count, file = excluded.file, checks = 1,
+        checked_at = excluded.checked_at, next_check_at = excluded.next_check_at
+$$;
+REVOKE ALL ON FUNCTION wait_for_name FROM PUBLIC;
+COMMENT ON FUNCTION wait_for_name IS
+    'Puts a job into the queue for a name, provided that this attempt still owns the job. seen describes the file that '
+    'occupies the name, and delay is the number of seconds until the server is checked again.';
+GRANT EXECUTE ON FUNCTION wait_for_name TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION prolong_name_wait(job uuid, delay double precision) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE name_waits
+    SET checks = checks + 1, checked_at = clock_timestamp(),
+        next_check_at = clock_timestamp() + make_interval(secs => delay)
+    WHERE job_id = job
+$$;
+REVOKE ALL ON FUNCTION prolong_name_wait FROM PUBLIC;
+COMMENT ON FUNCTION prolong_name_wait IS
+    'Records that the previous file is still on the server, and schedules the next check in delay seconds.';
+GRANT EXECUTE ON FUNCTION prolong_name_wait TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION end_name_wait(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    ended name_waits;
+BEGIN
+    DELETE FROM name_waits WHERE job_id = changed.id RETURNING * INTO ended;
+    IF FOUND THEN
+        PERFORM wake_job(job_id)
+        FROM (
+            SELECT job_id
+            FROM name_waits
+            WHERE destination_id = ended.destination_id AND name = ended.name
+            ORDER BY due_at, job_id LIMIT 1
+        ) AS oldest;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION end_name_wait FROM PUBLIC;
+COMMENT ON FUNCTION end_name_wait IS
+    'Removes a job from the queue for its name, and wakes the next one. It is called when the job ends, and when it is '
+    'edited, because an edit may change its file name.';
+
+CREATE OR REPLACE FUNCTION name_wait_conditions(job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    wait public.name_waits;
+    waiter public.export_jobs;
+BEGIN
+    IF job.status <> 'Queued' OR NOT EXISTS (SELECT FROM public.name_waits WHERE destination_id = job.destination_id)
+    THEN
+        RETURN '{}';
+    END IF;
+    SELECT * INTO wait
+    FROM public.name_waits
+    WHERE job_id = ANY (job.id || ARRAY(SELECT id FROM public.export_jobs WHERE member_of = job.id));
+    SELECT * INTO waiter FROM public.export_jobs WHERE id = wait.job_id;
+    IF waiter.status IS DISTINCT FROM 'Queued' THEN
+        RETURN '{}';
+    END IF;
+    RETURN jsonb_build_object('name_wait', jsonb_build_object(
+        'name', wait.name, 'checks', wait.checks, 'checked_at', wait.checked_at, 'next_check_at', wait.next_check_at,
+        'file', CASE WHEN wait.attempt_count = waiter.attempt_count THEN wait.file END,
+        'ahead', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
+                  FROM public.export_jobs WHERE id = (SELECT public.job_ahead_for_name(waiter, wait.name)))));
+END $$;
+REVOKE ALL ON FUNCTION name_wait_conditions FROM PUBLIC;
+COMMENT ON FUNCTION name_wait_conditions IS
+    'Returns the part of a queued job''s conditions that describes its wait for a name, or an empty object. The job of '
+    'a set also reports a wait of one of its members.';
+GRANT EXECUTE ON FUNCTION name_wait_conditions TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION first_due(job export_jobs) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT greatest(created_at, not_before)
+        FROM public.export_jobs
+        WHERE id = coalesce(job.resends, job.replaces_job_id, job.id)
+    );
+END $$;
+REVOKE ALL ON FUNCTION first_due FROM PUBLIC;
+COMMENT ON FUNCTION first_due IS
+    'Returns when the original job of this delivery was first allowed to start. Of two deliveries, the one with the '
+    'later time counts as the newer.';
+GRANT EXECUTE ON FUNCTION first_due TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION name_spaces_overlap(one text, other text) RETURNS boolean LANGUAGE sql IMMUTABLE
+    RETURN one = other OR one = split_part(other, '@', -1) OR other = split_part(one, '@', -1);
+REVOKE ALL ON FUNCTION name_spaces_overlap FROM PUBLIC;
+COMMENT ON FUNCTION name_spaces_overlap IS
+    'True if the same path at these two endpoints may be the same file. An endpoint is user@server, or the server '
+    'alone if all its accounts see the same files.';
+GRANT EXECUTE ON FUNCTION name_spaces_overlap TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION name_digest(directory text, folded_name text) RETURNS text LANGUAGE sql STABLE
+    RETURN '/' || encode(sha256(convert_to(directory || '/' || folded_name, 'UTF8')), 'hex');
+REVOKE ALL ON FUNCTION name_digest FROM PUBLIC;
+COMMENT ON FUNCTION name_digest IS
+    'Returns the digest that replaces the file name of a purged piece in final_names, where it is stored with an empty '
+    'directory. It begins with a slash, so it cannot equal the last part of a real name.';
+GRANT EXECUTE ON FUNCTION name_digest TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION name_is_busy(held final_names) RETURNS boolean LANGUAGE sql STABLE
+    RETURN EXISTS (SELECT FROM export_jobs AS holder
+                   WHERE holder.tenant_id = held.tenant_id AND holder.delivery_key = held.delivery_key
+                     AND holder.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown'));
+REVOKE ALL ON FUNCTION name_is_busy FROM PUBLIC;
+COMMENT ON FUNCTION name_is_busy IS
+    'True while the delivery that holds this name has a job that is queued, in progress or has an unknown outcome.';
+GRANT EXECUTE ON FUNCTION name_is_busy TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION name_is_reusable(held final_names) RETURNS boolean LANGUAGE sql STABLE
     RETURN EXISTS (SELECT FROM export_jobs AS holder
@@ -4545,17 +6808,18 @@ CREATE OR REPLACE FUNCTION name_is_reusable(held final_names) RETURNS boolean LA
                    WHERE holder.id = held.job_id AND destination.contract @> '{"names_reused": true}');
 REVOKE ALL ON FUNCTION name_is_reusable FROM PUBLIC;
 COMMENT ON FUNCTION name_is_reusable IS
-    'True if the contract of its holder lets another key use this name afterwards.';
+    'True if the contract of the delivery that holds this name lets another delivery use the name afterwards.';
 GRANT EXECUTE ON FUNCTION name_is_reusable TO PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION guard_final_names() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION guard_final_names() RETURNS trigger
 LANGUAGE plpgsql AS $$
 BEGIN
+    -- A purge replaces a name with its digest, which does not change who holds it.
     IF NEW.folded_name = public.name_digest(OLD.directory, OLD.folded_name) THEN
         RETURN NEW;
     END IF;
-    -- Overlapping name spaces have a row each, so no row's lock puts their writers in order.
+    -- The same file can have a row under each of two overlapping endpoints, so a row lock would not serialize writers.
     PERFORM pg_advisory_xact_lock(hashtext(NEW.directory), hashtext(NEW.folded_name));
     IF EXISTS (
         SELECT FROM public.final_names AS held
@@ -4580,8 +6844,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION guard_final_names FROM PUBLIC;
 COMMENT ON FUNCTION guard_final_names IS
-    'Hands a final name to another delivery key only where both contracts say that names are reused, and every job of '
-    'its holder is settled.';
+    'Refuses to reserve a name that another delivery holds. The name passes on only if every job of its holder is '
+    'settled, and either both contracts say that names are reused, or the new job is a resend of the same delivery.';
 
 REVOKE EXECUTE ON FUNCTION record_final_name_use() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION record_final_name_use() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -4595,7 +6859,50 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION record_final_name_use FROM PUBLIC;
 COMMENT ON FUNCTION record_final_name_use IS
-    'Keeps a final name''s earlier users, which the update of its holder overwrites.';
+    'Copies each reservation of a name into final_name_uses, because final_names keeps only the latest.';
+
+CREATE OR REPLACE FUNCTION blocking_file(job export_jobs)
+    RETURNS TABLE (name text, bytes bigint, sha256 bytea, seen_at timestamptz, adopted_by text, overtaken boolean)
+    LANGUAGE sql STABLE AS $$
+    SELECT seen.*,
+           (
+               SELECT adopted.adopted_by
+               FROM public.adopted_files AS adopted
+               WHERE adopted.destination_id = job.destination_id
+                 AND adopted.recorded_at > seen.seen_at
+                 AND (adopted.name, adopted.bytes, adopted.sha256)
+                     IS NOT DISTINCT FROM (seen.name, seen.bytes, seen.sha256)
+               ORDER BY adopted.id LIMIT 1
+           ),
+           EXISTS (
+               SELECT FROM public.export_jobs AS later
+               WHERE later.destination_id = job.destination_id
+                 AND later.created_at > job.created_at
+                 AND later.status = 'Completed'
+                 AND later.expected_file_name = seen.name
+                 AND later.delivery_authorized_at > seen.seen_at
+           )
+    FROM (
+        SELECT detail #>> '{look,at}' AS name, (detail #>> '{look,bytes}')::bigint AS bytes,
+               decode(detail #>> '{look,sha256}', 'hex') AS sha256, recorded_at AS seen_at
+        FROM public.export_attempt_events
+        WHERE job.failure_reason = 'FinalNameOccupied'
+          AND job_id = job.id
+          AND attempt_id = job.attempt_id
+          AND detail #>> '{look,kind}' IN ('file', 'unknown')
+          AND detail #>> '{look,bytes}' IS NOT NULL
+        ORDER BY id LIMIT 1
+    ) AS seen
+    WHERE EXISTS (
+        SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}'
+    )
+$$;
+REVOKE ALL ON FUNCTION blocking_file FROM PUBLIC;
+COMMENT ON FUNCTION blocking_file IS
+    'Returns the file that occupied a reused name and made this job fail as FinalNameOccupied. adopted_by is the '
+    'person who has since declared that Waybill may replace that file. overtaken is true if a later job has been '
+    'delivered under that name.';
+GRANT EXECUTE ON FUNCTION blocking_file TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION report_missed_deadlines() RETURNS SETOF uuid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
@@ -4611,6 +6918,7 @@ BEGIN
         LIMIT 500
         FOR NO KEY UPDATE SKIP LOCKED
     LOOP
+        -- The deadline is missed if the delivery is still owed, or if its file or one of its pieces was published late.
         UPDATE deliveries AS key
         SET deadline_missed = is_owed(key)
             OR EXISTS (
@@ -4628,7 +6936,7 @@ BEGIN
         WHERE tenant_id = due.tenant_id AND delivery_key = due.delivery_key
         RETURNING deadline_missed
         INTO is_missed;
-        -- A trigger leaves out the deliveries that are held after a restore.
+        -- In recovery mode a trigger skips this update, because the file may have arrived in the lost time.
         CONTINUE WHEN NOT FOUND OR NOT is_missed;
         PERFORM announce(
             'job.deadline_missed', tenant_id, destination_id, id,
@@ -4640,12 +6948,15 @@ BEGIN
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION report_missed_deadlines FROM PUBLIC;
-COMMENT ON FUNCTION report_missed_deadlines IS 'Announces each missed deadline once, and returns those jobs.';
+COMMENT ON FUNCTION report_missed_deadlines IS
+    'Checks up to 500 deadlines that have passed, announces each missed one once, and returns the original jobs of '
+    'those deliveries.';
 GRANT EXECUTE ON FUNCTION report_missed_deadlines TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION sync_expected_files(destination uuid, wanted jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
+    -- A retired destination expects no files. Its definition is kept with the retirement instead.
     UPDATE retirements SET expected = wanted WHERE destination_id = destination;
     IF FOUND OR wanted IS NULL THEN
         DELETE FROM expected_files WHERE destination_id = destination;
@@ -4659,7 +6970,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION sync_expected_files FROM PUBLIC;
 COMMENT ON FUNCTION sync_expected_files IS
-    'Records what the version in force expects. Changed times apply from now on.';
+    'Stores which files a destination''s active version expects, or that it expects none if `wanted` is null. Changed '
+    'times apply only from now on.';
 GRANT EXECUTE ON FUNCTION sync_expected_files TO waybill_worker;
 
 REVOKE EXECUTE ON FUNCTION expected_delivery(uuid,timestamp with time zone,timestamp with time zone,timestamp with time zone) FROM waybill_api;
@@ -4698,7 +7010,7 @@ LANGUAGE sql STABLE AS $$
       AND piece_of IS NULL
       AND resends IS NULL
       AND status NOT IN ('Canceled', 'Stopped')
-      -- A job that was due before this time began is an earlier file.
+      -- A job whose deadline had passed before this span of time began belongs to an earlier expected file.
       AND NOT EXISTS (
           SELECT FROM public.deliveries
           WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND deadline <= later_than
@@ -4707,9 +7019,59 @@ LANGUAGE sql STABLE AS $$
 $$;
 REVOKE ALL ON FUNCTION expected_delivery FROM PUBLIC;
 COMMENT ON FUNCTION expected_delivery IS
-    'The key of the delivery that counts as an expected file: the first that starts in this time, or has the due time '
-    'as its deadline, and was not canceled.';
+    'Returns the key of the delivery that counts as an expected file, or null. It is the first delivery that was not '
+    'canceled, and that either starts after `later_than` and no later than `until`, or has `due` as its deadline.';
 GRANT EXECUTE ON FUNCTION expected_delivery TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION give_deadline(destination uuid, key text, due timestamptz) RETURNS void
+LANGUAGE sql AS $$
+    UPDATE public.deliveries SET deadline = due
+    WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND delivery_key = key
+      AND deadline_missed IS NULL AND coalesce(deadline > due, true)
+$$;
+REVOKE ALL ON FUNCTION give_deadline FROM PUBLIC;
+COMMENT ON FUNCTION give_deadline IS
+    'Makes the due time of an expected file the deadline of its delivery, unless that has an earlier deadline or its '
+    'deadline was already checked.';
+
+CREATE OR REPLACE FUNCTION match_expected_files() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    missing record;
+BEGIN
+    -- Only one host at a time does this. Each would lock several deliveries, so two could deadlock.
+    IF NOT pg_try_advisory_xact_lock(hashtextextended('waybill expected files', 0)) THEN
+        RETURN;
+    END IF;
+    PERFORM give_deadline(destination_id, key, due_at)
+    FROM expected_files, expected_delivery(destination_id, counts_from, due_at, due_at) AS key
+    WHERE key IS NOT NULL;
+    FOR missing IN
+        SELECT problems.*, key
+        FROM problems, expected_delivery(destination_id, counts_from, counts_until, due_at) AS key
+        WHERE delivery_key IS NULL AND closed_at IS NULL AND key IS NOT NULL
+        FOR UPDATE OF problems SKIP LOCKED
+    LOOP
+        PERFORM give_deadline(missing.destination_id, missing.key, missing.due_at);
+        -- The missing file has a job now. Its problem continues as the problem of that late delivery, so that it is
+        -- closed only when the file has arrived. If the delivery already has an open problem, the two are merged.
+        DELETE FROM problems WHERE id = missing.id;
+        INSERT INTO problems AS known (
+            id, tenant_id, destination_id, delivery_key, due_at, opened_at, state, why, incidents
+        )
+        VALUES (
+            missing.id, missing.tenant_id, missing.destination_id, missing.key, missing.due_at, missing.opened_at,
+            missing.state, missing.why, missing.incidents
+        )
+        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
+        SET incidents = known.incidents || excluded.incidents, why = coalesce(known.why, excluded.why);
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION match_expected_files FROM PUBLIC;
+COMMENT ON FUNCTION match_expected_files IS
+    'Matches each upcoming or missing expected file with the job that has been created for it, and gives that delivery '
+    'its deadline.';
+GRANT EXECUTE ON FUNCTION match_expected_files TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION advance_expected_file(
     destination uuid, seen_definition jsonb, seen_due timestamptz, next_due timestamptz, next_from timestamptz
@@ -4744,22 +7106,303 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION advance_expected_file FROM PUBLIC;
 COMMENT ON FUNCTION advance_expected_file IS
-    'Moves on to the next expected file, once for all hosts. If the file that was due has no job, that opens a '
-    'problem, except at a disabled destination.';
+    'Moves a destination on to its next expected file. If the file that was due has no job, it opens a problem, unless '
+    'the destination is disabled. It does nothing unless the definition and the due time are still those that the '
+    'caller has read (`seen_definition`, `seen_due`), so only one host makes each step.';
 GRANT EXECUTE ON FUNCTION advance_expected_file TO waybill_recovery;
+
+CREATE OR REPLACE FUNCTION lock_incidents() RETURNS void
+LANGUAGE sql AS $$
+    SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('waybill incidents', 0))
+$$;
+REVOKE ALL ON FUNCTION lock_incidents FROM PUBLIC;
+COMMENT ON FUNCTION lock_incidents IS
+    'Takes the lock that lets only one host at a time change incidents. It is held until the transaction ends.';
+
+CREATE OR REPLACE FUNCTION incident_files(incident bigint, has_ended boolean) RETURNS jsonb
+LANGUAGE sql STABLE AS $$
+    SELECT jsonb_build_object(
+        'count', count(*),
+        'destinations', count(DISTINCT problem.destination_id),
+        -- When the incident has ended, the files that never arrived are listed first.
+        'files', (array_agg(
+            jsonb_build_object(
+                'tenant', problem.tenant_id,
+                'tenant_name', CASE
+                    WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM public.destinations)
+                        THEN coalesce(destinations.tenant_name, problem.tenant_id::text)
+                END,
+                'destination', problem.destination_id,
+                'destination_name', destinations.name,
+                'job', job.id,
+                'delivery_key', problem.delivery_key,
+                'file', job.expected_file_name,
+                'outcome', problem.closed_as,
+                'time_zone', destinations.rules -> 'time_zone',
+                'created_at', (
+                    SELECT created_at
+                    FROM public.export_jobs
+                    WHERE id = coalesce(job.member_of, job.replaces_job_id, job.id)
+                )
+            )
+            ORDER BY problem.closed_as = 'delivered', problem.opened_at
+        ))[:10]
+    )
+    FROM public.problems AS problem
+    JOIN public.destinations ON destinations.id = problem.destination_id
+    LEFT JOIN public.export_jobs AS job ON job.id = problem.job_id
+    WHERE problem.incidents @> ARRAY[incident] AND (has_ended OR problem.closed_at IS NULL)
+$$;
+REVOKE ALL ON FUNCTION incident_files FROM PUBLIC;
+COMMENT ON FUNCTION incident_files IS
+    'Counts the problems of an incident for its event, and describes the first ten. Closed problems are included only '
+    'if `has_ended` is true.';
+
+CREATE OR REPLACE FUNCTION incident_approvals(incident bigint) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        WITH waiting AS (
+            SELECT one, row_number() OVER (ORDER BY one.created_at) AS place
+            FROM export_jobs AS one
+            WHERE id IN (
+                -- A finding has no column for its job, so the id is taken from the end of its text.
+                SELECT substring(finding FROM '\(job ([0-9a-f-]{36})\)$')::uuid
+                FROM findings
+                WHERE incident_id = incident
+            )
+              AND id IN (SELECT job_id FROM waiting_for_people WHERE kind IN ('approval', 'small_export'))
+        )
+        SELECT jsonb_build_object(
+            'count', count(*),
+            'destinations', count(DISTINCT (one).destination_id),
+            'approvals', ARRAY(
+                SELECT jsonb_build_object(
+                    'tenant', tenant_id,
+                    'tenant_name', CASE
+                        WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM destinations)
+                            THEN coalesce(tenant_name, tenant_id::text)
+                    END,
+                    'destination', id,
+                    'destination_name', name,
+                    'time_zone', rules -> 'time_zone',
+                    'job', (one).id,
+                    'delivery_key', (one).delivery_key,
+                    'created_at', (
+                        SELECT created_at
+                        FROM export_jobs AS original
+                        WHERE original.id = coalesce((one).replaces_job_id, (one).id)
+                    ),
+                    'rows', totals -> 'rows',
+                    'sums', totals -> 'sums',
+                    'waits_because', coalesce(
+                        (SELECT waits_because FROM kept_files WHERE job_id = (one).id),
+                        (SELECT why FROM small_exports WHERE job_id = (one).id AND approved_by IS NULL)
+                    )
+                )
+                FROM (SELECT * FROM waiting WHERE place <= 10) AS first
+                JOIN destinations ON id = (one).destination_id, totals_of_job(one) AS totals
+                ORDER BY place
+            )
+        )
+        FROM waiting
+    );
+END $$;
+REVOKE ALL ON FUNCTION incident_approvals FROM PUBLIC;
+COMMENT ON FUNCTION incident_approvals IS
+    'Counts the jobs of an incident that still await an approval, and describes the first ten.';
+
+CREATE OR REPLACE FUNCTION record_findings(all_found jsonb) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    present findings[] := ARRAY(
+        SELECT DISTINCT ON ("check", subject) ("check", subject, finding, advice, NULL, destinations)::findings
+        FROM jsonb_to_recordset(all_found) AS one (
+            "check" text, subject text, finding text, advice text, destinations uuid[]
+        )
+    );
+    shrunk_incidents bigint[];
+    added record;
+    joined_incident bigint;
+BEGIN
+    PERFORM lock_incidents();
+    WITH gone AS (
+        DELETE FROM findings
+        WHERE (check_name, subject) IN (
+            SELECT check_name, subject FROM findings EXCEPT SELECT check_name, subject FROM unnest(present)
+        )
+        RETURNING incident_id
+    )
+    SELECT array_agg(DISTINCT incident_id)
+    INTO shrunk_incidents
+    FROM gone;
+    UPDATE findings AS known SET finding = changed.finding, destinations = changed.destinations
+    FROM (SELECT check_name, subject, finding, destinations FROM unnest(present)
+          EXCEPT SELECT check_name, subject, finding, destinations FROM findings) AS changed
+    WHERE (known.check_name, known.subject) = (changed.check_name, changed.subject);
+    FOR added IN
+        SELECT check_name, jsonb_agg(subject) AS subjects
+        FROM (
+            SELECT check_name, subject FROM unnest(present) EXCEPT SELECT check_name, subject FROM findings
+        ) AS unknown
+        GROUP BY check_name
+    LOOP
+        -- New findings join an unannounced incident of their check only if it still has findings. Otherwise they would
+        -- inherit the age of an incident that is over, and be announced too early.
+        SELECT id
+        INTO joined_incident
+        FROM incidents
+        WHERE tenant_id IS NULL
+          AND cause = added.check_name
+          AND announced IS NULL
+          AND id IN (SELECT incident_id FROM findings);
+        IF NOT FOUND THEN
+            INSERT INTO incidents (cause, why)
+            SELECT check_name, advice
+            FROM unnest(present)
+            WHERE check_name = added.check_name
+            LIMIT 1
+            RETURNING id
+            INTO joined_incident;
+        END IF;
+        INSERT INTO findings
+        SELECT check_name, subject, finding, advice, joined_incident, destinations
+        FROM unnest(present)
+        WHERE check_name = added.check_name
+        ON CONFLICT DO NOTHING;
+        -- A finding that appears as another of the same check disappears may be the same issue in other words, as when
+        -- "ends tomorrow" turns into "has ended". The earlier incident must not be announced as fixed then, so it stays
+        -- open for as long as its successor does.
+        UPDATE incidents
+        SET successor_id = joined_incident,
+            announced = jsonb_set(announced, '{subjects}', (announced -> 'subjects') || added.subjects)
+        WHERE (id = ANY (shrunk_incidents) OR successor_id = ANY (shrunk_incidents))
+          AND cause = added.check_name
+          AND announced IS NOT NULL;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION record_findings FROM PUBLIC;
+COMMENT ON FUNCTION record_findings IS
+    'Replaces the stored findings with `all_found`. Each new finding joins an incident of its check that has not been '
+    'announced yet, or opens one.';
+GRANT EXECUTE ON FUNCTION record_findings TO waybill_recovery;
+
+CREATE OR REPLACE FUNCTION announce_problem(problem uuid, seen_state text, seen_job uuid, reason text, of_cause text)
+RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own open_problems;
+    joined bigint;
+    joint bigint;
+BEGIN
+    PERFORM lock_incidents();
+    PERFORM FROM problems WHERE id = problem FOR UPDATE;
+    SELECT * INTO own FROM open_problems
+    WHERE id = problem AND state = seen_state AND job_id IS NOT DISTINCT FROM seen_job AND NOT is_announced;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    SELECT id, joint_id
+    INTO joined, joint
+    FROM incidents AS incident
+    WHERE tenant_id = own.tenant_id
+      AND cause = of_cause
+      AND (
+          announced IS NULL
+          -- Joining an announced incident sends no new message. So the problem joins one only if that already has an
+          -- open problem at this destination, and the cause has not come back after a recovery. It counts as having
+          -- come back if the incident has not grown for an hour, and a job created since then was delivered.
+          OR (
+              EXISTS (
+                  SELECT FROM problems
+                  WHERE incidents @> ARRAY[incident.id] AND destination_id = own.destination_id AND closed_at IS NULL
+              )
+              AND (
+                  grown_at > clock_timestamp() - interval '1 hour'
+                  OR NOT EXISTS (
+                      SELECT FROM export_jobs
+                      WHERE destination_id = own.destination_id
+                        AND created_at > incident.grown_at
+                        AND status = 'Completed'
+                  )
+              )
+          )
+      )
+    ORDER BY id DESC LIMIT 1;
+    IF FOUND THEN
+        UPDATE incidents SET grown_at = clock_timestamp() WHERE id = joined;
+    ELSE
+        INSERT INTO incidents (tenant_id, cause, state, why)
+        VALUES (own.tenant_id, of_cause, seen_state, reason)
+        RETURNING id
+        INTO joined;
+    END IF;
+    UPDATE problems
+    SET state = seen_state, job_id = seen_job, why = reason, destination_id = own.destination_id,
+        incidents = array_remove(array_remove(incidents, joined), joint) || array_remove(ARRAY[joint, joined], NULL)
+    WHERE id = problem;
+    PERFORM announce(
+        'problem.opened', own.tenant_id, own.destination_id, seen_job,
+        jsonb_build_object('delivery_key', own.delivery_key, 'problem', problem, 'state', seen_state, 'why', reason)
+    );
+    RETURN true;
+END $$;
+REVOKE ALL ON FUNCTION announce_problem FROM PUBLIC;
+COMMENT ON FUNCTION announce_problem IS
+    'Announces a problem, and adds it to the incident of its cause. Returns false, and does nothing, if it is already '
+    'announced or its state or job differs from what the watcher saw. `reason` is the sentence for people, and '
+    '`of_cause` is the cause without names and numbers, by which problems are grouped.';
+GRANT EXECUTE ON FUNCTION announce_problem TO waybill_recovery;
+
+CREATE OR REPLACE FUNCTION message_type(event_type text, incident jsonb) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE
+        -- A request for an approval is not a failure, so no message is sent when it ends.
+        WHEN incident ? 'approvals' THEN CASE event_type WHEN 'incident.opened' THEN 'approval.requested' END
+        ELSE event_type
+    END
+$$;
+REVOKE ALL ON FUNCTION message_type FROM PUBLIC;
+COMMENT ON FUNCTION message_type IS
+    'Returns the type to which a mail or chat channel must subscribe to get this event of an incident, or null if no '
+    'such channel gets it.';
+
+CREATE OR REPLACE FUNCTION announce_incident(what text, incident incidents, told jsonb) RETURNS bigint
+LANGUAGE plpgsql AS $$
+DECLARE
+    nil_id constant uuid := '00000000-0000-0000-0000-000000000000';
+    tenant uuid := coalesce(incident.tenant_id, nil_id);
+    event bigint;
+BEGIN
+    INSERT INTO events (type, tenant_id, destination_id, job_id, detail)
+    VALUES (what, tenant, coalesce((told #>> '{files,0,destination}')::uuid, nil_id), (told #>> '{files,0,job}')::uuid,
+            jsonb_build_object('why', incident.why, 'incident', told - 'subjects'))
+    RETURNING id INTO event;
+    PERFORM add_to_channel(event, kind || ':' || name) FROM webhooks
+    WHERE coalesce(tenant_id, tenant) = tenant
+      AND CASE kind
+          WHEN 'notify' THEN message_type(what, told) = ANY (types) AND incident.joint_id IS NULL
+          ELSE what = ANY (types) AND incident.tenant_id IS DISTINCT FROM nil_id
+      END;
+    RETURN event;
+END $$;
+REVOKE ALL ON FUNCTION announce_incident FROM PUBLIC;
+COMMENT ON FUNCTION announce_incident IS
+    'Writes an event of type `what` for an incident, with the summary `told`, queues it for the subscribed channels, '
+    'and returns its id. Mail and chat get a joint incident instead of its parts, and webhooks get only the parts.';
 
 CREATE OR REPLACE FUNCTION announce_incidents(quiet interval, longest interval) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    nobody constant uuid := '00000000-0000-0000-0000-000000000000';
+    nil_id constant uuid := '00000000-0000-0000-0000-000000000000';
     incident incidents;
-    told jsonb;
+    summary jsonb;
     due text[];
 BEGIN
     IF NOT EXISTS (SELECT FROM incidents) THEN
         RETURN;
     END IF;
     PERFORM lock_incidents();
+    -- First, close the incidents that have no open problems or findings left.
     FOR incident IN
         DELETE FROM incidents AS ended
         WHERE NOT EXISTS (SELECT FROM problems WHERE incidents @> ARRAY[ended.id] AND closed_at IS NULL)
@@ -4767,7 +7410,7 @@ BEGIN
         RETURNING *
     LOOP
         CONTINUE WHEN incident.announced IS NULL;
-        told := incident.announced || jsonb_build_object(
+        summary := incident.announced || jsonb_build_object(
             'outcomes', coalesce(
                 (
                     SELECT jsonb_object_agg(closed_as, count)
@@ -4780,7 +7423,7 @@ BEGIN
                 ),
                 (
                     SELECT jsonb_build_object('acknowledged', count(*))
-                    FROM snoozes_in_force
+                    FROM active_snoozes
                     WHERE check_name = incident.cause
                       AND subject IN (SELECT jsonb_array_elements_text(incident.announced -> 'subjects'))
                     HAVING count(*) > 0
@@ -4789,26 +7432,28 @@ BEGIN
             )
         );
         IF incident.tenant_id IS NOT NULL THEN
-            told := told || incident_files(incident.id, true);
+            summary := summary || incident_files(incident.id, true);
         END IF;
-        PERFORM announce_incident('incident.closed', incident, told);
+        PERFORM announce_incident('incident.closed', incident, summary);
     END LOOP;
     due := ARRAY(
         SELECT cause
         FROM incidents
-        -- After a restore, a file that is recorded as failed may have been delivered since.
+        -- Nothing is announced in recovery mode, because a file that is recorded as failed may have been delivered in
+        -- the lost time.
         WHERE announced IS NULL AND tenant_id IS NOT NULL AND NOT installation_in_recovery_mode()
         GROUP BY cause
         HAVING min(opened_at) <= clock_timestamp() - longest OR max(grown_at) <= clock_timestamp() - quiet
     );
+    -- If several tenants have an incident with a cause that is due, combine them into a joint incident.
     WITH joint AS (
         INSERT INTO incidents (tenant_id, cause, state, why)
-        SELECT nobody, cause, min(state), min(why) FROM incidents
-        WHERE announced IS NULL AND tenant_id <> nobody AND cause = ANY (due) GROUP BY cause HAVING count(*) > 1
+        SELECT nil_id, cause, min(state), min(why) FROM incidents
+        WHERE announced IS NULL AND tenant_id <> nil_id AND cause = ANY (due) GROUP BY cause HAVING count(*) > 1
         RETURNING id, cause),
     part AS (
         UPDATE incidents SET joint_id = joint.id FROM joint
-        WHERE announced IS NULL AND tenant_id <> nobody AND incidents.cause = joint.cause
+        WHERE announced IS NULL AND tenant_id <> nil_id AND incidents.cause = joint.cause
         RETURNING incidents.id, joint_id)
     UPDATE problems SET incidents = ARRAY(SELECT joint_id FROM part WHERE part.id = ANY (incidents)) || incidents
     WHERE incidents && ARRAY(SELECT id FROM part) AND EXISTS (SELECT FROM part);
@@ -4826,27 +7471,28 @@ BEGIN
                 'findings', (array_agg(finding ORDER BY finding))[:10],
                 'subjects', array_agg(subject)
             )
-            INTO told
+            INTO summary
             FROM findings
             WHERE incident_id = incident.id;
             IF incident.cause IN ('approval', 'small_export') THEN
-                told := told || incident_approvals(incident.id);
+                summary := summary || incident_approvals(incident.id);
             END IF;
         ELSE
-            told := incident_files(incident.id, false) || jsonb_build_object('state', incident.state);
+            summary := incident_files(incident.id, false) || jsonb_build_object('state', incident.state);
         END IF;
-        -- Its last problem was dismissed just now, or its last file approved.
-        CONTINUE WHEN told ->> 'count' = '0';
-        told := told || jsonb_build_object('id', incident.id);
+        -- The incident is empty if its last problem was dismissed, or its last file approved, just now.
+        CONTINUE WHEN summary ->> 'count' = '0';
+        summary := summary || jsonb_build_object('id', incident.id);
         UPDATE incidents
-        SET announced = told, event_id = announce_incident('incident.opened', incident, told)
+        SET announced = summary, event_id = announce_incident('incident.opened', incident, summary)
         WHERE id = incident.id;
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION announce_incidents FROM PUBLIC;
 COMMENT ON FUNCTION announce_incidents IS
-    'Announces the incidents that have ended, those whose problems have not grown for the quiet time, and all that '
-    'are older than the longest time. An event about the installation has the nil id as its tenant and destination.';
+    'Announces the end of each incident that is over, and the beginning of each one that is due. An incident is due '
+    'once it is older than `longest`, or if it is about problems and has gained none for the time `quiet`. An event '
+    'about the installation has the nil UUID as its tenant and destination.';
 GRANT EXECUTE ON FUNCTION announce_incidents TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION announce_open_incidents() RETURNS trigger
@@ -4869,8 +7515,38 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION announce_open_incidents FROM PUBLIC;
 COMMENT ON FUNCTION announce_open_incidents IS
-    'Tells a new channel of the incidents that are open. Further failures from their causes make no message, so it '
-    'would never hear of them.';
+    'Sends the announcements of open incidents to a mail or chat channel that has just subscribed to them. Further '
+    'failures with the same cause make no new message, so the channel would otherwise never hear of them.';
+
+CREATE OR REPLACE FUNCTION send_test_message(of_channel text) RETURNS uuid
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    nil_id constant uuid := '00000000-0000-0000-0000-000000000000';
+    event bigint;
+BEGIN
+    IF NOT EXISTS (SELECT FROM webhooks WHERE kind = 'notify' AND name = of_channel AND types <> '{}') THEN
+        RETURN NULL;
+    END IF;
+    INSERT INTO events (type, tenant_id, destination_id, detail)
+    VALUES ('notify.test', nil_id, nil_id, '{}')
+    RETURNING id
+    INTO event;
+    RETURN add_to_channel(event, 'notify:' || of_channel);
+END $$;
+REVOKE ALL ON FUNCTION send_test_message FROM PUBLIC;
+COMMENT ON FUNCTION send_test_message IS
+    'Puts a test message for a mail or chat channel into the outbox, and returns its id. Returns null if there is no '
+    'such channel.';
+GRANT EXECUTE ON FUNCTION send_test_message TO waybill_api;
+
+CREATE OR REPLACE FUNCTION answer_due_at(destination uuid, of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT min(sent_at + period) FROM answer_waits(destination, of_job)
+            WHERE lacks_answer AND sent_at >= began_at);
+END $$;
+REVOKE ALL ON FUNCTION answer_due_at FROM PUBLIC;
+COMMENT ON FUNCTION answer_due_at IS
+    'Returns when the first answer that a job still lacks is due, or null if it lacks none.';
 
 CREATE OR REPLACE FUNCTION mark_overdue_answers() RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -4890,6 +7566,7 @@ BEGIN
         RETURN false;
     END IF;
     until := least(since + interval '7 days', statement_timestamp());
+    -- Once the marks have caught up with the present, clear those of jobs that have been answered since.
     UPDATE quotes SET is_overdue = NULL WHERE kind = 'key' AND job_id = ANY (ARRAY(
         SELECT job_id FROM (SELECT job_id FROM quotes WHERE destination_id = destination AND is_overdue
                             AND until = statement_timestamp() ORDER BY authorized_at DESC LIMIT 5000) AS marked
@@ -4901,8 +7578,32 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION mark_overdue_answers FROM PUBLIC;
 COMMENT ON FUNCTION mark_overdue_answers IS
-    'Brings the marks of one destination forward by up to a week. It returns false if all are less than a day old.';
+    'Marks the overdue answers of the destination whose marks are oldest, covering up to one more week. Returns false '
+    'if the marks of all destinations are less than a day old, and in recovery mode.';
 GRANT EXECUTE ON FUNCTION mark_overdue_answers TO waybill_recovery;
+
+CREATE OR REPLACE FUNCTION long_unanswered_files(destination uuid) RETURNS text[] LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    week_ago timestamptz := statement_timestamp() - interval '7 days';
+    -- A person who retires a destination accepts that the answers which were already more than a week overdue will not
+    -- come, so those are not reported.
+    due_times tstzrange := tstzrange((
+        SELECT max(recorded_at) - interval '7 days' FROM audit
+        WHERE is_retired(destination) AND target = destination::text AND action = 'retire_destination'
+          AND recorded_at < statement_timestamp()), week_ago);
+BEGIN
+    RETURN ARRAY(
+        SELECT delivery_key
+        FROM (SELECT job_id FROM quotes WHERE destination_id = destination AND is_overdue AND authorized_at < week_ago
+              ORDER BY authorized_at DESC OFFSET 0) AS marked,
+             LATERAL (SELECT delivery_key FROM export_jobs
+                      WHERE id = job_id AND status = 'Completed' AND answer_due_at(destination, job_id) <@ due_times
+                      LIMIT 1) AS job
+        LIMIT 4);
+END $$;
+REVOKE ALL ON FUNCTION long_unanswered_files FROM PUBLIC;
+COMMENT ON FUNCTION long_unanswered_files IS
+    'Returns the delivery keys of a destination''s four newest files whose answer is more than a week overdue.';
 
 CREATE OR REPLACE FUNCTION close_problems() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -4910,6 +7611,7 @@ DECLARE
     ended record;
     problem problems;
 BEGIN
+    -- A delivery's state depends on its owed rows, so first update the ledgers (`row_records`) that have any.
     PERFORM update_owed_rows(id)
     FROM (
         SELECT id
@@ -4918,13 +7620,15 @@ BEGIN
         ORDER BY id
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS known;
-    -- An open problem of a dismissed file was about its rows.
+    -- If the file itself was dismissed earlier, this open problem was about its owed rows, and those are settled.
     FOR ended IN
         SELECT id, raised_at, job_id, CASE state WHEN 'dismissed' THEN 'rows_settled' ELSE state END AS state
         FROM open_problems
         WHERE state IN ('delivered', 'nothing_to_send', 'canceled', 'rows_settled', 'dismissed')
         LIMIT 1000
     LOOP
+        -- If `raised_at` has changed, something new has gone wrong since the state was read, and the problem stays
+        -- open.
         SELECT * INTO problem
         FROM problems
         WHERE id = ended.id AND raised_at = ended.raised_at AND closed_at IS NULL
@@ -4941,8 +7645,75 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION close_problems FROM PUBLIC;
 COMMENT ON FUNCTION close_problems IS
-    'Closes the problems whose file is no longer owed. One that was never announced leaves no row.';
+    'Closes up to 1,000 problems whose delivery is no longer owed. A problem that was never announced is deleted '
+    'instead.';
 GRANT EXECUTE ON FUNCTION close_problems TO waybill_recovery;
+
+CREATE OR REPLACE FUNCTION dismiss_problem(
+    tenant uuid, named uuid, person text, reason text, OUT outcome text, OUT found_state text, OUT found_job uuid
+)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    key text := (SELECT owed_key(one) FROM export_jobs AS one WHERE tenant_id = tenant AND id = named);
+    of_set uuid;
+    problem problems;
+    needs_one boolean;
+BEGIN
+    SELECT * INTO problem
+    FROM problems
+    WHERE tenant_id = tenant AND closed_at IS NULL AND (id = named OR delivery_key = key)
+    FOR UPDATE;
+    SELECT state, job_id, needs_person INTO found_state, found_job, needs_one FROM open_problems WHERE id = problem.id;
+    of_set := (SELECT member_of FROM export_jobs WHERE id = found_job);
+    IF NOT coalesce(needs_one, false) THEN
+        outcome := 'NothingToDismiss';
+    ELSIF found_state = 'unknown' THEN
+        outcome := 'OutcomeUnknown';
+    ELSIF found_state = 'rows_owed' THEN
+        outcome := 'RowsOwed';
+    ELSIF named NOT IN (problem.id, found_job, coalesce(of_set, found_job)) THEN
+        -- The problem is about another job than the named one, so the person may not know what has happened since.
+        outcome := 'AnotherJob';
+    ELSIF named = of_set
+       AND (SELECT status FROM export_jobs WHERE id = found_job) = 'Completed'
+       AND EXISTS (SELECT FROM row_records WHERE destination_id = problem.destination_id)
+       AND NOT EXISTS (SELECT FROM export_jobs WHERE tenant_id = tenant AND delivery_key = key AND status = 'Completed')
+    THEN
+        -- Ending an incomplete set must not write off the rows that were refused in one of its files.
+        outcome := 'AnotherJob';
+    ELSE
+        outcome := 'Dismissed';
+        UPDATE problems
+        SET closed_at = clock_timestamp(), closed_as = 'dismissed', dismissed_by = person, dismissed_because = reason,
+            state = found_state, job_id = found_job, is_about_rows = false
+        WHERE id = problem.id
+        RETURNING * INTO problem;
+        INSERT INTO audit (tenant_id, actor, action, target, detail)
+        VALUES (
+            tenant, person, 'dismiss', coalesce(found_job, problem.destination_id)::text,
+            jsonb_build_object('reason', reason)
+        );
+        PERFORM announce_closed_problem(problem);
+        PERFORM wake_set(of_set);
+        -- A contradiction of one job hides what has gone wrong with another job of the delivery. If that still needs
+        -- attention, it gets a new problem.
+        IF (
+            SELECT state FROM delivery_state(tenant, problem.delivery_key)
+        ) IN ('unknown', 'failed', 'rejected', 'overdue', 'rows_refused')
+        THEN
+            INSERT INTO problems (tenant_id, destination_id, delivery_key, incidents)
+            VALUES (tenant, problem.destination_id, problem.delivery_key, problem.incidents);
+            outcome := 'AnotherIsOpen';
+        END IF;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION dismiss_problem FROM PUBLIC;
+COMMENT ON FUNCTION dismiss_problem IS
+    'Records a person''s decision that nobody needs to act on a problem. It changes no job. `named` is the id of the '
+    'problem or of its job. The outcome is Dismissed, or AnotherIsOpen if the dismissal has uncovered another problem '
+    'of the delivery. The other outcomes change nothing: NothingToDismiss, OutcomeUnknown (the job must be settled), '
+    'RowsOwed (its owed rows need a decision) and AnotherJob (the problem is about `found_job` instead).';
+GRANT EXECUTE ON FUNCTION dismiss_problem TO waybill_api;
 
 CREATE OR REPLACE FUNCTION rows_changed_at(destination uuid) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -4954,7 +7725,8 @@ BEGIN
     );
 END $$;
 REVOKE ALL ON FUNCTION rows_changed_at FROM PUBLIC;
-COMMENT ON FUNCTION rows_changed_at IS 'When a balance last found a change that needs a person. Null if there is none.';
+COMMENT ON FUNCTION rows_changed_at IS
+    'Returns when a balance last found a changed row that needs attention at a destination, or null if there is none.';
 GRANT EXECUTE ON FUNCTION rows_changed_at TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION store_snoozes_by_identity(snoozed jsonb) RETURNS void
@@ -4971,15 +7743,16 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
 $$;
 REVOKE ALL ON FUNCTION store_snoozes_by_identity FROM PUBLIC;
 COMMENT ON FUNCTION store_snoozes_by_identity IS
-    'Converts the snoozes that releases up to 0.5.0 stored under the wording of a finding. A migration cannot do that, '
-    'because only a host knows the wording.';
+    'Converts snoozes that releases up to 0.5.0 stored under the text of a finding, so that they are stored under its '
+    'identity. A migration cannot do that, because only a host knows the text.';
 GRANT EXECUTE ON FUNCTION store_snoozes_by_identity TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION time_of_sending(job export_jobs) RETURNS timestamptz LANGUAGE sql IMMUTABLE
     RETURN coalesce((job).publish_intended_at, (job).delivery_authorized_at, (job).created_at);
 REVOKE ALL ON FUNCTION time_of_sending FROM PUBLIC;
 COMMENT ON FUNCTION time_of_sending IS
-    'When a job''s file left. If a restore has forgotten that, it is when the job was created.';
+    'Returns when a job''s file was sent. If it was not sent, or that time was lost in a restore, it returns when the '
+    'job was created.';
 GRANT EXECUTE ON FUNCTION time_of_sending TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION totals_of(senders export_jobs[]) RETURNS TABLE (totals jsonb) LANGUAGE sql STABLE AS $$
@@ -4993,7 +7766,8 @@ CREATE OR REPLACE FUNCTION totals_of(senders export_jobs[]) RETURNS TABLE (total
     )
     FROM (
         SELECT senders[cardinality(senders)] AS last,
-               -- Such a job's row need not describe the file that has arrived.
+               -- If a job's delivery was lost in a restore, its row may describe another file than the one that
+               -- arrived.
                ARRAY(SELECT sender FROM unnest(senders) AS sender WHERE NOT delivery_forgotten) AS known
         OFFSET 0
     ) AS given
@@ -5015,22 +7789,69 @@ CREATE OR REPLACE FUNCTION totals_of(senders export_jobs[]) RETURNS TABLE (total
                coalesce(bool_or(result = 'refused'), false) AS is_refused
         FROM (
             SELECT place, coalesce((job).expected_file_name, kept.name) AS name, reference_of(job) AS reference,
-                   coalesce((job).row_count, kept.row_count) AS rows, said.result, said.accepted_rows,
-                   CASE WHEN NOT said.is_disputed THEN said.refused_rows END AS refused,
+                   coalesce((job).row_count, kept.row_count) AS rows, answer.result, answer.accepted_rows,
+                   CASE WHEN NOT answer.is_disputed THEN answer.refused_rows END AS refused,
                    coalesce(
                        kept.approved_by, (SELECT approved_by FROM small_exports WHERE job_id = (job).id)
                    ) AS approver
             FROM (SELECT unnest(known) AS job, generate_series(1, cardinality(known)) AS place) AS sender
             LEFT JOIN LATERAL (SELECT * FROM kept_files WHERE job_id = (job).id LIMIT 1) AS kept ON true
-            LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (job).id LIMIT 1) AS said ON true
+            LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (job).id LIMIT 1) AS answer ON true
             OFFSET 0
         ) AS file
     ) AS counted
 $$;
 REVOKE ALL ON FUNCTION totals_of FROM PUBLIC;
 COMMENT ON FUNCTION totals_of IS
-    'The names, rows, sums and approvers of some files of one delivery, which are given in their order. Sums of which '
-    'a purge may have removed a part are left out.';
+    'Returns the names, row counts, sums and approvers of some files of one delivery. `senders` are the jobs of those '
+    'files, in order. The sums are left out if a purge may have removed some of the amounts.';
+
+CREATE OR REPLACE FUNCTION totals_of_job(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off
+SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    senders export_jobs[] := ARRAY(
+        SELECT job FROM jobs_of_set(coalesce(own.replaces_job_id, own.id))
+        WHERE own.member_of IS NULL AND (job).member_of IS NOT NULL ORDER BY place
+    ) || own;
+BEGIN
+    RETURN (SELECT totals FROM totals_of(senders));
+END $$;
+REVOKE ALL ON FUNCTION totals_of_job FROM PUBLIC;
+COMMENT ON FUNCTION totals_of_job IS
+    'Returns the totals of a job''s file, or of its whole set if it is the set''s own job and not a member.';
+
+CREATE OR REPLACE FUNCTION compare_with_last(named uuid, most integer) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+BEGIN
+    RETURN jsonb_build_object(
+        'own', totals_of_job(own),
+        'earlier', ARRAY(
+            SELECT totals_of_job(one)
+            FROM (
+                SELECT one
+                FROM export_jobs AS one
+                WHERE destination_id = own.destination_id
+                  AND status = 'Completed'
+                  AND member_of IS NULL
+                  AND resends IS NULL
+                  AND NOT delivery_forgotten
+                  AND completed_by_pieces IS NULL
+                  AND delivery_key <> own.delivery_key
+                  -- One file of a set cannot be compared with whole sets.
+                  AND own.member_of IS NULL
+                ORDER BY created_at DESC, id DESC LIMIT most
+            ) AS last
+        )
+    );
+END $$;
+REVOKE ALL ON FUNCTION compare_with_last FROM PUBLIC;
+COMMENT ON FUNCTION compare_with_last IS
+    'Returns the totals of the file or set of job `named`, and those of the latest deliveries to its destination, up '
+    'to `most` of them.';
+GRANT EXECUTE ON FUNCTION compare_with_last TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION files_sent_between(destination uuid, since timestamptz, before timestamptz)
 RETURNS TABLE (job export_jobs, arrival text, may_be_twice boolean) LANGUAGE plpgsql STABLE AS $$
@@ -5045,7 +7866,8 @@ BEGIN
            key.senders > 1
     FROM export_jobs AS one,
          LATERAL (
-             -- An original and its replacements are one file, which stands as the first of them that has arrived.
+             -- An original and its replacements count as one file. It is represented by the first of them that has
+             -- arrived, or else by the first that may have.
              SELECT (array_agg(other.id ORDER BY other.status <> 'Completed', time_of_sending(other)))[1] AS first,
                     count(*) AS senders
              FROM export_jobs AS other
@@ -5064,7 +7886,26 @@ BEGIN
       AND key.first = one.id;
 END $$;
 REVOKE ALL ON FUNCTION files_sent_between FROM PUBLIC;
-COMMENT ON FUNCTION files_sent_between IS 'The files that have reached a destination in this time, or may have.';
+COMMENT ON FUNCTION files_sent_between IS
+    'Returns the files that were sent to a destination in this span of time, and have arrived or may have. `arrival` '
+    'is delivered, resent or unknown. `may_be_twice` means that more than one job of the delivery key may have reached '
+    'the partner.';
+
+CREATE OR REPLACE FUNCTION line_of_run(run uuid, pieces bigint) RETURNS jsonb LANGUAGE plpgsql STABLE STRICT AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_build_object(
+            'job', id, 'delivery_key', delivery_key, 'files', '[]'::jsonb, 'references', '[]'::jsonb, 'pieces', pieces,
+            'files_in_set', describe_pieces(one) -> 'total'
+        )
+        FROM export_jobs AS one
+        WHERE id = run
+    );
+END $$;
+REVOKE ALL ON FUNCTION line_of_run FROM PUBLIC;
+COMMENT ON FUNCTION line_of_run IS
+    'Returns the fields that describe a run in a statement, where one line replaces the lines and file names of its '
+    'pieces.';
 
 CREATE OR REPLACE FUNCTION statement_of(destination uuid, since timestamptz, before timestamptz, most integer, by_run boolean)
 RETURNS jsonb
@@ -5109,26 +7950,26 @@ BEGIN
                  LATERAL (SELECT CASE WHEN by_run THEN run_of(job) END AS run) AS piece
             GROUP BY run, CASE WHEN run IS NULL THEN owed_key(job) END, arrival
         ),
-        line AS MATERIALIZED (SELECT arrival, at, files, totals || about AS told FROM gathered, totals_of(senders)),
+        line AS MATERIALIZED (SELECT arrival, at, files, totals || about AS entry FROM gathered, totals_of(senders)),
         summed AS (
             SELECT arrival, query, currency, sum(rows) AS rows, sum(sent)::text AS sent,
                    sum(accepted)::text AS accepted, sum(refused)::text AS refused
             FROM line,
-                 jsonb_to_recordset(told -> 'sums') AS one (
+                 jsonb_to_recordset(entry -> 'sums') AS one (
                      query text, currency text, rows bigint, sent numeric, accepted numeric, refused numeric
                  )
             GROUP BY arrival, query, currency
         )
         SELECT jsonb_build_object(
             'may_lack_files', was_lost_since(since),
-            'deliveries', ARRAY(SELECT told FROM line ORDER BY at, told ->> 'delivery_key'),
+            'deliveries', ARRAY(SELECT entry FROM line ORDER BY at, entry ->> 'delivery_key'),
             'totals', ARRAY(
                 SELECT jsonb_build_object(
                     'arrival', arrival,
                     'files', sum(files),
-                    'rows', sum((told ->> 'rows')::bigint),
-                    'accepted_rows', sum((told ->> 'accepted_rows')::bigint),
-                    'refused_rows', sum((told ->> 'refused_rows')::bigint),
+                    'rows', sum((entry ->> 'rows')::bigint),
+                    'accepted_rows', sum((entry ->> 'accepted_rows')::bigint),
+                    'refused_rows', sum((entry ->> 'refused_rows')::bigint),
                     'sums', ARRAY(
                         SELECT to_jsonb(summed) - 'arrival'
                         FROM summed
@@ -5145,15 +7986,15 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION statement_of FROM PUBLIC;
 COMMENT ON FUNCTION statement_of IS
-    'The deliveries of a destination in this time, with their totals. Null if it has delivered more than the most '
-    'that are asked for.';
+    'Returns the deliveries to a destination in this span of time, with their totals, or null if more than `most` were '
+    'delivered. With `by_run`, the pieces of each run are added up in one line.';
 GRANT EXECUTE ON FUNCTION statement_of TO waybill_api, waybill_reader;
 
 CREATE OR REPLACE FUNCTION obstacle_to_pieces(named uuid, attempt uuid) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
     own export_jobs;
 BEGIN
-    -- A cancellation takes this lock too, so it either finds a piece or prevents it.
+    -- A cancellation takes this lock too. So it either sees a new piece, or commits first and prevents its creation.
     SELECT * INTO own
     FROM export_jobs
     WHERE id = named AND attempt_id = attempt AND status = 'Running'
@@ -5167,7 +8008,94 @@ BEGIN
     END;
 END $$;
 REVOKE ALL ON FUNCTION obstacle_to_pieces FROM PUBLIC;
-COMMENT ON FUNCTION obstacle_to_pieces IS 'Locks the job of a run, and says why this attempt must create no piece.';
+COMMENT ON FUNCTION obstacle_to_pieces IS
+    'Locks the job of a run, and returns why this attempt must not create pieces: NotOwner, StopRecorded, Canceled or '
+    'NeedsApproval (the destination requires approval). Null if it may.';
+
+CREATE OR REPLACE FUNCTION plan_pieces(named uuid, attempt uuid, keys text[]) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    obstacle text := obstacle_to_pieces(named, attempt);
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+BEGIN
+    IF obstacle IS NOT NULL THEN
+        RETURN obstacle;
+    ELSIF EXISTS (
+        SELECT FROM unnest(keys) AS key
+        WHERE (SELECT true FROM deliveries WHERE tenant_id = own.tenant_id AND delivery_key = key)
+    ) THEN
+        RETURN 'KeyTaken';
+    END IF;
+    UPDATE deliveries
+    SET last_piece = coalesce(last_piece, 0) + cardinality(keys),
+        planned_pieces = (
+            SELECT count(*) FROM export_jobs WHERE piece_of = original_job_id AND replaces_job_id IS NULL
+        ) + cardinality(keys),
+        pieces_built_at = (SELECT max(began_at) FROM row_batches WHERE job_id = named AND attempt_id = attempt)
+    WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key;
+    -- Free the file names of failed pieces whose rows are all owed again (`row_batches.held` is empty). Such a piece
+    -- can never be sent, and the new piece that has its rows may need the same name.
+    DELETE FROM final_names
+    WHERE ctid = ANY (ARRAY(
+        SELECT (
+            SELECT held.ctid
+            FROM final_name_uses AS used
+            JOIN final_names AS held USING (endpoint, directory, folded_name, job_id)
+            WHERE job_id = failed.id
+        )
+        FROM export_jobs AS failed
+        WHERE destination_id = own.destination_id
+          AND status = 'Failed'
+          AND piece_of IS NOT NULL
+          AND (
+              SELECT bool_and(isempty(held)) FROM row_batches WHERE job_id = coalesce(failed.replaces_job_id, failed.id)
+          )
+    ));
+    RETURN 'Done';
+END $$;
+REVOKE ALL ON FUNCTION plan_pieces FROM PUBLIC;
+COMMENT ON FUNCTION plan_pieces IS
+    'Records that a build has produced pieces with these delivery keys, before any of them is created. Returns Done, '
+    'KeyTaken if one of the keys exists, or the result of obstacle_to_pieces.';
+GRANT EXECUTE ON FUNCTION plan_pieces TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION divide_batch(whole bigint, parts bigint[], starts integer[], until integer) RETURNS void
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    keys uuid[];
+BEGIN
+    WITH moved AS (
+        UPDATE row_entries
+        SET batch_id = parts[width_bucket(position, starts)],
+            position = position - starts[width_bucket(position, starts)]
+        WHERE batch_id = whole
+          AND position >> 14 BETWEEN starts[1] >> 14 AND until >> 14
+          AND position >= starts[1]
+          AND position < until
+        RETURNING key
+    )
+    SELECT coalesce(array_agg(key), '{}')
+    INTO keys
+    FROM moved;
+    UPDATE row_amounts
+    SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
+    WHERE batch_id = whole AND position >= starts[1] AND position < until;
+    UPDATE row_labels
+    SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
+    WHERE batch_id = whole AND position >= starts[1] AND position < until;
+    -- `row_debts` has the owed rows, and `carried_by` is the batch that is delivering each of them.
+    IF EXISTS (SELECT FROM row_debts WHERE carried_by = whole) THEN
+        UPDATE row_debts
+        SET carried_by = parts[width_bucket(position, starts)],
+            position = position - starts[width_bucket(position, starts)]
+        WHERE key = ANY (keys) AND carried_by + 0 = whole;
+    END IF;
+    UPDATE row_batches SET rows_taken = rows_taken - cardinality(keys), rows_dropped = 0 WHERE id = whole;
+END $$;
+REVOKE ALL ON FUNCTION divide_batch FROM PUBLIC;
+COMMENT ON FUNCTION divide_batch IS
+    'Moves consecutive rows of the batch "whole" to the batches in parts. parts[i] gets the rows from position '
+    'starts[i] up to the next start, and the last part those up to until. Positions in each part begin at 0.';
 
 CREATE OR REPLACE FUNCTION add_pieces(named uuid, attempt uuid, pieces jsonb, keep_for interval) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -5192,6 +8120,7 @@ BEGIN
     IF obstacle IS NOT NULL THEN
         RETURN obstacle;
     END IF;
+    -- Lock the destination's ledgers (`row_records`), so that the rows cannot change between the check and the move.
     PERFORM FROM row_records
     WHERE destination_id = own.destination_id AND retired_at IS NULL
     ORDER BY id
@@ -5201,9 +8130,10 @@ BEGIN
         RETURN 'RowsMovedOn';
     END IF;
     IF pieces #>> '{0,serial}' IS NOT NULL THEN
-        -- A person who states the last number takes this lock too.
+        -- confirm_last_serial takes this lock too.
         PERFORM pg_advisory_xact_lock(hashtextextended(own.destination_id::text, 2));
-        -- These numbers are never given back, so a piece that a backup has still owns its number after a restore.
+        -- Setting `spent_through` means that these numbers are never freed for reuse. So a piece that is in a backup
+        -- still owns its number after a restore.
         UPDATE serial_numbers
         SET last = (pieces #>> '{-1,serial}')::bigint, spent_through = (pieces #>> '{-1,serial}')::bigint
         WHERE destination_id = own.destination_id
@@ -5266,7 +8196,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION add_pieces FROM PUBLIC;
 COMMENT ON FUNCTION add_pieces IS
-    'Creates the jobs of some consecutive pieces, and gives each its stored file, its number and its rows.';
+    'Creates the jobs of some consecutive pieces, and gives each its stored file, its serial number and its rows. '
+    'Returns Done, or creates nothing and returns the result of obstacle_to_pieces, RowsMovedOn (the rows must not be '
+    'sent any more) or CounterMovedOn (the serial numbers in the files are not the next ones, or the counter needs '
+    'confirmation).';
 GRANT EXECUTE ON FUNCTION add_pieces TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION undelivered_pieces(run uuid) RETURNS TABLE (original uuid, standing text, ended_at timestamptz)
@@ -5304,7 +8237,98 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION undelivered_pieces FROM PUBLIC;
 COMMENT ON FUNCTION undelivered_pieces IS
-    'The pieces of a run that have not arrived, with the standing of each and the time at which it ended.';
+    'Returns the pieces of a run that have not arrived, each with its original job, its status (in the column '
+    'standing) and the time at which it ended. The statuses are those of status_of_piece, but a failed piece counts as '
+    'unknown if its rows may have arrived, and as under_way if an automatic retry is pending.';
+
+CREATE OR REPLACE FUNCTION next_step_of_run(own export_jobs, delivery deliveries, missing bigint) RETURNS text
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    run uuid := delivery.original_job_id;
+    may_build boolean := NOT EXISTS (
+        SELECT FROM cancellation_requests WHERE tenant_id = own.tenant_id AND job_id = own.id
+    );
+    has_pieces boolean := (
+        SELECT rules @? '$.rows.queries.*.in_pieces' FROM destinations WHERE id = own.destination_id
+    );
+    rest record;
+BEGIN
+    -- Summarize the undelivered pieces:
+    -- - is_open: a piece has failed or has an unknown outcome.
+    -- - is_carried: another file is delivering rows of a postponed piece.
+    -- - is_due: a piece was postponed after the last build, and has rows that a new build can take.
+    -- - lacks_rows: some of the run's rows have not been sent.
+    SELECT bool_or(standing IN ('failed', 'unknown')) AS is_open, bool_or(is_carried) AS is_carried,
+           bool_or(is_due AND ended_at > delivery.pieces_built_at) AS is_due,
+           bool_or(
+               standing = 'unsent'
+               OR rows > 0
+               OR (
+                   standing = 'postponed'
+                   AND EXISTS (
+                       SELECT FROM row_batches AS batch,
+                              LATERAL (SELECT key FROM row_entries WHERE batch_id = batch.id OFFSET 0) AS entry
+                       WHERE job_id = original
+                         AND (
+                             SELECT kind
+                             FROM row_batches
+                             WHERE id = (SELECT batch_id FROM row_entries WHERE key = entry.key AND is_current)
+                         ) IS DISTINCT FROM 'file'
+                       OFFSET 0
+                   )
+               )
+           ) AS lacks_rows
+    INTO rest
+    FROM undelivered_pieces(run),
+         LATERAL (
+             SELECT count(*) AS rows, bool_or(is_carried) AS is_carried,
+                    bool_or(NOT is_carried AND NOT needs_person) AS is_due
+             FROM row_batches AS batch, rows_owed_by(batch)
+             WHERE standing = 'postponed' AND job_id = original
+         ) AS owed;
+    -- Build again if planned pieces are missing, or postponed rows are due. For postponed rows, give up after ten
+    -- builds without a delivery, because the partner's API is then more than temporarily busy.
+    IF may_build
+       AND (
+           missing > 0
+           OR (
+               rest.is_due
+               AND has_pieces
+               AND 10 > (
+                   SELECT count(*)
+                   FROM row_batches
+                   WHERE job_id = own.id
+                     AND built_at > (
+                         SELECT coalesce(max(publish_intended_at), '-infinity')
+                         FROM export_jobs
+                         WHERE piece_of = run AND status = 'Completed'
+                     )
+               )
+           )
+       )
+    THEN
+        RETURN 'build';
+    ELSIF rest.is_open
+       OR (
+           may_build
+           AND (
+               rest.is_carried
+               OR EXISTS (
+                   -- Another run may have taken the rows of an interrupted build.
+                   SELECT FROM batches_of_delivery(own.tenant_id, own.delivery_key) AS batch, rows_owed_by(batch)
+                   WHERE is_carried AND NOT is_surplus
+               )
+           )
+       )
+    THEN
+        RETURN 'wait';
+    END IF;
+    RETURN CASE WHEN missing > 0 OR rest.lacks_rows THEN 'end' ELSE 'complete' END;
+END $$;
+REVOKE ALL ON FUNCTION next_step_of_run FROM PUBLIC;
+COMMENT ON FUNCTION next_step_of_run IS
+    'Returns what a queued run does once none of its pieces is under way: build, wait, complete, or end (without being '
+    'complete). missing is the number of pieces that were planned but not created.';
 
 CREATE OR REPLACE FUNCTION pieces_needing_attention(run export_jobs, most integer)
 RETURNS TABLE (job uuid, delivery_key text, name text, state text)
@@ -5336,7 +8360,8 @@ BEGIN
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION pieces_needing_attention FROM PUBLIC;
-COMMENT ON FUNCTION pieces_needing_attention IS 'The first pieces of a run that need a person.';
+COMMENT ON FUNCTION pieces_needing_attention IS
+    'Returns up to "most" pieces of a run that need attention, in the order in which their problems were opened.';
 GRANT EXECUTE ON FUNCTION pieces_needing_attention TO waybill_api, waybill_corrector, waybill_reader;
 
 CREATE OR REPLACE FUNCTION describe_pieces(own export_jobs) RETURNS jsonb
@@ -5362,7 +8387,7 @@ BEGIN
            count(*) FILTER (WHERE standing = 'failed') AS failed,
            count(*) FILTER (WHERE standing = 'unknown') AS unknown,
            count(*) FILTER (WHERE standing = 'unsent') AS unsent,
-           -- Later pieces have taken the place of these.
+           -- Postponed pieces whose rows have gone into later pieces. They are left out of the total.
            count(*) FILTER (
                WHERE standing = 'postponed' AND (own.status = 'Completed' OR ended_at < delivery.pieces_built_at)
            ) AS followed
@@ -5384,8 +8409,64 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION describe_pieces FROM PUBLIC;
 COMMENT ON FUNCTION describe_pieces IS
-    'How far the pieces of a run have come, and what the run does next. Null for any other job.';
+    'Returns as JSON the progress of a run''s pieces, and what the run does next. Null for a job that is not a run.';
 GRANT EXECUTE ON FUNCTION describe_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION state_with_pieces(tenant uuid, key text, OUT state text, OUT job uuid)
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
+DECLARE
+    run uuid := (
+        SELECT original_job_id
+        FROM deliveries
+        WHERE tenant_id = tenant AND delivery_key = key AND last_piece IS NOT NULL
+    );
+    pieces jsonb;
+BEGIN
+    SELECT own.state, own.job INTO state, job FROM delivery_state(tenant, key) AS own;
+    IF state = 'delivered'
+       AND EXISTS (
+           SELECT FROM unread_results
+           WHERE job_id = job
+           UNION ALL
+           SELECT FROM unread_results
+           WHERE run IS NOT NULL AND run_id = run
+       )
+    THEN
+        state := 'contradicted';
+    END IF;
+    IF run IS NULL THEN
+        RETURN;
+    END IF;
+    pieces := (SELECT describe_pieces(one) FROM export_jobs AS one WHERE id = job);
+    state := CASE
+        WHEN pieces -> 'problems' <> '[]' THEN pieces #>> '{problems,0,state}'
+        WHEN state NOT IN ('delivered', 'rows_settled') THEN state
+        WHEN pieces -> 'under_way' <> '0' THEN 'waiting'
+        WHEN pieces_owe_rows(run) THEN 'rows_to_follow'
+        WHEN pieces -> 'unsent' <> '0'
+            OR EXISTS (
+                SELECT FROM export_jobs AS piece
+                WHERE piece_of = run
+                  AND (
+                      SELECT true
+                      FROM problems AS one
+                      WHERE tenant_id = tenant
+                        AND delivery_key = piece.delivery_key
+                        AND closed_as = 'dismissed'
+                        AND one.state = 'contradicted'
+                      LIMIT 1
+                  )
+            ) THEN 'dismissed'
+        ELSE state
+    END;
+END $$;
+REVOKE ALL ON FUNCTION state_with_pieces FROM PUBLIC;
+COMMENT ON FUNCTION state_with_pieces IS
+    'Returns the state that a list shows for a delivery, and the job that it comes from. For a run, the state includes '
+    'that of its pieces, which delivery_state leaves out because each piece has its own problems. A delivered file is '
+    'shown as contradicted if its import at the partner''s API may have failed (unread_results).';
+GRANT EXECUTE ON FUNCTION state_with_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION complete_run(named uuid) RETURNS boolean
@@ -5400,8 +8481,62 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION complete_run FROM PUBLIC;
 COMMENT ON FUNCTION complete_run IS
-    'Moves a run from Queued to Completed if all its pieces have arrived. No login may take that edge by itself.';
+    'Moves a run from Queued to Completed if all its pieces have arrived, and returns whether it did. No database role '
+    'may make that transition directly.';
 GRANT EXECUTE ON FUNCTION complete_run TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION without_value(words text, value text) RETURNS text LANGUAGE sql IMMUTABLE
+RETURN CASE
+    -- A short number is masked only where it stands alone. If the value is 2, masking the 2 in a date as well would
+    -- reveal the value.
+    WHEN value ~ '^[0-9]{1,3}$' AND value = ANY (regexp_split_to_array(words, '[^0-9]+'))
+        THEN regexp_replace(words, '(?<![0-9])' || value || '(?![0-9])', '***', 'g')
+    ELSE replace(words, value, '***')
+END;
+REVOKE ALL ON FUNCTION without_value FROM PUBLIC;
+COMMENT ON FUNCTION without_value IS
+    'Returns the text in words with each occurrence of a piece''s value replaced by ***.';
+GRANT EXECUTE ON FUNCTION without_value TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION piece_masks(ids uuid[], except_tenants uuid[]) RETURNS TABLE (clear text, masked text)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
+SET enable_seqscan = off AS $$
+DECLARE
+    piece record;
+BEGIN
+    FOR piece IN
+        SELECT job, piece_value AS value
+        FROM export_jobs AS job,
+             LATERAL (
+                 SELECT piece_value FROM deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+                 OFFSET 0
+             ) AS delivery
+        WHERE id = ANY (ids || ARRAY(SELECT job_id FROM answer_parts WHERE answer_id = ANY (ids)))
+          AND coalesce(piece_of, resends, replaces_job_id) IS NOT NULL
+          AND tenant_id <> ALL (except_tenants)
+          AND piece_value IS NOT NULL
+    LOOP
+        RETURN QUERY
+        SELECT DISTINCT form, without_value(form, piece.value)
+        FROM (
+            VALUES (piece.value), ((piece.job).expected_file_name), (reference_of(piece.job))
+            UNION ALL
+            SELECT name FROM kept_files WHERE job_id = (piece.job).id
+            UNION ALL
+            SELECT (SELECT name FROM answers WHERE id = answer_id) FROM answer_parts WHERE job_id = (piece.job).id
+        ) AS known (name),
+             regexp_replace(name, '^.*/', '') AS base,
+             unnest(ARRAY[name, base, regexp_replace(base, '(\.[A-Za-z][A-Za-z0-9]{0,4})+$', '')]) AS form
+        -- The delivery key is never masked. People need it in commands, and it contains a short value only by chance.
+        WHERE strpos(form, piece.value) > 0 AND form <> (piece.job).delivery_key;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION piece_masks FROM PUBLIC;
+COMMENT ON FUNCTION piece_masks IS
+    'Returns the texts to mask for the pieces that these job or answer ids refer to: each piece''s value and the names '
+    'that contain it, each with its masked form. Pieces of except_tenants are left out.';
+GRANT EXECUTE ON FUNCTION piece_masks TO waybill_api, waybill_dispatcher, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION was_canceled(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -5415,20 +8550,21 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION was_canceled FROM PUBLIC;
 COMMENT ON FUNCTION was_canceled IS
-    'True if a cancellation is recorded for any job of this job''s key, whatever the answer to it was.';
+    'True if a person has asked to cancel any job of this delivery, even if the request came too late, or has given up '
+    'the set that the job is a member of. An approver''s refusal does not count.';
 GRANT EXECUTE ON FUNCTION was_canceled TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION automatic_retry_outlook(failed export_jobs) RETURNS TABLE(standing_order bigint, verdict text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    in_force standing_orders;
+    active standing_orders;
 BEGIN
     IF failed.status <> 'Failed' OR failed.purged_at IS NOT NULL THEN
         RETURN;
     END IF;
-    SELECT * INTO in_force FROM standing_orders WHERE destination_id = failed.destination_id ORDER BY id DESC LIMIT 1;
-    IF coalesce(in_force.times, 0) = 0
+    SELECT * INTO active FROM standing_orders WHERE destination_id = failed.destination_id ORDER BY id DESC LIMIT 1;
+    IF coalesce(active.times, 0) = 0
        OR is_retired(failed.destination_id)
        OR EXISTS (
            SELECT FROM export_jobs
@@ -5437,22 +8573,23 @@ BEGIN
     THEN
         RETURN;
     END IF;
-    standing_order := in_force.id;
-    -- An order that is changed keeps what the orders before it had promised, unless a withdrawal or a restore lies
-    -- between.
+    standing_order := active.id;
+    -- A setting covers only jobs that fail after it was made. A failure under an earlier setting stays covered when the
+    -- setting changes, unless a restore lies in between, or one of the settings since then allowed no further retry of
+    -- this delivery.
     IF NOT EXISTS (
         SELECT FROM standing_orders AS given
         JOIN export_attempt_events AS event
             ON event.job_id = failed.id AND event.kind <> 'DeliveryEvidence' AND event.recorded_at > given.recorded_at
         WHERE given.destination_id = failed.destination_id
           AND (
-              given.id = in_force.id
+              given.id = active.id
               OR NOT EXISTS (
                   SELECT FROM standing_orders AS later
                   WHERE later.destination_id = given.destination_id
                     AND later.id >= given.id
                     AND (
-                        (later.known_system, later.known_timeline) <> (in_force.known_system, in_force.known_timeline)
+                        (later.known_system, later.known_timeline) <> (active.known_system, active.known_timeline)
                         OR later.times <= (
                             SELECT count(standing_order_id)
                             FROM export_jobs
@@ -5468,7 +8605,7 @@ BEGIN
     ELSIF failed.failure_reason = 'BuildFailed' THEN
         -- A build that failed would fail again.
         verdict := 'build_failed';
-    ELSIF in_force.times <= (SELECT count(standing_order_id) FROM export_jobs
+    ELSIF active.times <= (SELECT count(standing_order_id) FROM export_jobs
                              WHERE tenant_id = failed.tenant_id AND delivery_key = failed.delivery_key) THEN
         verdict := 'used_up';
     ELSIF EXISTS (
@@ -5512,9 +8649,13 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION automatic_retry_outlook FROM PUBLIC;
 COMMENT ON FUNCTION automatic_retry_outlook IS
-    'What the standing order in force does about a failed job that is the latest of its key. The verdict due means '
-    'that the next sweep replaces it; held and waits_for_newer mean that the order may still do so; every other '
-    'verdict names why it never will. No row: there is no order, or no such job.';
+    'Returns whether a failed job will be retried automatically, and the id of the active setting. The verdict due '
+    'means that the next sweep retries it. With held (recovery mode) and waits_for_newer (a newer file with the same '
+    'name is being sent), it may be retried later. The other verdicts say why it will not be: failed_before (it failed '
+    'before retries were turned on), canceled, build_failed, used_up, too_late (not_after has passed), '
+    'not_replaceable, may_have_arrived, not_renewed (the setting is from before a restore) and overtaken (a newer file '
+    'has superseded it). No row if automatic retries are off, the destination is retired, or the job is purged, not '
+    'Failed or not the latest of its delivery.';
 GRANT EXECUTE ON FUNCTION automatic_retry_outlook TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -5528,7 +8669,7 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION pending_automatic_retry FROM PUBLIC;
 COMMENT ON FUNCTION pending_automatic_retry IS
-    'The standing order that will replace this job or may still do so, and otherwise null.';
+    'Returns the id of the automatic retry setting that will retry this job, or may still do so. Otherwise null.';
 GRANT EXECUTE ON FUNCTION pending_automatic_retry TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION create_automatic_retries(most integer) RETURNS TABLE (job uuid, replaces uuid, standing_order bigint)
@@ -5536,7 +8677,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     candidate export_jobs;
 BEGIN
-    -- One host at a time, so that each counts what the others created.
+    -- Only one host sweeps at a time, so that its count of retries includes those that other hosts have created.
     PERFORM pg_advisory_xact_lock(hashtextextended('standing orders', 0));
     FOR candidate IN
         SELECT failed.*
@@ -5544,14 +8685,15 @@ BEGIN
             SELECT DISTINCT ON (destination_id) destination_id, times
             FROM standing_orders
             ORDER BY destination_id, id DESC
-        ) AS in_force
+        ) AS active
         JOIN export_jobs AS failed USING (destination_id)
         CROSS JOIN automatic_retry_outlook(failed) AS outlook
-        WHERE in_force.times > 0 AND failed.status = 'Failed' AND outlook.verdict = 'due'
+        WHERE active.times > 0 AND failed.status = 'Failed' AND outlook.verdict = 'due'
         ORDER BY failed.created_at LIMIT most
     LOOP
-        -- A cancellation locks its job's row. If it has that lock now, this sweep leaves the key alone. Otherwise it
-        -- has committed, and the next statement sees it; or it waits for this sweep, and then finds the replacement.
+        -- Avoid a race with a cancellation, which locks its job's row. If a job of the delivery is locked, skip the
+        -- delivery in this sweep. Otherwise a cancellation has either committed, and the next statement sees it, or it
+        -- waits for this sweep and then finds the replacement.
         CONTINUE WHEN (
             SELECT count(*)
             FROM (
@@ -5572,11 +8714,11 @@ BEGIN
             )
             SELECT gen_random_uuid(), failed.tenant_id, 'Queued', 1, failed.destination_id, failed.scope,
                    failed.priority, failed.delivery_key, coalesce(failed.replaces_job_id, failed.id),
-                   in_force.ordered_by, format('automatic retry %s: %s', in_force.id, in_force.reason), in_force.id,
+                   active.ordered_by, format('automatic retry %s: %s', active.id, active.reason), active.id,
                    clock_timestamp(), here.system, here.timeline
             FROM export_jobs AS failed
             CROSS JOIN automatic_retry_outlook(failed) AS outlook
-            JOIN standing_orders AS in_force ON in_force.id = outlook.standing_order
+            JOIN standing_orders AS active ON active.id = outlook.standing_order
             CROSS JOIN database_history() AS here
             WHERE failed.id = candidate.id AND outlook.verdict = 'due'
             ON CONFLICT DO NOTHING
@@ -5588,8 +8730,85 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION create_automatic_retries FROM PUBLIC;
 COMMENT ON FUNCTION create_automatic_retries IS
-    'Creates the replacements that standing orders ask for. A host''s logins can create no other job.';
+    'Creates a replacement for up to "most" failed jobs whose automatic retry is due, and returns them. The database '
+    'roles of a host cannot insert such jobs directly.';
 GRANT EXECUTE ON FUNCTION create_automatic_retries TO waybill_recovery;
+
+CREATE OR REPLACE FUNCTION is_unsent(failed export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN failed.status = 'Failed'
+        AND failed.failure_reason IN ('BuildFailed', 'AttemptsExhausted', 'NotDelivered')
+        AND NOT EXISTS (
+            SELECT FROM public.turns
+            WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL
+        )
+        AND NOT public.set_has_ended(public.set_of(failed))
+        -- A resend that a later resend has superseded does not count.
+        AND NOT EXISTS (
+            SELECT FROM public.export_jobs AS later
+            WHERE resends = failed.resends AND public.supersedes_resend(later, failed)
+        )
+        AND NOT EXISTS (
+            SELECT FROM public.export_jobs
+            WHERE tenant_id = failed.tenant_id AND delivery_key = failed.delivery_key AND created_at > failed.created_at
+        )
+        AND public.arrival_of_delivery(failed.tenant_id, failed.delivery_key) = 'never';
+END $$;
+REVOKE ALL ON FUNCTION is_unsent FROM PUBLIC;
+COMMENT ON FUNCTION is_unsent IS
+    'True if this job has failed and is the latest of its delivery, no file of the delivery may have arrived, and the '
+    'partner has not acknowledged one. False if the delivery was given up in the delivery order, its set has ended, or '
+    'a later resend has superseded it.';
+GRANT EXECUTE ON FUNCTION is_unsent TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION newer_delivery(own export_jobs) RETURNS TABLE (newer_job uuid, arrived boolean)
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    due timestamptz := public.first_due(own);
+    place public.final_name_uses;
+    -- A job's name is recorded only at cutoff 2. Before that it is known if the destination has just one name.
+    has_one_name boolean := EXISTS (
+        SELECT FROM public.destinations
+        WHERE id = own.destination_id
+          AND contract @> '{"names_reused": true}'
+          AND manifest #>> '{names,final}' !~ '[{*?]'
+    );
+BEGIN
+    SELECT used.* INTO place
+    FROM public.export_jobs AS job JOIN public.final_name_uses AS used ON used.job_id = job.id
+    WHERE job.tenant_id = own.tenant_id AND job.delivery_key = own.delivery_key
+    ORDER BY used.used_at DESC LIMIT 1;
+
+    -- Look first for a newer file that may have arrived, and then for one that is being sent. A queued job does not
+    -- count, because it waits for the name and so is sent after the older file.
+    FOREACH arrived IN ARRAY ARRAY[true, false] LOOP
+        SELECT job.id INTO newer_job
+        FROM public.final_name_uses AS used JOIN public.export_jobs AS job ON job.id = used.job_id
+        WHERE used.folded_name = place.folded_name AND used.directory = place.directory AND used.used_at > due
+          AND public.name_spaces_overlap(used.endpoint, place.endpoint) AND public.first_due(job) > due
+          AND CASE WHEN arrived THEN job.status = 'Completed' OR public.may_have_arrived(job)
+                   ELSE job.status IN ('Delivering', 'OutcomeUnknown') END
+        ORDER BY used.used_at DESC LIMIT 1;
+        IF newer_job IS NULL AND has_one_name THEN
+            SELECT job.id INTO newer_job
+            FROM public.export_jobs AS job
+            WHERE job.destination_id = own.destination_id AND job.created_at > due AND public.first_due(job) > due
+              AND CASE WHEN arrived THEN job.status = 'Completed' OR public.may_have_arrived(job)
+                       ELSE job.status IN ('Running', 'Delivering', 'OutcomeUnknown') END
+            ORDER BY job.created_at DESC LIMIT 1;
+        END IF;
+        IF newer_job IS NOT NULL THEN
+            RETURN NEXT;
+            RETURN;
+        END IF;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION newer_delivery FROM PUBLIC;
+COMMENT ON FUNCTION newer_delivery IS
+    'Returns the latest job of a newer delivery that uses the same file name as this job. arrived is true if its file '
+    'may have arrived, and false if it is being sent. No row if there is none.';
+GRANT EXECUTE ON FUNCTION newer_delivery TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION replacement_is_superseded(replacement export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -5600,8 +8819,8 @@ BEGIN
             WHERE newer.arrived
               AND (
                   replacement.standing_order_id IS NOT NULL
-                  -- A person may put an older file back, but has not decided that about a file that left after the
-                  -- decision.
+                  -- A person may decide to overwrite a newer file with an older one. That decision does not cover a
+                  -- file that was published after the person created the replacement.
                   OR (
                       job.publish_intended_at > replacement.created_at
                       AND EXISTS (
@@ -5615,7 +8834,7 @@ END $$;
 REVOKE ALL ON FUNCTION replacement_is_superseded FROM PUBLIC;
 COMMENT ON FUNCTION replacement_is_superseded IS
     'True if this replacement must not be published, because a newer file may have arrived under its name. Policy '
-    'asks before the claim, and the publish fence asks again while the job holds the name.';
+    'checks this before the claim, and the publish fence checks it again while the job holds the name.';
 GRANT EXECUTE ON FUNCTION replacement_is_superseded TO PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION guard_replacement() FROM PUBLIC;
@@ -5635,6 +8854,7 @@ BEGIN
         of_set := NULL;
     END IF;
     SELECT * INTO kept FROM file_for_replacement(NEW.tenant_id, NEW.delivery_key) WHERE NOT NEW.builds_anew;
+    -- `turns.released_by` is set if a person has let later deliveries pass this one in the delivery order.
     IF (
         SELECT released_by FROM turns WHERE original_job_id = coalesce(of_set, NEW.replaces_job_id) FOR SHARE
     ) IS NOT NULL
@@ -5652,7 +8872,8 @@ BEGIN
     THEN
         RETURN NULL;
     END IF;
-    -- An approval covers one arrival.
+    -- An approval allows the file to arrive once. If it may have arrived already, the copy does not inherit the
+    -- approval.
     IF arrival_of_delivery(NEW.tenant_id, NEW.delivery_key) <> 'never' THEN
         SELECT NULL, NULL, NULL, false, NULL
         INTO kept.token_issued_by, kept.approved_by, kept.approved_at, kept.approved_by_second_person,
@@ -5667,8 +8888,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION guard_replacement FROM PUBLIC;
 COMMENT ON FUNCTION guard_replacement IS
-    'Skips a replacement whose turn was released, whose content is gone or whose set has ended. Any other gets the '
-    'kept file, if there is one.';
+    'Silently skips the insert of a replacement if later deliveries were allowed to pass its delivery, if the file '
+    'that it must send is not available, or if its set has ended. Otherwise it gives the replacement the kept file of '
+    'the previous job, if that can be reused.';
 
 CREATE OR REPLACE FUNCTION create_resend(
     new_job uuid, named uuid, person text, reason text, other_name text, whole_set boolean, OUT outcome text,
@@ -5694,7 +8916,7 @@ BEGIN
         WHERE whole_set OR (job).delivery_key = original.delivery_key
         ORDER BY place
     );
-    -- A resend that failed is sent again from the first delivery.
+    -- If the named job is itself a resend, which may have failed, take the files from the first delivery.
     sent := ARRAY(
         SELECT (
             SELECT job FROM jobs_of_set(coalesce(one.resends, one.replaces_job_id, one.id)) ORDER BY place DESC LIMIT 1
@@ -5719,7 +8941,8 @@ BEGIN
     WHERE NOT EXISTS (
         SELECT FROM kept_files
         JOIN uploads ON uploads.id = upload_id
-        -- After a restore, a person may have closed a job whose last build was not the one that left.
+        -- Compare the checksum, because after a restore a person may have closed a job as delivered whose kept file is
+        -- not the one that was sent.
         WHERE job_id = one.id AND removed_at IS NULL AND (is_fixed OR sha256 = one.expected_file_sha256)
     )
     LIMIT 1;
@@ -5768,7 +8991,8 @@ BEGIN
             END,
             upload_id, clear_upload_id, CASE WHEN cardinality(sent) = 1 THEN coalesce(other_name, name) ELSE name END,
             member, part, row_count, serial, is_encrypted, true, keep, built_at, kept.needs_second_person,
-            -- The last file of a set has the rows of all files, which say nothing about that file alone.
+            -- `rows_upload_id` has the rows that an approver sees. The last file of a set has those of the whole set,
+            -- which would be misleading if that file is resent alone.
             CASE WHEN cardinality(sent) > 1 OR set_of(sent[place]) IS NULL THEN rows_upload_id END
         FROM kept_files AS kept
         WHERE job_id = sent[place].id;
@@ -5778,9 +9002,35 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION create_resend FROM PUBLIC;
 COMMENT ON FUNCTION create_resend IS
-    'Creates a new delivery of a delivered job''s kept file, or of all files of its set. Any other outcome than '
-    'Created names the job that is in the way.';
+    'Creates the job new_job, which sends the kept file of the delivered job "named" again, or with whole_set all '
+    'files of its set. other_name renames a single file. The outcome is Created, NotDelivered, NotKept (the content is '
+    'not stored), Outdated (its rows are out of date) or ResendOpen (another resend is not finished). about is the new '
+    'job, or the job that prevents the resend.';
 GRANT EXECUTE ON FUNCTION create_resend TO waybill_api;
+
+CREATE OR REPLACE FUNCTION awaited_answers(destination uuid, OUT files bigint, OUT until timestamptz) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    SELECT count(DISTINCT job_id), max(ends_at)
+    INTO files, until
+    FROM (
+        SELECT job AS job_id, sent_at + period AS ends_at
+        FROM public.answer_waits(destination, NULL, statement_timestamp())
+        WHERE lacks_answer OR is_silent
+        UNION ALL
+        SELECT job_id, looks.until
+        FROM public.looks
+        WHERE ended_at IS NULL
+          AND destination_id = destination
+          AND purpose = 'acknowledgment'
+          AND looks.until > statement_timestamp()
+    ) AS awaited
+    WHERE (SELECT status FROM public.export_jobs WHERE id = job_id) = 'Completed';
+END $$;
+REVOKE ALL ON FUNCTION awaited_answers FROM PUBLIC;
+COMMENT ON FUNCTION awaited_answers IS
+    'Returns how many delivered files still await an answer or acknowledgment within the agreed time, and when the '
+    'last of those times ends.';
+GRANT EXECUTE ON FUNCTION awaited_answers TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION retirement_concerns(destination uuid) RETURNS TABLE (subject text, why text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp STABLE ROWS 1 AS $$
@@ -5793,7 +9043,7 @@ BEGIN
                 'queued_jobs', NULL,
                 EXISTS (SELECT FROM export_jobs WHERE destination_id = retired.id AND status = 'Queued')
             ),
-                   ('owed_rows', NULL, EXISTS (SELECT FROM owed_at(retired.id))),
+                   ('owed_rows', NULL, EXISTS (SELECT FROM owed_rows_at(retired.id))),
                    (
                        'open_periods', NULL,
                        EXISTS (SELECT FROM open_periods WHERE destination_id = retired.id AND closed_at IS NULL)
@@ -5814,7 +9064,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION retirement_concerns FROM PUBLIC;
 COMMENT ON FUNCTION retirement_concerns IS
-    'What a retired destination still owes, and what would otherwise wait in silence.';
+    'Lists the unfinished work of a retired destination, which would otherwise wait unnoticed. subject is queued_jobs, '
+    'owed_rows, open_periods or awaited_answers. Answers are listed only if the destination needs attention, for the '
+    'reason in why, or no host serves it.';
 GRANT EXECUTE ON FUNCTION retirement_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -5825,7 +9077,7 @@ BEGIN
     RETURN QUERY SELECT * FROM public.open_concerns AS concern WHERE concern.destination_id = ANY (chosen);
 END $$;
 REVOKE ALL ON FUNCTION concerns_at FROM PUBLIC;
-COMMENT ON FUNCTION concerns_at IS 'The open concerns of a few destinations, found by index.';
+COMMENT ON FUNCTION concerns_at IS 'Returns the open concerns of a few destinations, which it finds by index.';
 GRANT EXECUTE ON FUNCTION concerns_at TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION concerns_among(tenants uuid[], wanted uuid[])
@@ -5836,7 +9088,8 @@ DECLARE
 BEGIN
     IF tenants IS NOT NULL OR wanted IS NOT NULL THEN
         chosen := ARRAY(SELECT id FROM public.destinations_among(tenants, wanted));
-        -- For half of the destinations or more, it is cheaper to read all of them.
+        -- This tests whether fewer than half of all destinations are chosen. For half or more, it is cheaper to read
+        -- all concerns and filter them.
         IF (SELECT true FROM public.destinations OFFSET 2 * cardinality(chosen) LIMIT 1) THEN
             RETURN QUERY SELECT * FROM public.concerns_at(chosen);
             RETURN;
@@ -5847,15 +9100,16 @@ BEGIN
     SELECT * FROM concern WHERE coalesce(concern.destination_id = ANY (chosen), true);
 END $$;
 REVOKE ALL ON FUNCTION concerns_among FROM PUBLIC;
-COMMENT ON FUNCTION concerns_among IS 'The open concerns of these destinations. A null array stands for all.';
+COMMENT ON FUNCTION concerns_among IS
+    'Returns the open concerns of the `wanted` destinations of these tenants. A null array means all.';
 GRANT EXECUTE ON FUNCTION concerns_among TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION installation_health() RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     moment timestamptz := clock_timestamp();
-    -- A job that awaits an approval is not due yet.
-    -- Neither are the other files of its set, nor the jobs behind it in the order.
+    -- A job that awaits an approval is not due yet, so it does not count as the oldest queued job. Neither do the other
+    -- files of its set, nor the jobs behind it in the delivery order.
     unapproved uuid[] := ARRAY(
         SELECT coalesce(member_of, replaces_job_id, id)
         FROM export_jobs
@@ -5864,7 +9118,9 @@ DECLARE
     behind_approval uuid[] := ARRAY(
         SELECT destination_id
         FROM export_jobs
-        WHERE id = ANY (ARRAY(SELECT turn_holder(id) FROM destinations WHERE rules ? 'in_order' AND unapproved <> '{}'))
+        WHERE id = ANY (ARRAY(
+            SELECT job_blocking_order(id) FROM destinations WHERE rules ? 'in_order' AND unapproved <> '{}'
+        ))
           AND coalesce(member_of, replaces_job_id, id) = ANY (unapproved)
     );
 BEGIN
@@ -5875,7 +9131,8 @@ BEGIN
             FROM unnest('{fsync,full_page_writes,autovacuum}'::text[]) AS name
             WHERE NOT current_setting(name)::boolean
         ),
-        -- An administrator may have made only the reader's login read-only.
+        -- This reports only a setting of the whole server or database. An administrator may have made just the reader's
+        -- database role read-only, which does no harm.
         'is_read_only', EXISTS (
             SELECT FROM pg_settings
             WHERE name = 'default_transaction_read_only'
@@ -5933,10 +9190,9 @@ BEGIN
                      FROM export_jobs,
                           LATERAL (
                               SELECT status = 'Queued'
-                              AND destination_id <> ALL (behind_approval)
-                              AND coalesce(
-                                  member_of, replaces_job_id, export_jobs.id
-                              ) NOT IN (SELECT unnest(unapproved)) AS is_due
+                                  AND destination_id <> ALL (behind_approval)
+                                  AND coalesce(member_of, replaces_job_id, export_jobs.id)
+                                      NOT IN (SELECT unnest(unapproved)) AS is_due
                           ) AS now
                      WHERE destination_id = destinations.id
                        AND status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
@@ -5963,8 +9219,8 @@ BEGIN
                             count(*) FILTER (WHERE failures > 0) AS retrying,
                             count(*) FILTER (WHERE expires_at < moment) AS expired,
                             greatest(0, extract(epoch FROM moment - min(ready_at)))::integer AS oldest_ready_seconds,
-                            -- A receiver that keeps asking to wait causes no failure, and its entries are never ready
-                            -- for long.
+                            -- A receiver that keeps asking us to wait causes no failure, and its entries are never
+                            -- ready for long. Only the age of the oldest unsent entry shows that it is stuck.
                             greatest(
                                 0,
                                 extract(
@@ -5988,41 +9244,180 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION installation_health FROM PUBLIC;
 COMMENT ON FUNCTION installation_health IS
-    'Counts of what is under way or stuck. It reads nothing that has ended well.';
+    'Returns counts of the jobs and outbox entries that are under way or stuck, with warnings about database settings, '
+    'expiring tokens and refused mail recipients. The key `held` is true in recovery mode. It reads no jobs or entries '
+    'that have ended successfully.';
 GRANT EXECUTE ON FUNCTION installation_health TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION owed_key(job export_jobs) RETURNS text LANGUAGE sql STABLE
+RETURN coalesce((SELECT delivery_key FROM export_jobs WHERE id = (job).member_of), (job).delivery_key);
+REVOKE ALL ON FUNCTION owed_key FROM PUBLIC;
+COMMENT ON FUNCTION owed_key IS
+    'Returns the delivery key under which people see a job: the key of its set for a member, and otherwise its own.';
+GRANT EXECUTE ON FUNCTION owed_key TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION files_due(tenants uuid[], wanted uuid[], since timestamptz, before timestamptz)
+RETURNS TABLE (
+    tenant uuid, destination uuid, due_at timestamptz, state text, key text, job uuid, problem uuid, period bigint
+)
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
+    -- Only one of these two branches runs, depending on whether `wanted` is null. Each uses its own index.
+    WITH created AS (
+        SELECT *
+        FROM public.export_jobs
+        WHERE wanted IS NULL AND tenant_id = ANY (tenants) AND created_at >= since AND created_at < before
+        UNION ALL
+        SELECT own.*
+        FROM unnest(wanted) AS chosen (id),
+             LATERAL (
+                 SELECT *
+                 FROM public.export_jobs
+                 WHERE destination_id = chosen.id AND created_at >= since AND created_at < before
+                 OFFSET 0
+             ) AS own
+        WHERE own.tenant_id = ANY (tenants)
+    ),
+    -- The original job of each delivery, with its due time. The branches find the jobs that are due when they are
+    -- created, those that are due at a scheduled run or a requested start, and those that are due at a deadline.
+    original AS (
+        SELECT one.id, one.tenant_id, one.destination_id, one.delivery_key, one.status, one.completed_by_pieces,
+               one.created_at AS due
+        FROM created AS one
+        WHERE one.occurrence IS NULL
+          AND one.not_before IS NULL
+          AND one.replaces_job_id IS NULL
+          AND one.member_of IS NULL
+          AND one.piece_of IS NULL
+          AND (SELECT true FROM public.deliveries WHERE original_job_id = one.id AND deadline IS NOT NULL) IS NULL
+        UNION ALL
+        SELECT one.id, one.tenant_id, one.destination_id, one.delivery_key, one.status, one.completed_by_pieces,
+               coalesce(one.occurrence, greatest(one.created_at, one.not_before))
+        FROM public.export_jobs AS one
+        WHERE one.tenant_id = ANY (tenants)
+          AND (one.occurrence IS NOT NULL OR one.not_before IS NOT NULL)
+          AND one.replaces_job_id IS NULL
+          AND coalesce(one.occurrence, greatest(one.created_at, one.not_before)) >= since
+          AND coalesce(one.occurrence, greatest(one.created_at, one.not_before)) < before
+          AND (
+              one.occurrence IS NOT NULL
+              OR (
+                  SELECT deadline FROM public.deliveries
+                  WHERE tenant_id = one.tenant_id AND delivery_key = one.delivery_key
+              ) IS NULL
+          )
+        UNION ALL
+        SELECT one.id, one.tenant_id, one.destination_id, one.delivery_key, one.status, one.completed_by_pieces,
+               delivery.deadline
+        FROM public.deliveries AS delivery
+        JOIN public.export_jobs AS one ON one.id = delivery.original_job_id
+        WHERE delivery.tenant_id = ANY (tenants)
+          AND delivery.deadline >= since
+          AND delivery.deadline < before
+          AND one.occurrence IS NULL
+    ),
+    -- This is a shortcut. Most deliveries have one job and no problem, so their state follows from that job's status.
+    -- `plain_state` is null for the others, whose state is computed in full below. `has_debts` marks a batch that may
+    -- have owed rows.
+    judged AS MATERIALIZED (
+        SELECT original.*,
+               CASE
+                   WHEN NOT EXISTS (
+                       SELECT FROM public.problems
+                       WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key
+                   )
+                   AND original.completed_by_pieces IS NULL
+                   AND original.id NOT IN (SELECT job_id FROM public.unread_results)
+                   AND (
+                       original.status <> 'Queued'
+                       OR (SELECT true FROM public.export_jobs WHERE piece_of = original.id LIMIT 1) IS NULL
+                   )
+                   AND original.id NOT IN (SELECT job_id FROM public.row_batches WHERE has_debts AND job_id IS NOT NULL)
+                   AND (
+                       original.status <> 'Canceled'
+                       OR (SELECT true FROM public.row_batches WHERE job_id = original.id LIMIT 1) IS NULL
+                   )
+                   THEN CASE original.status
+                       WHEN 'Completed' THEN 'delivered'
+                       WHEN 'Queued' THEN 'waiting'
+                       WHEN 'Canceled' THEN 'canceled'
+                   END
+               END AS plain_state
+        FROM original
+        WHERE wanted IS NULL OR original.destination_id = ANY (wanted)
+    )
+    SELECT tenant_id, destination_id, due, plain_state, delivery_key, id, NULL::uuid, NULL::bigint
+    FROM judged
+    WHERE plain_state IS NOT NULL
+    UNION ALL
+    SELECT tenant_id, destination_id, due, now.state, delivery_key, now.job, NULL, NULL
+    FROM (SELECT * FROM judged WHERE plain_state IS NULL) AS other,
+         public.state_with_pieces(tenant_id, delivery_key) AS now
+    UNION ALL
+    -- Expected files for which no job was created.
+    SELECT missing.tenant_id, missing.destination_id, missing.due_at, coalesce(missing.closed_as, 'missing'),
+           NULL, NULL, missing.id, NULL
+    FROM public.problems AS missing
+    WHERE missing.tenant_id = ANY (tenants)
+      AND missing.delivery_key IS NULL
+      AND missing.due_at >= since
+      AND missing.due_at < before
+      AND (wanted IS NULL OR missing.destination_id = ANY (wanted))
+    UNION ALL
+    -- Scheduled runs that got no job.
+    SELECT destinations.tenant_id, run.destination_id, run.period_end,
+           CASE WHEN run.closed_at IS NULL THEN 'missing' ELSE 'dismissed' END, NULL, NULL, NULL, run.id
+    FROM public.open_periods AS run
+    JOIN public.destinations ON destinations.id = run.destination_id
+    WHERE destinations.tenant_id = ANY (tenants)
+      AND run.job_id IS NULL
+      AND run.period_end >= since
+      AND run.period_end < before
+      AND (wanted IS NULL OR run.destination_id = ANY (wanted));
+END $$;
+REVOKE ALL ON FUNCTION files_due FROM PUBLIC;
+COMMENT ON FUNCTION files_due IS
+    'Returns the deliveries, missing expected files and scheduled runs without a job that were due from `since` until '
+    'just before `before`. It covers the `wanted` destinations of the tenants, or all of them if that is null. A '
+    'scheduled delivery is due at its run, any other at its deadline, and one without a deadline when it may start. '
+    '`problem` is set for a missing expected file, and `period` (an id of open_periods) for a run without a job.';
+GRANT EXECUTE ON FUNCTION files_due TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION rows_awaiting_file(destination uuid) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         WITH waiting AS (
-            SELECT known.id AS ledger, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
+            SELECT row_ledger.id AS ledger, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
                    min(batch.id) AS first_batch,
                    min(greatest(batch.began_at, batch.returned_at, seen.began_at, seen.returned_at,
                                 (SELECT max(recorded_at) FROM cancellation_requests
                                  WHERE tenant_id = job.tenant_id AND job_id = job.id))) AS since
-            FROM row_records AS known
-            JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open OR held <> applied)
+            FROM row_records AS row_ledger
+            JOIN row_batches AS batch ON record_id = row_ledger.id AND (has_debts OR is_open OR held <> applied)
             LEFT JOIN export_jobs AS job ON job.id = batch.job_id
-            -- A larger backlog is judged by whether it shrinks.
+            -- At most 1,000 owed rows of a batch are read. A larger backlog is judged by whether it shrinks, which
+            -- `backlogs` shows.
             CROSS JOIN LATERAL (
                 SELECT min(seen_by) AS seen_by
                 FROM (SELECT seen_by FROM row_debts
                       WHERE batch_id = batch.id AND NOT needs_person AND carried_by IS NULL LIMIT 1000) AS some_rows
             ) AS due
             LEFT JOIN row_batches AS seen ON seen.id = due.seen_by
-            WHERE known.destination_id = destination AND retired_at IS NULL AND known.send <> 'all'
+            WHERE row_ledger.destination_id = destination AND retired_at IS NULL AND row_ledger.send <> 'all'
               AND CASE WHEN due.seen_by IS NULL AND isempty(rows_to_owe_again(batch)) THEN false
-                       -- A file that has failed needs a person itself.
+                       -- A failed file is reported as a problem of its own, so its rows are left out here.
                        WHEN job.status IN ('Failed', 'Rejected')
                            THEN (delivery_state(job.tenant_id, job.delivery_key)).state NOT IN ('failed', 'rejected')
                        ELSE true END
-            GROUP BY known.id, batch.scope_digest, is_found_by_balance)
+            GROUP BY row_ledger.id, batch.scope_digest, is_found_by_balance)
         SELECT coalesce(jsonb_agg(jsonb_build_object(
             'query', query, 'since', since, 'is_found_by_balance', is_found_by_balance, 'scope', selected.scope,
             'skipped_since', (
                 SELECT began_at FROM row_batches AS file
                 WHERE record_id = ledger AND scope_digest = waiting.scope_digest AND rows_taken > 0
-                  -- The last skipped export still carries the rows that earlier ones owe.
+                  -- The search starts at the ledger's first batch with owed rows, because the last skipped export still
+                  -- carries the rows that earlier ones owe.
                   AND id >= least(first_batch, (SELECT min(id) FROM row_batches WHERE record_id = ledger AND has_debts))
                   AND id > coalesce(latest.batch, 0)
                   AND CASE WHEN (SELECT skip FROM small_exports WHERE job_id = file.job_id)
@@ -6049,7 +9444,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION rows_awaiting_file FROM PUBLIC;
 COMMENT ON FUNCTION rows_awaiting_file IS
-    'For each query and scope with owed rows that the next file should take: since when they wait.';
+    'Returns one JSON object for each query and scope with owed rows that the next file should take. It says since '
+    'when they have waited, since when small exports with those rows have been skipped, and whether a job that can '
+    'take them is queued or running. `backlogs` has the number of rows that max_rows left over in each of the last two '
+    'delivered files, newest first.';
 
 CREATE OR REPLACE FUNCTION destinations_with_conditions(tenants uuid[], wanted uuid[]) RETURNS uuid[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
@@ -6067,7 +9465,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION destinations_with_conditions FROM PUBLIC;
 COMMENT ON FUNCTION destinations_with_conditions IS
-    'Those of these destinations at which a condition can be violated. The facts about the others need not be read.';
+    'Returns those of these destinations at which a condition can be violated, so that the caller need not read the '
+    'facts about the others. A null array means all.';
 GRANT EXECUTE ON FUNCTION destinations_with_conditions
     TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
 
@@ -6139,13 +9538,15 @@ BEGIN
         'query_digest', (
             SELECT query_digest FROM destination_versions WHERE destination_id = one.id AND in_force_since IS NOT NULL
         ),
+        -- The keys of jobs that were lost in a restore, and have not been created again.
         'lost_jobs', ARRAY(
             SELECT target
             FROM audit AS lost
             WHERE outcome = 'LostInRestore'
               AND detail ->> 'owed_to' = one.id::text
               AND (SELECT true FROM deliveries WHERE tenant_id = one.tenant_id AND delivery_key = target) IS NULL
-              -- Where a ledger alone selects the rows, any later file has taken those of the lost job.
+              -- If the query has no parameters but the tenant and the watermark, the ledger alone selects the rows. Any
+              -- later file has then taken the rows of the lost job.
               AND NOT EXISTS (
                   SELECT FROM row_records AS known, LATERAL (
                       SELECT began_at FROM row_batches
@@ -6160,6 +9561,8 @@ BEGIN
               )
             ORDER BY recorded_at DESC LIMIT 4
         ),
+        -- Files that look like answers but were not understood, once the last check was over a week ago. Until then,
+        -- the view `unclear_answers` reports them.
         'unclear_answers', ARRAY(
             SELECT subject
             FROM looks, jsonb_array_elements_text(last_found -> 'not_understood') AS subject
@@ -6174,7 +9577,8 @@ BEGIN
     ORDER BY name, id;
 END $$;
 REVOKE ALL ON FUNCTION condition_facts FROM PUBLIC;
-COMMENT ON FUNCTION condition_facts IS 'The facts about each of these destinations. A null array stands for all.';
+COMMENT ON FUNCTION condition_facts IS
+    'Returns the facts about each of the `wanted` destinations of these tenants. A null array means all.';
 GRANT EXECUTE ON FUNCTION condition_facts
     TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
 
@@ -6182,7 +9586,8 @@ CREATE OR REPLACE FUNCTION obstacles_at(wanted uuid[])
 RETURNS TABLE (destination uuid, ledger_waits boolean, protection text[], query_fault text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    -- Protection can be missing only where a host serves a version that is not in force, or has refused one.
+    -- Protection (encryption, signing or approval) can be missing only where a host serves a version other than the
+    -- active one, or has refused a version. The other destinations need not be checked.
     disputed uuid[] := ARRAY(
         SELECT destination_id
         FROM served_versions JOIN destination_versions USING (destination_id, digest)
@@ -6199,7 +9604,9 @@ BEGIN
     FROM unnest(wanted) AS one;
 END $$;
 REVOKE ALL ON FUNCTION obstacles_at FROM PUBLIC;
-COMMENT ON FUNCTION obstacles_at IS 'What makes the jobs of these destinations wait, even if they are enabled.';
+COMMENT ON FUNCTION obstacles_at IS
+    'Returns what makes the jobs of these destinations wait even if they are enabled: a ledger that needs a person''s '
+    'decision, the kinds of protection that are missing, and an error in a query (`query_fault`).';
 GRANT EXECUTE ON FUNCTION obstacles_at TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -6210,6 +9617,7 @@ BEGIN
         SELECT jsonb_strip_nulls(
             jsonb_build_object(
                 'now', clock_timestamp(),
+                -- The latest time for sending does not apply to a replacement that a person has created.
                 'not_after', CASE
                     WHEN job.replaces_job_id IS NULL OR job.standing_order_id IS NOT NULL THEN key.not_after
                 END,
@@ -6220,6 +9628,8 @@ BEGIN
                 'piece_of', job.piece_of,
                 'pieces', CASE WHEN key.last_piece IS NOT NULL THEN public.describe_pieces(job) END,
                 'upload', public.describe_upload(key.upload_id),
+                -- The rules for kept files and approvals. Those of a destination from which the job was moved
+                -- (`carried_rules`) still apply.
                 'keeping', coalesce(
                     (destination.rules -> 'keeping') || key.carried_rules, destination.rules -> 'keeping',
                     key.carried_rules
@@ -6237,9 +9647,11 @@ BEGIN
                 'order', CASE
                     WHEN destination.rules ? 'in_order' THEN jsonb_build_object(
                         'serial_held', public.serial_needs_confirmation(destination.id),
+                        -- True if this delivery has ended undelivered at the head of the order, and blocks the later
+                        -- ones.
                         'holds_up', EXISTS (
                             SELECT FROM public.export_jobs
-                            WHERE id = public.turn_holder(destination.id)
+                            WHERE id = public.job_blocking_order(destination.id)
                               AND delivery_key = CASE job.status
                                   WHEN 'Failed' THEN public.owed_key(job)
                                   ELSE job.delivery_key
@@ -6248,15 +9660,17 @@ BEGIN
                         ),
                         'ahead', (
                             SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
-                            -- Outside a subquery, the planner would call the function, also where no order is kept.
                             FROM public.export_jobs
+                            -- The call is in a subquery because the planner would otherwise evaluate it while planning,
+                            -- even for a destination without a delivery order.
                             WHERE job.status = 'Queued' AND id = (SELECT public.job_ahead(job))
                         )
                     )
-                    -- Pieces have numbers without an order.
-                    WHEN destination.rules ? 'serial'
-                        THEN jsonb_build_object('serial_held', public.serial_needs_confirmation(destination.id),
-                            'holds_up', false)
+                    -- Pieces can have serial numbers without a delivery order.
+                    WHEN destination.rules ? 'serial' THEN jsonb_build_object(
+                        'serial_held', public.serial_needs_confirmation(destination.id),
+                        'holds_up', false
+                    )
                 END
             ) || public.kept_file_conditions(job)
         ) || public.name_wait_conditions(job)
@@ -6267,7 +9681,9 @@ BEGIN
     );
 END $$;
 REVOKE ALL ON FUNCTION job_conditions FROM PUBLIC;
-COMMENT ON FUNCTION job_conditions IS 'What applies to a job besides the terms in its row.';
+COMMENT ON FUNCTION job_conditions IS
+    'Returns the facts that policy needs about a job beyond its row in export_jobs: its deadline, position in the '
+    'delivery order, serial number, ledger, kept file, set, pieces and any wait for a file name.';
 GRANT EXECUTE ON FUNCTION job_conditions TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION claim_obstacles(job export_jobs) RETURNS jsonb
@@ -6300,8 +9716,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION claim_obstacles FROM PUBLIC;
 COMMENT ON FUNCTION claim_obstacles IS
-    'What would keep any host from claiming a queued job that policy allows. It takes no lock, so it serves only to '
-    'tell people.';
+    'Returns what would keep every host from claiming a queued job that policy allows: recovery mode (`is_held`), a '
+    'rate or session limit, or the lack of a host with the right bundle. It takes no lock, so the result serves only '
+    'to explain a wait to people.';
 GRANT EXECUTE ON FUNCTION claim_obstacles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -6349,7 +9766,7 @@ BEGIN
                  LATERAL (SELECT job FROM public.jobs_of_set(resend.id) ORDER BY place DESC LIMIT 1) AS now
             WHERE resend.resends = coalesce(own.resends, own.replaces_job_id, own.id)
               AND resend.replaces_job_id IS NULL
-              AND (own.resends IS NULL OR public.follows_resend(resend, own))
+              AND (own.resends IS NULL OR public.supersedes_resend(resend, own))
             ORDER BY resend.created_at
         ),
         'set', CASE
@@ -6366,6 +9783,7 @@ BEGIN
                             'delivery_key', (job).delivery_key,
                             'status', (job).status,
                             'failure_reason', (job).failure_reason,
+                            -- A person closed this job as delivered after a restore.
                             'is_forgotten', (job).delivery_forgotten,
                             'reference', public.reference_of(job),
                             'kept', public.describe_kept_file((job).id)
@@ -6379,7 +9797,8 @@ BEGIN
     );
 END $$;
 REVOKE ALL ON FUNCTION kept_file_conditions FROM PUBLIC;
-COMMENT ON FUNCTION kept_file_conditions IS 'What a kept file, a resend and a set add to a job''s conditions.';
+COMMENT ON FUNCTION kept_file_conditions IS
+    'Returns the part of job_conditions that describes a job''s kept file, its resends and its set.';
 GRANT EXECUTE ON FUNCTION kept_file_conditions TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION journal_row_parts(named uuid) RETURNS TABLE (part text, batch bigint, chunk integer)
@@ -6387,31 +9806,50 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 BEGIN
     RETURN QUERY
     SELECT format('rows %s %s', own.id, number), own.id, number
-    FROM export_jobs AS job, rows_in_file_of(job) AS carried,
-         LATERAL (SELECT * FROM row_batches WHERE id = carried.batch_id OFFSET 0) AS own,
+    FROM export_jobs AS job, rows_in_file_of(job) AS in_file,
+         LATERAL (SELECT * FROM row_batches WHERE id = in_file.batch_id OFFSET 0) AS own,
          generate_series(
-             lower(carried.positions) >> 14, (least(upper(carried.positions), own.rows_read) - 1) >> 14
+             lower(in_file.positions) >> 14, (least(upper(in_file.positions), own.rows_read) - 1) >> 14
          ) AS number
-    -- The rows of a resend are on record with the first delivery.
+    -- A resend has no rows of its own, because the ledger has them under the first delivery.
     WHERE job.id = named AND job.resends IS NULL AND own.rows_taken > 0;
 END $$;
 REVOKE ALL ON FUNCTION journal_row_parts FROM PUBLIC;
-COMMENT ON FUNCTION journal_row_parts IS 'Divides the rows of a job''s file into parts of at most 16,384.';
+COMMENT ON FUNCTION journal_row_parts IS
+    'Divides the rows in the file of the job "named" into parts of at most 16,384. Returns the name that each part has '
+    'in the journal, with its batch and chunk number.';
 GRANT EXECUTE ON FUNCTION journal_row_parts TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION packed_rows(batch bigint, chunk integer, positions int4multirange) RETURNS text
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT replace(
+            encode(string_agg(uuid_send(key) || int8send(coalesce(digest, 0)) || int4send(position), ''), 'base64'),
+            E'\n', ''
+        )
+        FROM row_entries
+        WHERE batch_id = batch AND position >> 14 = chunk AND position <@ positions
+    );
+END $$;
+REVOKE ALL ON FUNCTION packed_rows FROM PUBLIC;
+COMMENT ON FUNCTION packed_rows IS
+    'Returns, in Base64, the entries of a batch that are in this chunk and at these positions. A row takes 28 bytes: '
+    'the digest of its key, the digest of its values, and its position.';
 
 CREATE OR REPLACE FUNCTION journal_rows(named uuid, batch bigint, chunk integer) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    carried int4multirange := (
+    in_file int4multirange := (
         SELECT positions FROM export_jobs AS job, rows_in_file_of(job) WHERE id = named AND batch_id = batch
     );
 BEGIN
     RETURN format(
-        '{"rows":"%s","amounts":[%s]%s}', packed_rows(batch, chunk, carried),
+        '{"rows":"%s","amounts":[%s]%s}', packed_rows(batch, chunk, in_file),
         (
             SELECT string_agg(format('[%s,"%s",%s]', position, amount, to_json(currency)), ',')
             FROM row_amounts
-            WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried
+            WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ in_file
         ),
         (
             SELECT ',"labels":"' || replace(
@@ -6422,13 +9860,110 @@ BEGIN
                 E'\n', ''
             ) || '"'
             FROM row_labels
-            WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried
+            WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ in_file
         )
     );
 END $$;
 REVOKE ALL ON FUNCTION journal_rows FROM PUBLIC;
-COMMENT ON FUNCTION journal_rows IS 'One part of a file''s rows, as JSON. A label takes 32 bytes.';
+COMMENT ON FUNCTION journal_rows IS
+    'Returns one part from journal_row_parts as JSON, with its packed rows, amounts and labels. A label takes 32 '
+    'bytes.';
 GRANT EXECUTE ON FUNCTION journal_rows TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION journaled_rows(content jsonb) RETURNS TABLE (key uuid, digest bigint, place integer)
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    packed bytea := decode(content ->> 'rows', 'base64');
+BEGIN
+    RETURN QUERY
+    SELECT encode(substr(packed, start, 16), 'hex')::uuid,
+           ('x' || encode(substr(packed, start + 16, 8), 'hex'))::bit(64)::bigint,
+           ('x' || encode(substr(packed, start + 24, 4), 'hex'))::bit(32)::integer
+    FROM generate_series(1, length(packed), 28) AS start;
+END $$;
+REVOKE ALL ON FUNCTION journaled_rows FROM PUBLIC;
+COMMENT ON FUNCTION journaled_rows IS
+    'Unpacks the rows that journal_rows or journal_write_off has written. place is a row''s position in its batch.';
+
+CREATE OR REPLACE FUNCTION journal_job(job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    delivery deliveries;
+    kept kept_files;
+    written jsonb;
+BEGIN
+    SELECT * INTO delivery FROM deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key;
+    SELECT * INTO kept FROM kept_files WHERE job_id = job.id;
+    written := jsonb_build_object(
+        'job', job,
+        'delivery', delivery,
+        'events', ARRAY(
+            SELECT one
+            FROM export_attempt_events AS one
+            WHERE job_id = job.id AND attempt_id = job.attempt_id
+            ORDER BY id
+        ),
+        'requests', ARRAY(
+            SELECT one
+            FROM idempotency_keys AS one
+            WHERE answer ->> 'job' = job.id::text
+              AND operation IN ('create', 'job.resend', 'action.resend', 'destination.run_now')
+        ),
+        'name', (SELECT one FROM final_name_uses AS one WHERE job_id = job.id),
+        -- `turns` has the delivery's position in the delivery order, and its serial number.
+        'turn', (SELECT one FROM turns AS one WHERE original_job_id = job.id),
+        'content', (SELECT one FROM content_digests AS one WHERE job_id = job.id),
+        'reference', (
+            SELECT reference
+            FROM file_references
+            WHERE destination_id = job.destination_id AND sha256 = job.expected_file_sha256
+        )
+    );
+    IF job.status <> 'Delivering' THEN
+        written := written || jsonb_build_object(
+            'cancellations', ARRAY(
+                SELECT one FROM cancellation_requests AS one WHERE tenant_id = job.tenant_id AND job_id = job.id
+            )
+        );
+    END IF;
+    IF job.occurrence IS NOT NULL OR job.replaces_job_id IS NOT NULL THEN
+        written := written || coalesce(
+            (
+                SELECT jsonb_build_object(
+                    'scheduled', bound,
+                    'schedule', (
+                        SELECT jsonb_build_object(
+                            'name', name,
+                            'scope', definition -> 'scope',
+                            'first_start', first_start,
+                            'definition', sha256(convert_to(definition::text, 'UTF8'))
+                        )
+                        FROM schedules
+                        WHERE chain = bound.chain
+                    )
+                )
+                FROM scheduled_jobs AS bound
+                WHERE job_id = job.id
+            ),
+            '{}'
+        );
+    END IF;
+    IF coalesce(kept.upload_id, delivery.upload_id) IS NOT NULL THEN
+        written := written || jsonb_build_object(
+            'kept', kept,
+            'sizes', (SELECT sizes FROM member_sizes WHERE job_id = job.id),
+            'uploads', ARRAY(
+                SELECT one
+                FROM uploads AS one
+                WHERE id = ANY (ARRAY[delivery.upload_id, kept.upload_id, kept.clear_upload_id, kept.rows_upload_id])
+            )
+        );
+    END IF;
+    RETURN written;
+END $$;
+REVOKE ALL ON FUNCTION journal_job FROM PUBLIC;
+COMMENT ON FUNCTION journal_job IS
+    'Returns a job as JSON, with the rows of other tables that belong to it, but without the content of its file. '
+    'restore_job reads it.';
 
 CREATE OR REPLACE FUNCTION journal_batches(job export_jobs) RETURNS jsonb[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -6439,8 +9974,8 @@ BEGIN
             'last_skip', (SELECT max(built_at) FROM row_batches WHERE record_id = own.record_id AND kind = 'skip'),
             'parts', ARRAY(SELECT part FROM journal_row_parts(job.id) WHERE batch = own.id),
             'files', ARRAY(SELECT one FROM row_files AS one WHERE batch_id = own.id),
-            -- A query with a period would not find these rows again.
-            -- Some of them are enough to keep the delivery from being green.
+            -- These are the rows that the batch left owed, which a query for a later period would not find again. The
+            -- list can be limited, because some of them are enough to keep the delivery from looking complete.
             'debts', ARRAY(
                 SELECT jsonb_build_array(key, digest, why)
                 FROM row_debts
@@ -6448,12 +9983,38 @@ BEGIN
                 LIMIT 16384
             )
         )
-        FROM rows_in_file_of(job) AS carried,
-             LATERAL (SELECT * FROM row_batches WHERE id = carried.batch_id OFFSET 0) AS own
+        FROM rows_in_file_of(job) AS in_file,
+             LATERAL (SELECT * FROM row_batches WHERE id = in_file.batch_id OFFSET 0) AS own
     );
 END $$;
 REVOKE ALL ON FUNCTION journal_batches FROM PUBLIC;
-COMMENT ON FUNCTION journal_batches IS 'The batches whose rows are in a job''s file.';
+COMMENT ON FUNCTION journal_batches IS
+    'Returns, as JSON, each batch that has rows in a job''s file, with its ledger and the names of its parts. '
+    'restore_batch reads them.';
+
+CREATE OR REPLACE FUNCTION earlier_delivery(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_sort = off AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_build_object(
+            'attempt', attempt_id,
+            'at', publish_intended_at,
+            'key', delivery_key,
+            'by', claimed_by
+        )
+        FROM (
+            SELECT *
+            FROM export_jobs
+            WHERE destination_id = own.destination_id AND created_at < own.created_at
+            ORDER BY created_at DESC LIMIT 10
+        ) AS recent
+        WHERE status = 'Completed' AND publish_intended_at IS NOT NULL
+        LIMIT 1
+    );
+END $$;
+REVOKE ALL ON FUNCTION earlier_delivery FROM PUBLIC;
+COMMENT ON FUNCTION earlier_delivery IS
+    'Identifies a recent earlier delivery to the same destination, which is stored in the job''s journal entry. If a '
+    'restore loses that delivery and no journal has it, the recovery knows that a journal is missing.';
 
 CREATE OR REPLACE FUNCTION journal_entry(named uuid, fence jsonb) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
@@ -6465,11 +10026,13 @@ DECLARE
     batches jsonb[] := '{}';
 BEGIN
     SELECT * INTO own FROM export_jobs WHERE id = named;
+    -- The entry also copies the related jobs: the others with this delivery key, and those of its set or run.
     IF coalesce(own.replaces_job_id, own.member_of, own.piece_of) IS NOT NULL THEN
         keys := ARRAY(
             SELECT delivery_key FROM export_jobs WHERE id IN (named, own.member_of, own.piece_of)
             UNION
-            -- The first file of a set says which others must follow.
+            -- The entry for the first file of a set includes all members, so that a recovery knows which files must
+            -- follow.
             SELECT delivery_key
             FROM export_jobs
             WHERE member_of = own.member_of
@@ -6495,8 +10058,17 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION journal_entry FROM PUBLIC;
 COMMENT ON FUNCTION journal_entry IS
-    'What a host writes to its journal at the publish fence. fence is the detail of that event.';
+    'Returns the entry that a worker writes to its journal at the publish fence of the job "named". fence is the '
+    'detail of the PublishIntended event.';
 GRANT EXECUTE ON FUNCTION journal_entry TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION last_acceptance() RETURNS timestamptz LANGUAGE sql STABLE
+    RETURN (SELECT coalesce(max(recorded_at), '-infinity') FROM accepted_losses WHERE job_id IS NULL);
+REVOKE ALL ON FUNCTION last_acceptance FROM PUBLIC;
+COMMENT ON FUNCTION last_acceptance IS
+    'Returns when a person last accepted a loss for all jobs, or -infinity. A recovery ignores whatever was lost '
+    'before this time.';
+GRANT EXECUTE ON FUNCTION last_acceptance TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION register_journal(journal uuid, its_place text, its_end text) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -6518,8 +10090,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION register_journal FROM PUBLIC;
 COMMENT ON FUNCTION register_journal IS
-    'Notes that a journal exists. If the journal must be handed in, it returns the database_history for which that is '
-    'done.';
+    'Records that a journal exists and its host is running. its_place is the machine and data directory, and its_end '
+    'is a text that changes with every new line. If the journal must be imported, returns the present database_history '
+    'as text, for finish_journal_import, and otherwise null. Outside recovery mode, it also removes old imported lines '
+    'and calls resume_answered_ledgers.';
 GRANT EXECUTE ON FUNCTION register_journal TO waybill_corrector, waybill_worker;
 
 CREATE OR REPLACE FUNCTION lost_attempts(jobs uuid[], attempts uuid[], fences timestamptz[]) RETURNS uuid[]
@@ -6528,7 +10102,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         SELECT attempt
         FROM unnest(jobs, attempts, fences) AS one (job, attempt, fenced)
         WHERE fenced > (SELECT last_acceptance())
-          -- A request_line_id begins with the id of its entry.
+          -- A request is not lost if the audit has its entry. In place of an attempt, its line has a `request_line_id`,
+          -- whose first eight bytes are the id of that entry.
           AND NOT EXISTS (
               SELECT FROM audit
               WHERE id = ('x' || encode(uuid_send(attempt), 'hex'))::bit(64)::bigint AND recorded_at = fenced
@@ -6546,8 +10121,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 REVOKE ALL ON FUNCTION lost_attempts FROM PUBLIC;
 COMMENT ON FUNCTION lost_attempts IS
-    'Those of these publishes of which the backup lacks the fence or the outcome, and those of these requests that it '
-    'lacks.';
+    'Takes the job, attempt and time of some journal lines, as parallel arrays. Returns the attempts whose lines must '
+    'be imported: publishes whose fence or outcome is missing from the backup, and requests that are missing from it.';
 GRANT EXECUTE ON FUNCTION lost_attempts TO waybill_corrector, waybill_worker;
 
 CREATE OR REPLACE FUNCTION import_journal_lines(journal uuid, lines text[]) RETURNS void
@@ -6573,7 +10148,9 @@ BEGIN
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION import_journal_lines FROM PUBLIC;
-COMMENT ON FUNCTION import_journal_lines IS 'Stores lines of a journal in recovery mode.';
+COMMENT ON FUNCTION import_journal_lines IS
+    'Stores lines of a journal, each a JSON text, in journal_lines. A witness line goes to check_witnessed_fence '
+    'instead. Does nothing outside recovery mode.';
 GRANT EXECUTE ON FUNCTION import_journal_lines TO waybill_corrector, waybill_worker;
 
 CREATE OR REPLACE FUNCTION finish_journal_import(journal uuid, history text, its_end text, gap boolean) RETURNS void
@@ -6581,8 +10158,50 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     UPDATE journals SET handed_in_under = history, handed_in_up_to = its_end, has_gap = gap WHERE id = journal
 $$;
 REVOKE ALL ON FUNCTION finish_journal_import FROM PUBLIC;
-COMMENT ON FUNCTION finish_journal_import IS 'Records that a journal was read to its end.';
+COMMENT ON FUNCTION finish_journal_import IS
+    'Records that a journal was imported up to its_end, in the history that register_journal returned. gap means that '
+    'the journal lacks a part that may be newer than the backup.';
 GRANT EXECUTE ON FUNCTION finish_journal_import TO waybill_corrector, waybill_worker;
+
+CREATE OR REPLACE FUNCTION journaled_deliveries() RETURNS TABLE (
+    attempt uuid, tenant uuid, destination uuid, key text, file text, has_arrived boolean, is_returned boolean,
+    lacks_rows boolean, serial bigint
+)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT line.attempt_id, (first #>> '{job,tenant_id}')::uuid, (first #>> '{job,destination_id}')::uuid,
+           content #>> '{own,job,delivery_key}', content #>> '{own,job,expected_file_name}',
+           EXISTS (
+               SELECT FROM journal_lines
+               WHERE attempt_id = line.attempt_id AND part = 'outcome' AND content ->> 'status' = 'Completed'
+           ),
+           line.is_returned, line.lacks_rows,
+           -- The serial number is stored with the first job of a delivery, which may be one of the relatives. A piece
+           -- has its own number, because its run has none.
+           coalesce(
+               jsonb_path_query_first(content, '$.relatives[*].turn.serial') #>> '{}', content #>> '{own,turn,serial}'
+           )::bigint
+    FROM journal_lines AS line, coalesce(content #> '{relatives,0}', content -> 'own') AS first
+    -- A person enters last numbers and confirms ledgers after accepting the loss, and these lines are still needed
+    -- then. So only acceptances in another history limit the result, and not `last_acceptance`.
+    WHERE part = 'publish'
+      AND fenced_at > coalesce(
+          (
+              SELECT recorded_at
+              FROM accepted_losses, database_history() AS here
+              WHERE job_id IS NULL
+                AND (accepted_losses.system, accepted_losses.timeline) <> (here.system, here.timeline)
+              ORDER BY id DESC LIMIT 1
+          ),
+          '-infinity'
+      )
+    ORDER BY fenced_at
+$$;
+REVOKE ALL ON FUNCTION journaled_deliveries FROM PUBLIC;
+COMMENT ON FUNCTION journaled_deliveries IS
+    'Returns the publishes that the latest restore has lost, according to the imported journals. What people enter '
+    'after a restore is checked against them. is_returned means that the delivery has been restored, and lacks_rows '
+    'that its ledger is still incomplete.';
+GRANT EXECUTE ON FUNCTION journaled_deliveries TO waybill_corrector;
 
 CREATE OR REPLACE FUNCTION answers_about_lost_files(destination uuid) RETURNS SETOF text LANGUAGE sql STABLE AS $$
     SELECT name FROM answers
@@ -6591,17 +10210,18 @@ CREATE OR REPLACE FUNCTION answers_about_lost_files(destination uuid) RETURNS SE
 $$;
 REVOKE ALL ON FUNCTION answers_about_lost_files FROM PUBLIC;
 COMMENT ON FUNCTION answers_about_lost_files IS
-    'The answers that were fetched since the latest restore, and fit no delivery.';
+    'Returns the names of the answers that were read since the latest restore, match no delivery and still need '
+    'attention. Each may be about a file that was lost in the restore.';
 
 CREATE OR REPLACE FUNCTION unrecorded_deliveries(destination uuid) RETURNS jsonb[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
-        SELECT DISTINCT called
-        FROM row_records AS known,
+        SELECT DISTINCT shown_as
+        FROM row_records AS ledger,
              LATERAL (
                  SELECT EXISTS (
                      SELECT FROM row_batches
-                     WHERE record_id = known.id
+                     WHERE record_id = ledger.id
                        AND kind = 'skip'
                        AND built_at > (SELECT max(recorded_at) FROM accepted_losses)
                  )
@@ -6619,7 +10239,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                    AND NOT EXISTS (
                        SELECT FROM rows_in_file_of(job)
                        JOIN row_batches ON id = batch_id
-                       WHERE record_id = known.id AND built_at IS NOT NULL
+                       WHERE record_id = ledger.id AND built_at IS NOT NULL
                    )
                  UNION ALL
                  SELECT jsonb_build_object('file_of_answer', name)
@@ -6629,22 +10249,149 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                  SELECT to_jsonb(key)
                  FROM journaled_deliveries() AS one
                  WHERE NOT has_skipped
-                   AND one.destination = known.destination_id
+                   AND one.destination = ledger.destination_id
                    AND has_arrived
                    AND (lacks_rows OR NOT is_returned)
-             ) AS delivery (called)
+             ) AS delivery (shown_as)
         WHERE destination_id = destination
           AND retired_at IS NULL
           AND send = 'once'
-          AND why_ledger_waits(known) = 'restored'
-        ORDER BY called LIMIT 10
+          AND why_ledger_waits(ledger) = 'restored'
+        ORDER BY shown_as LIMIT 10
     )
 $$;
 REVOKE ALL ON FUNCTION unrecorded_deliveries FROM PUBLIC;
 COMMENT ON FUNCTION unrecorded_deliveries IS
-    'Some deliveries that a person, an answer or a journal shows to have arrived in the time that a restore has lost, '
-    'and whose rows nobody has skipped since.';
+    'Returns up to ten deliveries that arrived after the backup, according to a person, an answer or a journal, and '
+    'whose rows are missing from a ledger that waits after the restore. A ledger in which a person has skipped rows '
+    'since the acceptance is left out. The result keeps a person from confirming an incomplete ledger by accident.';
 GRANT EXECUTE ON FUNCTION unrecorded_deliveries TO waybill_api;
+
+CREATE OR REPLACE FUNCTION request_line_id(entry bigint, recorded timestamptz) RETURNS uuid LANGUAGE sql IMMUTABLE
+    RETURN encode(int8send(entry) || timestamptz_send(recorded), 'hex')::uuid;
+REVOKE ALL ON FUNCTION request_line_id FROM PUBLIC;
+COMMENT ON FUNCTION request_line_id IS
+    'Returns the id that an audit entry has in every journal. It includes the time, because the entry''s own id can be '
+    'used again after a restore.';
+GRANT EXECUTE ON FUNCTION request_line_id TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION journal_requests(journal uuid, OUT last_id bigint, OUT requests jsonb)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT max(entry.id),
+           coalesce(
+               jsonb_agg(
+                   jsonb_build_object(
+                       'job', coalesce(job.id, line),
+                       'attempt', line,
+                       'part', 'request',
+                       'at', recorded_at,
+                       'content', jsonb_build_object(
+                           'entry', entry,
+                           'destination', destination.id,
+                           'key', job.delivery_key,
+                           'is_piece', action = 'job.give_up' AND (
+                               SELECT bool_or(piece_of IS NOT NULL)
+                               FROM export_jobs
+                               WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+                           ),
+                           'write_off', CASE
+                               WHEN action IN ('write_off_rows', 'resend_rows') THEN journal_write_off(entry.detail)
+                           END,
+                           'run', CASE
+                               WHEN job.occurrence IS NOT NULL
+                                   AND action IN ('job.cancel', 'job.give_up', 'job.dismiss', 'job.edit')
+                               THEN journal_job(job) - 'turn' - 'kept' - 'uploads' - 'name'
+                           END
+                       )
+                   )
+                   ORDER BY entry.id
+               ) FILTER (
+                   WHERE action IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows')
+                      OR origin IS NOT NULL
+                          AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore')
+                          AND CASE
+                              WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now')
+                                  THEN job.id IS NOT NULL AND job.publish_intended_at IS NULL
+                              WHEN action = 'job.cancel'
+                                  THEN coalesce(job.cancellation_request_id, job.stop_request_id) IS NOT NULL
+                              WHEN action = 'job.edit' THEN job.version > 1
+                              WHEN action IN ('row.skip', 'row.decide')
+                                  THEN outcome IS NULL
+                                      OR EXISTS (
+                                          SELECT FROM row_records AS ledger
+                                          JOIN row_batches ON record_id = ledger.id
+                                          WHERE destination_id = destination.id
+                                            AND kind = 'skip'
+                                            AND built_at > recorded_at
+                                      )
+                              WHEN action IN ('destination.pause', 'destination.retire') THEN NOT destination.enabled
+                              WHEN action = 'destination.enable' THEN destination.enabled
+                              WHEN action IN ('destination.state_serial', 'job.give_up', 'row.release')
+                                  THEN coalesce(
+                                      outcome IN ('Counting', 'Held', 'GivenUp', 'Released', 'NotKnown'), true
+                                  )
+                              ELSE action IN (
+                                  'job.cancel_many', 'job.dismiss', 'job.correct', 'job.reconcile',
+                                  'schedule.skip_period', 'token.revoke'
+                              )
+                          END
+               ),
+               '[]'
+           )
+    -- Write-offs carry their rows, so the number of rows is limited to keep one result within ten megabytes.
+    FROM (
+        SELECT (one).*
+        FROM (
+            SELECT one, sum(upper(positions) - lower(positions)) OVER (ORDER BY id) AS rows
+            FROM audit AS one,
+                 CAST(
+                     CASE
+                         WHEN action IN ('write_off_rows', 'resend_rows') THEN detail ->> 'positions'
+                     END AS int4multirange
+                 ) AS positions
+            WHERE id > (SELECT audit_copied_to FROM journals WHERE id = journal)
+            ORDER BY id LIMIT 5000
+        ) AS next
+        WHERE coalesce(rows, 0) <= 250000
+    ) AS entry
+    CROSS JOIN request_line_id(entry.id, recorded_at) AS line
+    CROSS JOIN CAST(CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target END AS uuid) AS subject
+    LEFT JOIN destinations AS named
+        ON named.id = coalesce(
+            subject, (SELECT id FROM destinations WHERE (tenant_id, name) = (entry.tenant_id, target))
+        )
+    -- The entries of these two actions do not name the job that they created, so it is found by its creator and time.
+    LEFT JOIN export_jobs AS job
+        ON job.id = CASE
+            WHEN action IN ('job.resend', 'destination.run_now') THEN (
+                SELECT id
+                FROM export_jobs
+                WHERE destination_id = coalesce(named.id, (SELECT destination_id FROM export_jobs WHERE id = subject))
+                  AND created_at >= recorded_at
+                  AND created_by = actor
+                ORDER BY created_at LIMIT 1
+            )
+            ELSE subject
+        END
+    LEFT JOIN destinations AS destination ON destination.id = coalesce(named.id, job.destination_id)
+    -- An entry is copied only after a second. By then, the entries with lower ids have committed, and most requests
+    -- have ended.
+    WHERE recorded_at < statement_timestamp() - interval '1 second'
+$$;
+REVOKE ALL ON FUNCTION journal_requests FROM PUBLIC;
+COMMENT ON FUNCTION journal_requests IS
+    'Returns the next audit entries that a journal must store, as journal lines. last_id is the last entry that was '
+    'considered, which the caller passes to note_copied_requests.';
+GRANT EXECUTE ON FUNCTION journal_requests TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION note_copied_requests(journal uuid, last_id bigint) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE journals SET audit_copied_to = least(last_id, (SELECT max(id) FROM audit)) WHERE id = journal
+$$;
+REVOKE ALL ON FUNCTION note_copied_requests FROM PUBLIC;
+COMMENT ON FUNCTION note_copied_requests IS
+    'Records that a journal has stored the lines from journal_requests, up to the audit entry last_id.';
+GRANT EXECUTE ON FUNCTION note_copied_requests TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION lost_requests()
 RETURNS TABLE (line uuid, entry audit, destination uuid, key text, holds_back boolean, is_returned boolean)
@@ -6683,7 +10430,7 @@ LANGUAGE sql STABLE AS $$
         -- The rows of a piece that the restore has lost are owed anyway.
         WHEN action = 'job.give_up' AND is_piece AND (entry).detail #>> '{stated,rows}' = 'owed'
             THEN EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
-        -- Its rows are written off again, and no job of it can still be sent.
+        -- The request need not be repeated if its write-off was restored, and none of its jobs can still be sent.
         WHEN action IN ('row.skip', 'row.decide', 'job.give_up')
             AND NOT coalesce(status IN ('Queued', 'Running'), is_scheduled)
         THEN (
@@ -6698,20 +10445,21 @@ LANGUAGE sql STABLE AS $$
               AND coalesce((entry).detail #>> '{stated,rows}', 'written_off') = 'written_off'
         ) IS NOT TRUE
         WHEN action = 'job.reconcile' THEN status = 'OutcomeUnknown'
-        -- If a later file has taken released rows, to release them again would send them twice.
-        -- The journals of 0.4.0 lack these rows.
+        -- `still_sent` means that a row has not been sent again since the request. If a later file has taken some of
+        -- the rows, repeating the request would send those twice, so it is listed only if all are `still_sent`. The
+        -- journals of 0.4.0 lack these rows, and the request is then listed only if there is no later file.
         WHEN action = 'row.release' THEN (
             SELECT CASE
                 WHEN EXISTS (
-                    SELECT FROM row_records AS known
-                    JOIN row_batches ON record_id = known.id
+                    SELECT FROM row_records AS ledger
+                    JOIN row_batches ON record_id = ledger.id
                     WHERE destination_id = destination AND kind = 'file' AND began_at > (entry).recorded_at
-                ) THEN bool_and(is_withheld) IS TRUE
-                ELSE bool_or(is_withheld) IS NOT FALSE
+                ) THEN bool_and(still_sent) IS TRUE
+                ELSE bool_or(still_sent) IS NOT FALSE
             END
             FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted,
                  journaled_rows(content -> 'write_off') AS one,
-                 coalesce((delivery_of_sent_row(one.key)).began_at < noted.recorded_at, false) AS is_withheld
+                 coalesce((batch_of_sent_row(one.key)).began_at < noted.recorded_at, false) AS still_sent
             WHERE part = 'request'
               AND noted.action = 'resend_rows'
               AND noted.target = destination::text
@@ -6738,8 +10486,9 @@ LANGUAGE sql STABLE AS $$
 $$;
 REVOKE ALL ON FUNCTION lost_requests FROM PUBLIC;
 COMMENT ON FUNCTION lost_requests IS
-    'The requests of the lost time that still matter once the deliveries have returned. holds_back: without it, '
-    'something could leave that should not.';
+    'Returns the lost requests that still matter after the deliveries have been restored. holds_back means that '
+    'without the request, something could be sent that should not be. is_returned means that an earlier run of the '
+    'recovery has already recorded it.';
 
 CREATE OR REPLACE FUNCTION restore_ended_runs() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -6759,8 +10508,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION restore_ended_runs FROM PUBLIC;
 COMMENT ON FUNCTION restore_ended_runs IS
-    'Puts the scheduled jobs on record that a person has ended in the lost time. Their schedules would otherwise '
-    'create them again.';
+    'Restores the scheduled jobs that were created after the backup, and that a person ended before they were sent. '
+    'Their schedules would otherwise create them again.';
 
 CREATE OR REPLACE FUNCTION restore_refusing_answers() RETURNS void LANGUAGE sql AS $$
     INSERT INTO answers (
@@ -6792,8 +10541,9 @@ CREATE OR REPLACE FUNCTION restore_refusing_answers() RETURNS void LANGUAGE sql 
 $$;
 REVOKE ALL ON FUNCTION restore_refusing_answers FROM PUBLIC;
 COMMENT ON FUNCTION restore_refusing_answers IS
-    'Lets each lost answer with bad news need a person, until it is fetched again. The partner may have removed it. '
-    'So does each one that a person had added.';
+    'Records each lost answer that refused something, or that a person had added, as an unreadable answer that needs '
+    'attention until it is fetched or added again. The partner may have removed the answer, and its refusals would '
+    'otherwise go unnoticed.';
 
 CREATE OR REPLACE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
     WITH lost AS (SELECT * FROM lost_requests()),
@@ -6867,8 +10617,88 @@ CREATE OR REPLACE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE 
 $$;
 REVOKE ALL ON FUNCTION restore_requests FROM PUBLIC;
 COMMENT ON FUNCTION restore_requests IS
-    'Lists the lost requests, notes them in the audit, and disables the destinations at which one of them held '
-    'something back.';
+    'Records the lost requests in the audit log with the outcome LostInRestore, and disables each destination at which '
+    'one of them kept something from being sent. Returns the requests and the disabled destinations, for the recovery '
+    'plan.';
+
+CREATE OR REPLACE FUNCTION end_of_backup() RETURNS timestamptz LANGUAGE sql STABLE AS $$
+    SELECT greatest(max(publish_intended_at), last_acceptance(), (SELECT min(installed_on) FROM _sqlx_migrations))
+    FROM export_jobs AS job
+    WHERE NOT EXISTS (SELECT FROM journal_lines WHERE attempt_id = job.attempt_id)
+      -- A host may have published after the restore, before anybody noticed it. Such a publish says nothing about the
+      -- backup, so only those before the first lost publish count.
+      AND publish_intended_at < (
+          SELECT coalesce(min(fenced_at), 'infinity') FROM journal_lines WHERE fenced_at > last_acceptance()
+      )
+$$;
+REVOKE ALL ON FUNCTION end_of_backup FROM PUBLIC;
+COMMENT ON FUNCTION end_of_backup IS
+    'Returns the time of the last publish that the restored database knows without the journals, or that of the last '
+    'acceptance or the installation if it is later. The backup was made no earlier than this.';
+
+CREATE OR REPLACE FUNCTION journals_since(backup timestamptz)
+RETURNS TABLE (place text, state text, seen_at timestamptz, publishes bigint)
+LANGUAGE sql STABLE AS $$
+    SELECT place,
+           CASE
+               WHEN handed_in_under = here::text THEN CASE WHEN has_gap THEN 'has_gap' ELSE 'read' END
+               WHEN seen_at > backup - interval '1 minute' THEN 'missing'
+               ELSE 'stopped_before'
+           END,
+           seen_at,
+           (SELECT count(*) FROM journal_lines WHERE journal_id = journals.id AND fenced_at > last_acceptance())
+    FROM journals, database_history() AS here
+    WHERE handed_in_under = here::text
+       OR seen_at > backup - interval '30 days'
+           -- Leave out a journal that was missing at an earlier restore and has not been seen since, because a person
+           -- has already accepted its loss.
+           AND NOT EXISTS (
+               SELECT FROM accepted_losses AS accepted
+               WHERE job_id IS NULL
+                 AND NOT fences_intact
+                 AND recorded_at > seen_at
+                 AND handed_in_under IS DISTINCT FROM (accepted.system, accepted.timeline)::text
+           )
+    UNION ALL
+    SELECT id, 'keeps_none', seen_at, 0
+    FROM hosts
+    WHERE version ~ '^0\.[0-3]\.'
+      AND 'worker' = ANY (roles)
+      AND coalesce(stopped_at, seen_at + interval '1 minute') > backup
+$$;
+REVOKE ALL ON FUNCTION journals_since FROM PUBLIC;
+COMMENT ON FUNCTION journals_since IS
+    'Lists the hosts that may have published since the backup, with the number of lost publishes in each journal. '
+    'state is read (imported), has_gap (imported but incomplete), missing (not imported), stopped_before (not '
+    'imported, but last seen before the backup) or keeps_none (a worker of 0.3 or earlier, which has no journal).';
+
+CREATE OR REPLACE FUNCTION unjournaled_publishes() RETURNS SETOF jsonb LANGUAGE sql STABLE AS $$
+    SELECT DISTINCT shown_as
+    FROM (
+        SELECT attempt_id, fenced_at,
+               coalesce(
+                   (SELECT to_jsonb(delivery_key) FROM export_jobs WHERE id = job_id), jsonb_build_object('job', job_id)
+               ),
+               NULL::uuid, NULL
+        FROM forgotten_fences
+        UNION ALL
+        SELECT (earlier ->> 'attempt')::uuid, (earlier ->> 'at')::timestamptz,
+               jsonb_build_object('key_and_host', ARRAY[earlier ->> 'key', coalesce(earlier ->> 'by', '')]),
+               (content #>> '{own,job,tenant_id}')::uuid, earlier ->> 'key'
+        FROM journal_lines, jsonb_extract_path(content, 'earlier') AS earlier
+        WHERE part = 'publish'
+    ) AS known (attempt, fenced, shown_as, tenant, key)
+    WHERE fenced > last_acceptance()
+      AND NOT EXISTS (SELECT FROM journal_lines WHERE attempt_id = attempt AND part = 'publish')
+      AND NOT EXISTS (
+          SELECT FROM export_jobs
+          WHERE tenant_id = tenant AND delivery_key = key AND attempt_id = attempt AND publish_intended_at IS NOT NULL
+      )
+$$;
+REVOKE ALL ON FUNCTION unjournaled_publishes FROM PUBLIC;
+COMMENT ON FUNCTION unjournaled_publishes IS
+    'Returns the publishes that neither the backup nor an imported journal has, although a host''s witness or another '
+    'journal entry shows that they happened. Each is evidence that a journal is missing.';
 
 CREATE OR REPLACE FUNCTION restore_deliveries() RETURNS jsonb LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
@@ -6876,7 +10706,8 @@ DECLARE
     original uuid;
     obstacles jsonb := '{}';
 BEGIN
-    -- No other session sees the triggers turned off. The constraints stay in force.
+    -- The triggers are enabled again before the commit, so no other session sees them disabled. Constraints still
+    -- apply.
     ALTER TABLE export_jobs DISABLE TRIGGER USER;
     ALTER TABLE export_attempt_events DISABLE TRIGGER USER;
     ALTER TABLE final_names DISABLE TRIGGER USER;
@@ -6905,7 +10736,8 @@ BEGIN
         END;
     END LOOP;
     PERFORM restore_ended_runs(), restore_refusing_answers();
-    -- The last turn must be that of the last publish, in whichever order the journals came.
+    -- `turns` has the delivery order. Its last position must belong to the last publish, in whichever order the
+    -- journals were imported, so each restored delivery is moved to the end, oldest first.
     FOR original IN
         SELECT coalesce(member_of, replaces_job_id, id) FROM journal_lines JOIN export_jobs ON id = job_id
         WHERE is_returned AND fenced_at > last_acceptance() GROUP BY 1 ORDER BY min(fenced_at)
@@ -6924,8 +10756,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION restore_deliveries FROM PUBLIC;
 COMMENT ON FUNCTION restore_deliveries IS
-    'Restores the publishes and write-offs that were handed in, and returns the obstacle for each attempt that cannot '
-    'be restored.';
+    'Restores the imported publishes and write-offs in the order in which they happened. Returns a JSON object with '
+    'the reason for each attempt that could not be restored.';
 
 CREATE OR REPLACE FUNCTION resume_restored_ledgers(of_destinations uuid[]) RETURNS void LANGUAGE sql AS $$
     UPDATE row_records
@@ -6935,14 +10767,28 @@ CREATE OR REPLACE FUNCTION resume_restored_ledgers(of_destinations uuid[]) RETUR
     SELECT wake_job(id) FROM export_jobs WHERE destination_id = ANY (of_destinations) AND status = 'Queued';
 $$;
 REVOKE ALL ON FUNCTION resume_restored_ledgers FROM PUBLIC;
-COMMENT ON FUNCTION resume_restored_ledgers IS 'Ends the wait of the ledgers that are completely restored.';
+COMMENT ON FUNCTION resume_restored_ledgers IS
+    'Marks the ledgers of these destinations as complete in the present history, and wakes their queued jobs.';
+
+CREATE OR REPLACE FUNCTION waited_before_restore(known_system bigint, known_timeline bigint) RETURNS boolean
+LANGUAGE sql STABLE AS $$
+    SELECT known_system <> 0 AND coalesce((
+        SELECT system <> known_system OR timeline > known_timeline FROM accepted_losses
+        WHERE job_id IS NULL AND NOT (standing AND fences_intact) ORDER BY id DESC LIMIT 1), false)
+$$;
+REVOKE ALL ON FUNCTION waited_before_restore FROM PUBLIC;
+COMMENT ON FUNCTION waited_before_restore IS
+    'True if a schedule, counter or ledger with this history was still waiting for a person''s confirmation after an '
+    'earlier restore when the backup was made. The journals of the latest restore cannot replace that confirmation.';
 
 CREATE OR REPLACE FUNCTION end_recovery_mode(person text, reason text) RETURNS uuid[] LANGUAGE plpgsql AS $$
 DECLARE
     here record := database_history();
     published uuid[] := ARRAY(SELECT DISTINCT destination FROM journaled_deliveries());
-    -- What is newer than the backup may have begun with a person's statement, of which only a later publish tells.
-    doubted uuid[] := ARRAY(
+    -- These destinations have a ledger that a person must confirm. A `known_system` of 0 marks a ledger, schedule or
+    -- counter that is newer than the backup. A person may have given it a starting point, which the journals show only
+    -- through a later publish, so it is resumed only if there was one.
+    incomplete uuid[] := ARRAY(
         SELECT (content #>> '{own,job,destination_id}')::uuid
         FROM journal_lines
         WHERE lacks_rows AND fenced_at > last_acceptance()
@@ -6956,8 +10802,11 @@ DECLARE
               OR (known_system = 0 AND destination_id <> ALL (published))
           )
     );
+    -- The ledgers of these destinations are resumed later, by `resume_answered_ledgers`.
     answered uuid[] := ARRAY(
-        SELECT id FROM destinations WHERE rules ? 'answers' AND why_rows_wait(id) = 'restored' AND id <> ALL (doubted)
+        SELECT id
+        FROM destinations
+        WHERE rules ? 'answers' AND why_rows_wait(id) = 'restored' AND id <> ALL (incomplete)
     );
     chains uuid[] := ARRAY(
         SELECT chain
@@ -6966,7 +10815,8 @@ DECLARE
           AND (known_system <> 0 OR last_occurrence IS NOT NULL)
     );
 BEGIN
-    -- By way of 0, the open periods are not put in doubt.
+    -- A direct change of the history would fire `mark_open_periods_uncertain`. Going through 0 avoids that, because the
+    -- journals have shown which periods were sent.
     UPDATE schedules SET known_system = 0 WHERE chain = ANY (chains);
     UPDATE schedules SET known_system = here.system, known_timeline = here.timeline WHERE chain = ANY (chains);
     UPDATE removed_schedules SET known_system = here.system, known_timeline = here.timeline
@@ -6974,21 +10824,22 @@ BEGIN
     UPDATE serial_numbers SET known_system = here.system, known_timeline = here.timeline
     WHERE NOT waited_before_restore(known_system, known_timeline) AND (known_system <> 0 OR last IS NOT NULL);
     PERFORM resume_restored_ledgers(
-        ARRAY(SELECT DISTINCT destination_id FROM row_records WHERE destination_id <> ALL (doubted || answered))
+        ARRAY(SELECT DISTINCT destination_id FROM row_records WHERE destination_id <> ALL (incomplete || answered))
     );
     UPDATE answer_folders SET requested_at = clock_timestamp(), token = NULL, expires_at = NULL;
     UPDATE recovered_losses SET awaits_answers = '{}';
     WITH accepted AS (
         INSERT INTO accepted_losses (system, timeline, fences_intact, statement, accepted_by, recorded_at)
         VALUES (here.system, here.timeline, true, reason, person, clock_timestamp()) RETURNING id)
-    INSERT INTO recovered_losses SELECT id, answered, doubted <> '{}' FROM accepted;
+    INSERT INTO recovered_losses SELECT id, answered, incomplete <> '{}' FROM accepted;
     DELETE FROM journal_lines WHERE attempt_id NOT IN (SELECT attempt_id FROM journal_lines WHERE lacks_rows);
     RETURN answered;
 END $$;
 REVOKE ALL ON FUNCTION end_recovery_mode FROM PUBLIC;
 COMMENT ON FUNCTION end_recovery_mode IS
-    'Accepts the loss, and resumes schedules, counters and ledgers. It returns the destinations whose answers are read '
-    'first.';
+    'Accepts the loss for all jobs, with no publish fence lost, and resumes the schedules, counters and ledgers that '
+    'the journals have brought up to date. Returns the destinations whose ledgers wait until the partner''s answers '
+    'are read.';
 
 CREATE OR REPLACE FUNCTION resume_answered_ledgers() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -7016,8 +10867,25 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION resume_answered_ledgers FROM PUBLIC;
 COMMENT ON FUNCTION resume_answered_ledgers IS
-    'After a recovery, resumes a ledger once the partner''s answers are read, unless one is about a file that no '
-    'journal had.';
+    'After a recovery, resumes a destination''s ledgers once the partner''s answers have been fetched and read. If an '
+    'answer matches no delivery, it may be about a file that no journal had, and the ledgers keep waiting for a '
+    'person.';
+
+CREATE OR REPLACE FUNCTION lock_for_recovery() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    -- Waiting for one of these locks while holding another could cause a deadlock, so each try takes all or none.
+    LOOP
+        BEGIN
+            LOCK TABLE export_jobs, deliveries, export_attempt_events, final_names, journal_lines,
+                row_records IN EXCLUSIVE MODE NOWAIT;
+            EXIT;
+        EXCEPTION WHEN lock_not_available THEN
+            PERFORM pg_sleep(0.05);
+        END;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION lock_for_recovery FROM PUBLIC;
+COMMENT ON FUNCTION lock_for_recovery IS 'Blocks all other writes to jobs and ledgers until the transaction ends.';
 
 CREATE OR REPLACE FUNCTION restore_journaled() RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -7039,8 +10907,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION restore_journaled FROM PUBLIC;
 COMMENT ON FUNCTION restore_journaled IS
-    'Restores the publishes that were handed in, and counts them. Their keys, numbers, runs and rows then bind a '
-    'person''s statements.';
+    'Restores what the imported journals have, without ending recovery mode, and returns the number of publishes '
+    'restored. waybill database accept calls it, so that what a person enters afterwards cannot contradict the '
+    'delivery keys, serial numbers, runs and rows in the journals.';
 GRANT EXECUTE ON FUNCTION restore_journaled TO waybill_corrector;
 
 CREATE OR REPLACE FUNCTION recover_from_journals(
@@ -7069,7 +10938,8 @@ BEGIN
     plan := plan || restore_requests(person);
     WITH listed AS (SELECT * FROM jsonb_to_recordset(listings) AS file (destination uuid, name text, modified float8)),
     journaled AS (SELECT * FROM journaled_deliveries() WITH ORDINALITY),
-    -- A server's clock may be wrong, so its files are also compared with the last one that the backup knows.
+    -- The clock of the partner's server may be wrong. A file therefore also counts as new if it was modified after the
+    -- last file in that folder that the backup knows.
     dated AS (
         SELECT listed.*, max(modified) FILTER (WHERE job.id IS NOT NULL) OVER (PARTITION BY destination) AS last_known
         FROM listed
@@ -7102,7 +10972,7 @@ BEGIN
             FROM dated AS listed
             WHERE (modified >= floor(extract(epoch FROM backup)) OR modified > last_known)
               AND NOT EXISTS (SELECT FROM ours WHERE name = listed.name)
-              -- A trigger or an acknowledgment often adds an ending to the file's name.
+              -- A trigger file or an acknowledgment is often named by adding an extension to the data file's name.
               AND NOT EXISTS (SELECT FROM ours WHERE name = regexp_replace(listed.name, '\.[^.]*$', ''))
             ORDER BY 1
         ),
@@ -7133,8 +11003,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION recover_from_journals FROM PUBLIC;
 COMMENT ON FUNCTION recover_from_journals IS
-    'Restores the forgotten deliveries, ends recovery mode if nothing speaks against that, and describes both. A '
-    'caller who only wants the plan rolls back. listings has the files in the partners'' folders.';
+    'Restores the lost deliveries, ends recovery mode if nothing suggests a missing journal, and returns a report of '
+    'both. A caller who wants only the plan rolls back. listings has the files in the partners'' folders. '
+    'has_all_hosts is false if the person knows of a missing journal, and ignores_files means that the unknown files '
+    'in listings are not ours. Returns null outside recovery mode.';
 GRANT EXECUTE ON FUNCTION recover_from_journals TO waybill_corrector;
 
 CREATE OR REPLACE FUNCTION wake_jobs_after_recovery() RETURNS trigger
@@ -7142,21 +11014,23 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     PERFORM add_wakeup(id, priority, greatest(clock_timestamp(), not_before))
     FROM export_jobs WHERE status = 'Queued' AND id = coalesce(NEW.job_id, id);
+    -- `looks` has the planned checks of the partner's server. Those for unknown outcomes become due at once.
     UPDATE looks SET next_at = least(next_at, clock_timestamp())
     WHERE purpose = 'outcome' AND ended_at IS NULL AND job_id = coalesce(NEW.job_id, job_id);
     RETURN NULL;
 END $$;
 REVOKE ALL ON FUNCTION wake_jobs_after_recovery FROM PUBLIC;
 COMMENT ON FUNCTION wake_jobs_after_recovery IS
-    'Wakes the jobs that an acceptance releases. A broker outside the database may have used up their wake-ups in the '
-    'time that was lost.';
+    'Wakes the queued jobs that an acceptance lets continue. A broker outside the database is not restored with it, '
+    'and may have used up their wake-ups after the backup.';
 
 CREATE OR REPLACE FUNCTION restore_turn(turn turns) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     days date[] := (SELECT serial_period(rules, turn.day) FROM destinations WHERE id = turn.destination_id);
     other export_jobs;
 BEGIN
-    -- This other delivery gave its number back in the lost time.
+    -- Another delivery may have this serial number in the backup, and have given it up afterwards. That is a conflict
+    -- if the other delivery may have been sent, or is a queued set. Otherwise it loses the number here too.
     SELECT job.* INTO other
     FROM turns
     JOIN export_jobs AS job ON id = original_job_id
@@ -7201,7 +11075,8 @@ BEGIN
     WHERE destination_id = turn.destination_id
       AND turn.serial IS NOT NULL
       AND (turn.day IS NOT NULL OR (round, coalesce(last, -1)) < (turn.round, turn.serial));
-    -- Pieces are sent in any order, and the next counts follow from the latest turn.
+    -- Pieces are sent in any order, but the next delivery's `day_serial` and `rows_before` are computed from the last
+    -- position. So the delivery with the counter's last number is moved to the end.
     UPDATE turns SET position = DEFAULT
     FROM serial_numbers AS counter
     WHERE counter.destination_id = turn.destination_id
@@ -7211,7 +11086,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION restore_turn FROM PUBLIC;
 COMMENT ON FUNCTION restore_turn IS
-    'Gives a delivery its turn and its serial number again, and moves the counter past that number.';
+    'Restores a delivery''s position in the delivery order and its serial number, and advances the counter to that '
+    'number.';
 
 CREATE OR REPLACE FUNCTION restore_period(job export_jobs, bound scheduled_jobs, written jsonb) RETURNS uuid LANGUAGE plpgsql AS $$
 DECLARE
@@ -7220,7 +11096,8 @@ DECLARE
     found_one record;
     reached timestamptz;
 BEGIN
-    -- A schedule that is newer than the backup has got another chain since.
+    -- A chain identifies a schedule's sequence of periods. A schedule that is newer than the backup got another chain
+    -- when it was registered again, so it is also looked up by its name and by its scope.
     SELECT * INTO found_one
     FROM (
         SELECT chain, name, definition, last_occurrence
@@ -7254,7 +11131,8 @@ BEGIN
     WHERE destination_id = job.destination_id
       AND in_force_since IS NOT NULL
       AND reached < lower(period)
-      -- Otherwise the later file has made up for the runs before it.
+      -- If the query has no period and a ledger tracks its rows, this file includes the rows of the runs before it, and
+      -- no period is left open.
       AND (
           'period_start' = ANY (parameters)
           OR NOT EXISTS (
@@ -7278,14 +11156,16 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION restore_period FROM PUBLIC;
 COMMENT ON FUNCTION restore_period IS
-    'Moves a schedule past a returned job, leaves the time before that job open if no file covers it, and returns the '
-    'chain.';
+    'Advances a schedule past a restored job, and removes the job''s period from the open periods. The time since the '
+    'schedule''s last known run becomes an open period if no file covers it. Returns the schedule''s chain, or null if '
+    'there is no such schedule.';
 
 CREATE OR REPLACE FUNCTION restore_files(job export_jobs, written jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     used final_name_uses := jsonb_populate_record(NULL::final_name_uses, nullif(written -> 'name', 'null'));
 BEGIN
-    -- A restore does not set a bucket back. Other content is gone.
+    -- Content in a bucket survives a restore. Content that was stored in the database is lost, so its upload is
+    -- restored as removed.
     INSERT INTO uploads (id, in_bucket, chunks, bytes, sha256, name, folded_name, named_at, review_at, removed_at)
     SELECT id, in_bucket, chunks, bytes, sha256, name, folded_name, named_at, clock_timestamp(),
            coalesce(removed_at, CASE WHEN NOT in_bucket THEN clock_timestamp() END)
@@ -7317,7 +11197,7 @@ BEGIN
         RETURN;
     END IF;
     INSERT INTO final_name_uses SELECT used.* ON CONFLICT DO NOTHING;
-    INSERT INTO final_names AS held (
+    INSERT INTO final_names AS taken (
         endpoint, directory, folded_name, tenant_id, delivery_key, job_id, reused, held_since
     )
     SELECT used.endpoint, used.directory, used.folded_name, job.tenant_id, job.delivery_key, job.id,
@@ -7327,14 +11207,16 @@ BEGIN
     ON CONFLICT (endpoint, directory, folded_name) DO UPDATE
     SET (tenant_id, delivery_key, job_id, reused, held_since)
         = (job.tenant_id, job.delivery_key, job.id, excluded.reused, used.used_at)
-    WHERE held.held_since < used.used_at;
+    WHERE taken.held_since < used.used_at;
     INSERT INTO file_references SELECT job.destination_id, job.expected_file_sha256, written ->> 'reference'
     WHERE written ->> 'reference' IS NOT NULL ON CONFLICT DO NOTHING;
-    PERFORM index_job_identifiers(job) FROM destinations WHERE id = job.destination_id AND is_answered(destinations);
+    PERFORM index_job_identifiers(job)
+    FROM destinations WHERE id = job.destination_id AND expects_answers(destinations);
 END $$;
 REVOKE ALL ON FUNCTION restore_files FROM PUBLIC;
 COMMENT ON FUNCTION restore_files IS
-    'Records again what a job''s file was called, how it was kept and approved, and how an answer can quote it.';
+    'Restores what is known about a job''s file: its final name, its kept files and their approval, and the '
+    'identifiers that an answer can quote.';
 
 CREATE OR REPLACE FUNCTION restore_job(written jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -7367,7 +11249,8 @@ BEGIN
     SELECT *
     FROM jsonb_populate_record(NULL::deliveries, (written -> 'delivery') - 'upload_id' - 'deadline_missed')
     ON CONFLICT DO NOTHING;
-    -- A run has more pieces in its plan than the journals return, and so builds the others again.
+    -- The run's plan is restored too. It may have more pieces than the journals restore, and the run then builds the
+    -- missing ones again.
     UPDATE deliveries AS run
     SET (last_piece, planned_pieces, pieces_built_at) = (was.last_piece, was.planned_pieces, was.pieces_built_at)
     FROM jsonb_populate_record(NULL::deliveries, written -> 'delivery') AS was
@@ -7431,8 +11314,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION restore_job FROM PUBLIC;
 COMMENT ON FUNCTION restore_job IS
-    'Records what journal_job has written, unless the database knows more. A job that was being delivered gets an '
-    'unknown outcome.';
+    'Restores a job from the JSON of journal_job, keeping any outcome that the database already knows. A job that was '
+    'being delivered gets an unknown outcome, and one that was running is queued again.';
 
 CREATE OR REPLACE FUNCTION restore_delivery(line journal_lines) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -7447,8 +11330,8 @@ BEGIN
     IF NOT EXISTS (SELECT FROM destinations WHERE id = first.destination_id) THEN
         RAISE EXCEPTION 'its destination is newer than the backup; start a host that serves it' USING ERRCODE = 'WB030';
     END IF;
-    -- A program may have repeated its request during the hold.
-    -- The delivery then returns under the id that the program has now.
+    -- A client may have repeated its request in recovery mode, and so created another job with this delivery key. If
+    -- that job is for the same delivery, the delivery is restored under its id, which is the one that the client has.
     SELECT * INTO repeated
     FROM export_jobs
     WHERE tenant_id = first.tenant_id
@@ -7472,6 +11355,7 @@ BEGIN
         END IF;
         entry := replace(entry::text, first.id::text, repeated.id::text)::jsonb;
     END IF;
+    -- A repeated request may also have created a job with another delivery key, which would send the file again.
     SELECT job.* INTO repeated
     FROM jsonb_populate_recordset(
         NULL::idempotency_keys, coalesce(entry #> '{relatives,0,requests}', entry #> '{own,requests}')
@@ -7486,7 +11370,7 @@ BEGIN
     END IF;
     own := jsonb_populate_record(NULL::export_jobs, (entry #> '{own,job}') || coalesce(outcome, '{}'));
     own.publish_intended_at := line.fenced_at;
-    -- All members are created together, and are returned with the first one.
+    -- All members of a set are created together, and are restored from the entry of its first file.
     IF (entry #>> '{own,delivery,position_in_set}')::integer > 1
        AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = own.member_of AND delivery_key = own.delivery_key)
     THEN
@@ -7512,7 +11396,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION restore_delivery FROM PUBLIC;
 COMMENT ON FUNCTION restore_delivery IS
-    'Puts one publish of a journal on record, with the outcome that its host concluded, if the journal has that.';
+    'Restores one publish from its journal line, with the related jobs and the ledger''s rows. The job gets the '
+    'outcome that its host recorded, if the journal has one.';
 
 CREATE OR REPLACE FUNCTION restore_entries(own row_batches, content jsonb) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -7527,12 +11412,14 @@ BEGIN
     INTO keys, digests, places
     FROM journaled_rows(content) AS one
     WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
-    -- A delivered row is sent again only by a person's decision, or under `changes` if its values differ.
+    -- A delivered row is sent again only by a person's decision, or under `changes` if its values differ. So if this
+    -- file repeats rows that had already arrived, a person must have asked for that, and the decision is recorded
+    -- again.
     PERFORM mark_rows_to_send_again(
         own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows were sent again.'
     )
     FROM (
-        SELECT array_agg(key) AS held_keys, array_agg(position) AS positions, batch_id,
+        SELECT array_agg(key) AS sent_keys, array_agg(position) AS positions, batch_id,
                -- One file of a set may have arrived while another is not settled.
                (
                    SELECT arrived_rows(earlier)
@@ -7556,7 +11443,7 @@ BEGIN
              ) AS entry
         WHERE own.kind <> 'skip'
         GROUP BY batch_id
-    ) AS holder, unnest(held_keys, positions) AS held (key, place)
+    ) AS sent_in, unnest(sent_keys, positions) AS sent (key, place)
     WHERE place <@ arrived
        -- The restore may also have lost the proof that the earlier file arrived.
        OR (batch_id, key) IN (
@@ -7570,7 +11457,8 @@ BEGIN
              AND (earlier.job_id, earlier.began_at, earlier.record_id) = (was.job_id, was.began_at, own.record_id)
        )
     GROUP BY batch_id;
-    -- That decision came before this file. With the time of the recovery, the second copy would look like an accident.
+    -- That decision was made before this file was built, so it is backdated. With the time of the recovery, the second
+    -- copy of the rows would look like an accidental duplicate.
     UPDATE row_batches SET built_at = own.began_at
     WHERE id > newest_batch AND kind = 'release' AND record_id + 0 = own.record_id;
     WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
@@ -7602,15 +11490,17 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION restore_entries FROM PUBLIC;
 COMMENT ON FUNCTION restore_entries IS
-    'Gives a batch one part of its rows again, whichever batch has them in the backup.';
+    'Adds one part of a journal''s rows to the batch "own", with their amounts and labels. The new entries become the '
+    'current ones, even if another batch has these rows in the backup.';
 
 CREATE OR REPLACE FUNCTION restore_ledger(destination uuid, written jsonb) RETURNS row_records LANGUAGE plpgsql AS $$
 DECLARE
     was row_records := jsonb_populate_record(NULL::row_records, written);
-    known row_records;
+    ledger row_records;
 BEGIN
-    -- A ledger that is newer than the backup was made again, with another secret.
-    SELECT * INTO known
+    -- `secret` is the key with which a ledger computes its digests. A ledger that is newer than the backup was created
+    -- again with another secret. It is found by its query and row key, provided that it is still empty.
+    SELECT * INTO ledger
     FROM row_records AS one
     WHERE destination_id = destination
       AND (
@@ -7627,50 +11517,51 @@ BEGIN
         greatest(was.checked_since, CASE WHEN secret = was.secret THEN checked_since END), was.scopes_past_purge,
         was.lacks_earlier_files, CASE WHEN question = 'takeover' THEN question END
     )
-    WHERE id = known.id;
-    RETURN known;
+    WHERE id = ledger.id;
+    RETURN ledger;
 END $$;
 REVOKE ALL ON FUNCTION restore_ledger FROM PUBLIC;
 COMMENT ON FUNCTION restore_ledger IS
-    'Finds the ledger that a journal describes, and gives it the state that it had then. Null if there is none.';
+    'Finds the ledger that a journal entry describes, and gives it the secret and state that it had then. Returns its '
+    'row as it was before this update, or null if there is no such ledger.';
 
 CREATE OR REPLACE FUNCTION restore_batch(job export_jobs, written jsonb) RETURNS integer LANGUAGE plpgsql AS $$
 DECLARE
     taken row_batches := jsonb_populate_record(NULL::row_batches, written -> 'batch');
     parts text[] := ARRAY(SELECT jsonb_array_elements_text(written -> 'parts'));
-    known row_records := restore_ledger(job.destination_id, written -> 'record');
+    ledger row_records := restore_ledger(job.destination_id, written -> 'record');
     own row_batches;
     keys uuid[];
 BEGIN
-    IF known.id IS NULL THEN
+    IF ledger.id IS NULL THEN
         RETURN NULL;
     END IF;
     SELECT * INTO own
     FROM row_batches
     WHERE job_id = taken.job_id
       AND attempt_id = taken.attempt_id
-      AND record_id = known.id
+      AND record_id = ledger.id
       AND began_at = taken.began_at;
     IF NOT FOUND THEN
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, send, began_at, scope_digest, since, counts_debts, period_end, max_rows
         )
         VALUES (
-            known.id, 'file', taken.job_id, taken.attempt_id, taken.send, taken.began_at, taken.scope_digest,
+            ledger.id, 'file', taken.job_id, taken.attempt_id, taken.send, taken.began_at, taken.scope_digest,
             taken.since, taken.counts_debts, taken.period_end, taken.max_rows
         )
         RETURNING * INTO own;
     END IF;
     IF own.built_at IS NULL THEN
-        -- The backup may have caught the build halfway.
+        -- The backup may have been made in the middle of the build, so any rows that the batch already has are removed.
         WITH begun AS (DELETE FROM row_entries WHERE batch_id = own.id RETURNING key)
         SELECT array_agg(key)
         INTO keys
         FROM begun;
         DELETE FROM row_amounts WHERE batch_id = own.id;
-        PERFORM choose_current(keys), link_owed_rows(known.id, keys);
-        -- Without covers_until, the next query reaches back to the backup.
-        -- So it finds the rows of lost files that never left.
+        PERFORM choose_current(keys), link_owed_rows(ledger.id, keys);
+        -- `covers_until` stays null, so the watermark remains where it was in the backup. The next query then also
+        -- finds the rows of lost files that were never sent.
         UPDATE row_batches
         SET (
             covers_until, built_at, rows_read, rows_taken, rows_deferred, rows_left, rows_dropped, has_debts,
@@ -7682,10 +11573,11 @@ BEGIN
         )
         WHERE id = own.id
         RETURNING * INTO own;
-        PERFORM add_owed_rows(own, array_agg((debt ->> 0)::uuid), array_agg((debt ->> 1)::bigint), why)
-        FROM jsonb_array_elements(written -> 'debts') AS debt,
-             -- A build fails if it has only bad rows, unless it knows them to be bad.
-             CAST(CASE debt ->> 2 WHEN 'bad' THEN 'bad' ELSE 'due' END AS text) AS why
+        PERFORM add_owed_rows(own, array_agg((owed ->> 0)::uuid), array_agg((owed ->> 1)::bigint), why)
+        FROM jsonb_array_elements(written -> 'debts') AS owed,
+             -- A build fails if all of its rows are invalid, unless they are already known to be invalid. So the code
+             -- `bad`, which means invalid, is kept, and all other owed rows become `due`.
+             CAST(CASE owed ->> 2 WHEN 'bad' THEN 'bad' ELSE 'due' END AS text) AS why
         GROUP BY why;
     END IF;
     INSERT INTO row_files
@@ -7698,30 +11590,33 @@ BEGIN
         WHEN cardinality(parts) = (
             SELECT count(*) FROM journal_lines WHERE attempt_id = job.attempt_id AND part = ANY (parts)
         )
-        -- The journals may lack a write-off, and those of 0.4.0 have none.
+        -- The ledger must also have the last skip or write-off that it had at the publish. The journals may lack one,
+        -- and those of 0.4.0 have none.
         AND (
             written ->> 'last_skip' IS NULL
             OR EXISTS (
                 SELECT FROM row_batches
-                WHERE record_id = known.id AND kind = 'skip' AND built_at >= (written ->> 'last_skip')::timestamptz
+                WHERE record_id = ledger.id AND kind = 'skip' AND built_at >= (written ->> 'last_skip')::timestamptz
             )
         )
-        -- If a journal comes late, an older version of a row has just taken the place of a newer one.
+        -- If this journal was imported after a later file was recorded, an older version of a row may just have
+        -- replaced a newer one.
         AND NOT (
             own.send = 'changes'
             AND EXISTS (
                 SELECT FROM row_batches
-                WHERE record_id = known.id
+                WHERE record_id = ledger.id
                   AND coalesce(built_at, 'infinity') > job.publish_intended_at
                   AND began_at > job.publish_intended_at
                   AND kind = 'file'
             )
-        ) THEN known.id
+        ) THEN ledger.id
     END;
 END $$;
 REVOKE ALL ON FUNCTION restore_batch FROM PUBLIC;
 COMMENT ON FUNCTION restore_batch IS
-    'Puts one of journal_batches on record. It returns the id of the record, unless that record still lacks something.';
+    'Restores one batch from journal_batches, with its rows. Returns the id of its ledger, or null if that ledger does '
+    'not exist or may still be incomplete.';
 
 CREATE OR REPLACE FUNCTION restore_rows(job export_jobs, batches jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -7736,7 +11631,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION restore_rows FROM PUBLIC;
 COMMENT ON FUNCTION restore_rows IS
-    'Puts the rows of a returned job on record. True if every record in force then has all that it had at the publish.';
+    'Restores the rows of a restored job. Returns true if every active ledger of the destination then has everything '
+    'that it had at the publish.';
 
 CREATE OR REPLACE FUNCTION restore_rest_of_set(of_set uuid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -7755,7 +11651,8 @@ BEGIN
     ) AS whole
     WHERE kept.approved_by IS NULL
       AND kept.job_id = ANY (ARRAY(SELECT id FROM members_of(of_set)));
-    -- A file leaves only after all files before it are delivered.
+    -- A file of a set is sent only after all files before it are delivered, so a restored publish proves that they
+    -- were.
     FOR closed IN
         WITH file AS (SELECT * FROM jobs_of_set(of_set))
         UPDATE export_jobs
@@ -7779,7 +11676,40 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION restore_rest_of_set FROM PUBLIC;
 COMMENT ON FUNCTION restore_rest_of_set IS
-    'Gives all files of a set its returned approval, and records those before a returned file as delivered.';
+    'Copies a restored approval to all files of a set, and records the files that come before a restored file as '
+    'delivered.';
+
+CREATE OR REPLACE FUNCTION journal_write_off(noted jsonb) RETURNS jsonb LANGUAGE sql STABLE AS $$
+    SELECT jsonb_build_object(
+        'batch', batch,
+        'record', ledger,
+        'rows', coalesce(packed_rows(batch.id, lower(positions) >> 14, positions), '')
+    )
+    FROM row_batches AS batch
+    JOIN row_records AS ledger ON ledger.id = record_id, CAST(noted ->> 'positions' AS int4multirange) AS positions
+    WHERE batch.id = (noted ->> 'batch')::bigint
+$$;
+REVOKE ALL ON FUNCTION journal_write_off FROM PUBLIC;
+COMMENT ON FUNCTION journal_write_off IS
+    'Returns what a journal stores for an audit entry of note_write_off: the batch, its ledger and the packed rows. '
+    'noted is the detail of that entry.';
+
+CREATE OR REPLACE FUNCTION write_offs_await_journal(OUT is_awaited boolean, OUT has_worker boolean)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT
+        EXISTS (SELECT FROM audit WHERE id > (SELECT max(audit_copied_to) FROM journals) AND action = 'write_off_rows'),
+        EXISTS (
+            SELECT FROM hosts
+            WHERE 'worker' = ANY (roles)
+              AND stopped_at IS NULL
+              AND seen_at > statement_timestamp() - interval '1 minute'
+        )
+$$;
+REVOKE ALL ON FUNCTION write_offs_await_journal FROM PUBLIC;
+COMMENT ON FUNCTION write_offs_await_journal IS
+    'Returns whether any write-off has not been copied to a journal yet, and whether a worker is running that will '
+    'copy it.';
+GRANT EXECUTE ON FUNCTION write_offs_await_journal TO waybill_api, waybill_worker;
 
 CREATE OR REPLACE FUNCTION restore_write_off(line journal_lines) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -7794,10 +11724,11 @@ BEGIN
     END IF;
     UPDATE journal_lines SET is_returned = true WHERE attempt_id = line.attempt_id;
     IF entry.action = 'resend_rows' THEN
-        -- Only a person repeats the release of a delivered row, because the partner may have accepted it since.
+        -- This is repeated only for rows that were skipped or written off. A row that was delivered is sent again only
+        -- if a person repeats the request, because the partner may have accepted it since.
         PERFORM mark_rows_to_send_again(known.id, array_agg(key), entry.actor, entry.detail ->> 'reason')
-        FROM journaled_rows(written), delivery_of_sent_row(key) AS holder
-        WHERE holder.kind = 'skip' AND holder.began_at < entry.recorded_at
+        FROM journaled_rows(written), batch_of_sent_row(key) AS sent_in
+        WHERE sent_in.kind = 'skip' AND sent_in.began_at < entry.recorded_at
         HAVING count(*) > 0;
         RETURN;
     END IF;
@@ -7813,34 +11744,69 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION restore_write_off FROM PUBLIC;
 COMMENT ON FUNCTION restore_write_off IS
-    'Records the rows of a lost write-off as skipped, or undoes that as a person did, unless its ledger no longer '
-    'exists.';
+    'Restores one lost decision about rows from a journal line. It records the rows of a write-off as skipped, and '
+    'undoes an earlier skip for rows that a person asked to send again. Does nothing if the ledger no longer exists.';
 
 CREATE OR REPLACE FUNCTION restore_rows_to_send_again() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     rest record;
 BEGIN
     FOR rest IN
-        WITH released AS (
-            SELECT one.key, holder.record_id, entry.actor, reason.given, is_withheld,
-                   bool_and(is_withheld) OVER (PARTITION BY entry.target, reason.given) AS can_be_repeated
+        -- `still_sent` means that the row counts as sent because of a batch from before the request, so no restored
+        -- file has sent it again. If that holds for all rows of a request, a person can safely repeat it.
+        WITH requested AS (
+            SELECT one.key, sent_in.record_id, entry.actor, reason.given, still_sent,
+                   bool_and(still_sent) OVER (PARTITION BY entry.target, reason.given) AS can_be_repeated
             FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry,
                  jsonb_extract_path_text(entry.detail, 'reason') AS reason (given),
-                 journaled_rows(content -> 'write_off') AS one, delivery_of_sent_row(one.key) AS holder,
-                 coalesce(holder.began_at < entry.recorded_at, false) AS is_withheld
+                 journaled_rows(content -> 'write_off') AS one, batch_of_sent_row(one.key) AS sent_in,
+                 coalesce(sent_in.began_at < entry.recorded_at, false) AS still_sent
             WHERE part = 'request' AND entry.action = 'resend_rows' AND entry.recorded_at > last_acceptance())
-        SELECT record_id, actor, given, array_agg(DISTINCT key) AS keys FROM released
-        WHERE is_withheld AND NOT can_be_repeated AND filters_sent_rows(record_id) GROUP BY record_id, actor, given
+        SELECT record_id, actor, given, array_agg(DISTINCT key) AS keys FROM requested
+        WHERE still_sent AND NOT can_be_repeated AND filters_sent_rows(record_id) GROUP BY record_id, actor, given
     LOOP
         PERFORM mark_rows_to_send_again(rest.record_id, rest.keys, rest.actor, rest.given);
-        -- The partner may have accepted these rows since, so they are not sent without a person.
+        -- The partner may have accepted these rows since, so they wait for a person's decision.
         UPDATE row_debts SET why = 'unsure' WHERE key = ANY (rest.keys);
         PERFORM report_stuck_owed_rows(rest.record_id);
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION restore_rows_to_send_again FROM PUBLIC;
 COMMENT ON FUNCTION restore_rows_to_send_again IS
-    'Makes the remaining rows of a partly sent release owed again. Repeating the request would send the others twice.';
+    'Handles lost requests to send rows again of which only some rows have been sent, by making the remaining rows '
+    'owed again. Repeating such a request would send the other rows twice.';
+
+CREATE OR REPLACE FUNCTION answer_is_needed(upload uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM answers AS answer
+        JOIN destinations ON destinations.id = destination_id
+        WHERE upload IN (upload_id, text_upload_id)
+          AND (
+              needs_person
+              OR read_at IS NULL
+              OR listed_at + make_interval(
+                  secs => coalesce(
+                      (
+                          -- Use the present setting of the reader that read the answer, or else the longest of any
+                          -- reader. Without readers, use the setting stored with the answer.
+                          SELECT own ->> 'keep_seconds'
+                          FROM answer_readers_in(destinations.rules) AS own
+                          ORDER BY (outcome = 'read' AND reader_key(own) = reader_key(answer.rules)) IS TRUE DESC,
+                                   own -> 'keep_seconds' DESC LIMIT 1
+                      ),
+                      answer.rules ->> 'keep_seconds'
+                  )::float8
+              ) > clock_timestamp()
+              OR EXISTS (SELECT FROM answer_parts WHERE answer_id = answer.id AND has_open_refusals(job_id))
+          )
+    );
+END $$;
+REVOKE ALL ON FUNCTION answer_is_needed FROM PUBLIC;
+COMMENT ON FUNCTION answer_is_needed IS
+    'True if this upload is the content or the text of an answer that must be kept, because it is unread, needs '
+    'attention, is within its retention time, or is about a job with unresolved refusals.';
 
 CREATE OR REPLACE FUNCTION erase_answer_text() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -7860,7 +11826,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION erase_answer_text FROM PUBLIC;
 COMMENT ON FUNCTION erase_answer_text IS
-    'Removes the rows'' keys and the reasons together with an answer''s content. The results stay.';
+    'When an answer''s content is removed, also removes the row identifiers and reasons that were copied from it. The '
+    'results, such as accepted or refused, are kept.';
 
 CREATE OR REPLACE FUNCTION kept_file_is_needed(kept kept_files) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -7868,7 +11835,7 @@ DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = kept.job_id);
 BEGIN
     RETURN own.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
-        -- The partner may yet refuse it.
+        -- The partner's server is still being checked, so the partner may yet refuse the file.
         OR EXISTS (SELECT FROM looks WHERE job_id = own.id AND ended_at IS NULL)
         OR (
             state_of_file(file_facts(own.tenant_id, owed_key(own))) NOT IN (
@@ -7879,7 +11846,7 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION kept_file_is_needed FROM PUBLIC;
 COMMENT ON FUNCTION kept_file_is_needed IS
-    'True while the delivery or the set of a kept file is under way, or needs a person.';
+    'True while the delivery or set that a kept file belongs to is in progress, or needs attention.';
 
 CREATE OR REPLACE FUNCTION remove_kept_files(named uuid) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -7889,7 +11856,7 @@ DECLARE
         FROM export_jobs AS one
         WHERE id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = named)
     );
-    -- A resend shares the files of the first delivery, and only that one knows the uploaded file.
+    -- A resend shares the files of the first delivery, and only the first delivery refers to the uploaded file.
     first export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id));
     jobs uuid[] := ARRAY(
         SELECT id
@@ -7902,7 +11869,8 @@ DECLARE
     );
     stored uuid[];
 BEGIN
-    -- A statement of its own, so that the next one sees every job that was created before the locks.
+    -- The locks are taken in a separate statement, so that the next statement's snapshot includes every job that was
+    -- created before they were granted.
     stored := ARRAY(
         SELECT id
         FROM uploads
@@ -7939,9 +11907,46 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION remove_kept_files FROM PUBLIC;
 COMMENT ON FUNCTION remove_kept_files IS
-    'Gives up the kept files of a delivery before their time, with its uploaded file. The next sweep erases their '
-    'content.';
+    'Retires the kept files and the uploaded file of the delivery of the job "named", before their retention time '
+    'ends. The next sweep erases their content. Returns Removed, NotKept if there are no such files, Held in recovery '
+    'mode, or StillNeeded.';
 GRANT EXECUTE ON FUNCTION remove_kept_files TO waybill_api;
+
+CREATE OR REPLACE FUNCTION upload_is_needed(upload uuid, keep interval) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN answer_is_needed(upload) OR coalesce((
+        SELECT CASE
+            WHEN bool_or(job.purged_at IS NOT NULL) THEN false
+            WHEN bool_or(job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
+                         OR EXISTS (SELECT FROM looks WHERE job_id = job.id AND ended_at IS NULL)) THEN true
+            -- A person may yet correct the outcome to not delivered, and the replacement would need the file.
+            WHEN bool_or(job.status = 'Completed')
+                THEN max(coalesce(job.publish_intended_at, job.created_at)) + keep > clock_timestamp()
+            ELSE bool_or(job.id = key.original_job_id
+                         AND (job.failure_reason <> 'FinalNameOccupied' OR EXISTS (SELECT FROM blocking_file(job)))) END
+        FROM deliveries AS key JOIN export_jobs AS job USING (tenant_id, delivery_key)
+        WHERE key.upload_id = upload), false);
+END $$;
+REVOKE ALL ON FUNCTION upload_is_needed FROM PUBLIC;
+COMMENT ON FUNCTION upload_is_needed IS
+    'True while an answer needs this upload, or the job that was created with it or a replacement may still need it. '
+    'keep is how long an uploaded file is kept after its delivery.';
+
+CREATE OR REPLACE FUNCTION erase_upload(upload uuid) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    UPDATE uploads SET review_at = NULL WHERE id = upload AND removed_at IS NOT NULL;
+    IF FOUND THEN
+        DELETE FROM upload_chunks WHERE upload_id = upload;
+    END IF;
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION erase_upload FROM PUBLIC;
+COMMENT ON FUNCTION erase_upload IS
+    'Deletes the content that a retired upload has in the database, and ends its reviews. Returns false if the upload '
+    'is not retired.';
+GRANT EXECUTE ON FUNCTION erase_upload TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION retire_uploads(keep interval, with_bucket boolean) RETURNS SETOF uploads
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
@@ -7949,7 +11954,8 @@ SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
     due uuid[];
 BEGIN
-    -- A statement of its own, so that the next one sees every job that was created before the locks.
+    -- The locks are taken in a separate statement, so that the next statement's snapshot includes every job that was
+    -- created before they were granted.
     due := ARRAY(
         SELECT id
         FROM uploads
@@ -7981,7 +11987,10 @@ BEGIN
     RETURN QUERY SELECT * FROM uploads WHERE id = ANY (due) AND removed_at IS NOT NULL;
 END $$;
 REVOKE ALL ON FUNCTION retire_uploads FROM PUBLIC;
-COMMENT ON FUNCTION retire_uploads IS 'Marks and returns the uploads that nothing can need any more.';
+COMMENT ON FUNCTION retire_uploads IS
+    'Examines up to 1,000 uploads that are due for review, and retires those that nothing can need any more. Returns '
+    'the retired ones, whose content the caller erases. with_bucket includes uploads in a bucket. Does nothing in '
+    'recovery mode.';
 GRANT EXECUTE ON FUNCTION retire_uploads TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION files_without_value(files jsonb, job uuid, piece_value text) RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
@@ -7996,7 +12005,8 @@ CREATE OR REPLACE FUNCTION files_without_value(files jsonb, job uuid, piece_valu
     FROM jsonb_array_elements(files) WITH ORDINALITY AS listed (entry, place)
 $$;
 REVOKE ALL ON FUNCTION files_without_value FROM PUBLIC;
-COMMENT ON FUNCTION files_without_value IS 'The files that an incident lists, with the value of one piece masked.';
+COMMENT ON FUNCTION files_without_value IS
+    'Returns an incident''s list of files, with the piece''s value masked in the name of this job''s file.';
 
 CREATE OR REPLACE FUNCTION purge_piece_value(piece deliveries) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -8015,7 +12025,8 @@ BEGIN
         WHERE job_id = job.id;
         UPDATE events SET detail = detail || jsonb_build_object('why', without_value(detail ->> 'why', value))
         WHERE job_id = job.id AND type = 'job.contradicted';
-        -- An incident keeps the names that its files had. Once the value is gone, nothing could mask them any more.
+        -- An incident stores the names of its files. They must be masked here, because that is impossible once the
+        -- value is gone.
         as_listed := jsonb_build_array(jsonb_build_object('job', job.id));
         UPDATE events
         SET detail = jsonb_set(
@@ -8034,7 +12045,8 @@ BEGIN
     UPDATE deliveries SET piece_value = NULL WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
 END $$;
 REVOKE ALL ON FUNCTION purge_piece_value FROM PUBLIC;
-COMMENT ON FUNCTION purge_piece_value IS 'Removes a piece''s value from the rows that outlast its history.';
+COMMENT ON FUNCTION purge_piece_value IS
+    'Masks or removes a piece''s value in all rows that remain after its history is purged.';
 
 CREATE OR REPLACE FUNCTION note_rereads(named bigint, keys uuid[]) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -8042,7 +12054,7 @@ DECLARE
     own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
 BEGIN
     PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
-    -- A recent time is left as it is, so that most builds write nothing.
+    -- A time that is recent enough is not updated, so that most builds write nothing.
     INSERT INTO reread_rows (key, read_at)
     SELECT DISTINCT one, own.began_at
     FROM unnest(keys) AS one
@@ -8053,7 +12065,8 @@ BEGIN
     ON CONFLICT (key) DO UPDATE SET read_at = excluded.read_at;
 END $$;
 REVOKE ALL ON FUNCTION note_rereads FROM PUBLIC;
-COMMENT ON FUNCTION note_rereads IS 'Records that a build has read these rows within its usual lookback.';
+COMMENT ON FUNCTION note_rereads IS
+    'Records that the build of the batch "named" has read these already sent rows again, within its usual lookback.';
 GRANT EXECUTE ON FUNCTION note_rereads TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION keys_needed_since(of_record integer) RETURNS timestamptz LANGUAGE sql STABLE AS $$
@@ -8068,7 +12081,8 @@ CREATE OR REPLACE FUNCTION keys_needed_since(of_record integer) RETURNS timestam
 $$;
 REVOKE ALL ON FUNCTION keys_needed_since FROM PUBLIC;
 COMMENT ON FUNCTION keys_needed_since IS
-    'A row that was last read before this time is no longer returned by the query, with any parameters in use.';
+    'Returns the time from which a purge must keep keys. A row that was last read before it is no longer returned by '
+    'the query, in any scope that is in use.';
 
 CREATE OR REPLACE FUNCTION may_purge_rows(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -8077,7 +12091,8 @@ BEGIN
     RETURN coalesce(coalesce(batch.built_at, batch.began_at) < before, false)
         AND NOT installation_in_recovery_mode()
         AND NOT (status_of_batch(batch)).is_open
-        -- The query reaches back for owed rows, and could no longer tell late rows from forgotten ones.
+        -- An owed row keeps the watermark as early as it was for the batch that found the row. If the query then reads
+        -- purged rows, it cannot tell them from rows that were committed late.
         AND NOT EXISTS (
             SELECT FROM row_batches AS origin
             WHERE record_id = batch.record_id
@@ -8087,9 +12102,10 @@ BEGIN
         )
         AND isempty(rows_to_owe_again(batch))
         AND NOT is_needed_for_returns(batch)
-        -- A file may have left long after it was built.
+        -- A file may have been sent long after it was built.
         AND NOT EXISTS (SELECT FROM jobs_with_batch(batch) WHERE (job).delivery_authorized_at >= before)
-        -- Only the entries can show that a kept file has become too old to be sent again.
+        -- The entries are needed while a file is kept, because only they can show that it is too outdated to send
+        -- again.
         AND NOT EXISTS (
             SELECT FROM row_files
             JOIN uploads ON uploads.id = upload_id
@@ -8098,7 +12114,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION may_purge_rows FROM PUBLIC;
 COMMENT ON FUNCTION may_purge_rows IS
-    'True if a batch is settled and older than keep_rows, and no file with its rows is kept.';
+    'True if a batch may be purged: it is settled and older than keep_rows, and no owed row, possible return or kept '
+    'file depends on it.';
 
 CREATE OR REPLACE FUNCTION rows_to_purge(of_record integer) RETURNS TABLE (batch bigint, chunk integer, read_before timestamptz)
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
@@ -8113,9 +12130,11 @@ BEGIN
         WHERE record_id = of_record AND (is_open OR (SELECT true FROM row_entries WHERE batch_id = own.id LIMIT 1))
         ORDER BY id
     LOOP
-        -- If a newer entry of a row went before an older one, the older version would count as the last one sent.
+        -- Batches are purged strictly in order. If a row's newer entry were removed before an older one, the older
+        -- version would count as the last one sent.
         IF NOT may_purge_rows(one) THEN
-            -- Statements take each batch before purged_until for purged, so that time must not pass this one.
+            -- Statements of what was sent treat every batch before `purged_until` as purged, so that time must not
+            -- advance past this batch.
             cutoff := least(cutoff, one.began_at);
             EXIT;
         END IF;
@@ -8128,8 +12147,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION rows_to_purge FROM PUBLIC;
 COMMENT ON FUNCTION rows_to_purge IS
-    'The entries that a purge examines, oldest first, in chunks of at most 16,384. It stops at the first batch that '
-    'must stay. A key is removed only if it was last read before read_before.';
+    'Lists the chunks of at most 16,384 entries that a purge of this ledger examines, oldest first. The list ends '
+    'before the first batch that must be kept. A key is removed only if it was last read before read_before.';
 
 CREATE OR REPLACE FUNCTION purge_rows(
     named bigint, chunk integer, read_before timestamptz, is_dry_run boolean, OUT removed bigint, OUT kept bigint
@@ -8155,7 +12174,8 @@ BEGIN
     FROM row_entries AS entry
     LEFT JOIN LATERAL (SELECT read_at FROM reread_rows WHERE key = entry.key AND is_current LIMIT 1) AS again ON true
     CROSS JOIN LATERAL (SELECT is_current AND greatest(read_at, own.began_at) >= read_before AS is_read) AS query
-    -- Only its entries show that a refused row was retried or written off. Without them, its job would need a person.
+    -- A refused row keeps its entries, because only they show that it was sent again or written off. Without them, its
+    -- job would need attention again.
     CROSS JOIN LATERAL (
         SELECT is_read OR EXISTS (SELECT FROM findings_about(entry.key) WHERE result = 'refused') AS stays OFFSET 0
     ) AS judged
@@ -8168,7 +12188,8 @@ BEGIN
     DELETE FROM row_search_terms WHERE key = ANY (keys);
     DELETE FROM row_labels WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     DELETE FROM row_amounts WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
-    -- Builds that recorded nothing may have read these rows for longer, so a balance must not take them for unsent.
+    -- A build without `reads_since` may have read the purged rows later than is recorded. `checked_since` advances to
+    -- the last such build, so that a balance does not mistake those rows for unsent ones.
     UPDATE row_records
     SET purged_until = greatest(purged_until, own.began_at, last_read),
         checked_since = greatest(checked_since, (
@@ -8181,17 +12202,19 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION purge_rows FROM PUBLIC;
 COMMENT ON FUNCTION purge_rows IS
-    'Purges or counts one chunk that rows_to_purge has named. Amounts and labels go even where the key is kept. The '
-    'counts are null if the batch must stay after all.';
+    'Purges one chunk from rows_to_purge, or only counts it in a dry run. named is the batch, and kept counts the keys '
+    'that stay because the query may still return them. Amounts and labels are removed even where the key is kept. '
+    'Both counts are null if the batch may not be purged after all.';
 
 CREATE OR REPLACE FUNCTION is_needed_for_returns(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    -- After a purge, a query reaches only half of the way back for a released row.
+    -- The period is doubled because, after a purge, the watermark can be rewound only halfway to the purged rows
+    -- (`earliest_safe_watermark`). A returned row must still be within that range to be sent again.
     since timestamptz := (
         SELECT statement_timestamp() - 2 * make_interval(secs => max((reader ->> 'period_seconds')::float8))
-        FROM row_records AS known
+        FROM row_records AS ledger
         JOIN destinations ON destinations.id = destination_id, answer_readers_in(rules) AS reader
-        WHERE known.id = batch.record_id AND reader ? 'reads_returns'
+        WHERE ledger.id = batch.record_id AND reader ? 'reads_returns'
     );
 BEGIN
     RETURN (since IS NOT NULL OR batch.has_returns)
@@ -8202,35 +12225,37 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION is_needed_for_returns FROM PUBLIC;
 COMMENT ON FUNCTION is_needed_for_returns IS
-    'True for twice the time in which a row of this batch can come back, and while a person has to decide on one that '
-    'did.';
+    'True if a batch must be kept because of a bank''s returns. That holds for twice the period in which one of its '
+    'rows can be returned, and while a person still has to decide on a row that was returned.';
 
 CREATE OR REPLACE FUNCTION begin_balance(of_record integer, asked jsonb, reach interval) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    known row_records;
+    ledger row_records;
     own row_batches;
     scope bytea;
 BEGIN
-    SELECT * INTO known FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
-    scope := sha256(known.secret || convert_to(asked ->> 'scope', 'UTF8'));
-    IF installation_in_recovery_mode() OR why_rows_wait(known.destination_id) IS NOT NULL
-       OR ((asked -> 'covers')::boolean AND may_read_purged_rows(known, scope)) THEN
+    SELECT * INTO ledger FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    scope := sha256(ledger.secret || convert_to(asked ->> 'scope', 'UTF8'));
+    IF installation_in_recovery_mode() OR why_rows_wait(ledger.destination_id) IS NOT NULL
+       OR ((asked -> 'covers')::boolean AND may_read_purged_rows(ledger, scope)) THEN
         RETURN NULL;
     END IF;
     INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon)
-    SELECT of_record, 'balance', known.send, false, scope, (asked ->> 'period_end')::timestamptz,
-           usual, least(usual, greatest(wanted, earliest_safe_watermark(known)))
+    SELECT of_record, 'balance', ledger.send, false, scope, (asked ->> 'period_end')::timestamptz,
+           usual, least(usual, greatest(wanted, earliest_safe_watermark(ledger)))
     FROM watermark(of_record, scope) AS usual,
          least(clock_timestamp() - reach, delivered_until(of_record, scope)) AS wanted
     RETURNING * INTO own;
     RETURN jsonb_build_object('batch', own.id, 'delivered_until', own.since, 'horizon', own.horizon,
                               'stops_at_purge',
-                              coalesce(earliest_safe_watermark(known) > clock_timestamp() - reach, false));
+                              coalesce(earliest_safe_watermark(ledger) > clock_timestamp() - reach, false));
 END $$;
 REVOKE ALL ON FUNCTION begin_balance FROM PUBLIC;
 COMMENT ON FUNCTION begin_balance IS
-    'Begins the balance of one query with one scope. Null while the record waits for a person.';
+    'Begins the balance of one ledger for the scope in `asked`. `reach` is how far back to check. Returns the batch, '
+    'the usual watermark, the horizon, and whether a purge has limited the horizon. Returns null in recovery mode, '
+    'while a ledger needs a person''s decision, or if a new scope could read purged rows.';
 GRANT EXECUTE ON FUNCTION begin_balance TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION begin_search(named bigint) RETURNS TABLE (batch bigint, back_to timestamptz)
@@ -8255,8 +12280,8 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET 
 $$;
 REVOKE ALL ON FUNCTION begin_search FROM PUBLIC;
 COMMENT ON FUNCTION begin_search IS
-    'Continues a balance beyond its horizon, if owed or withdrawn rows lie further back. The search considers no other '
-    'rows, so it can also go past a purge.';
+    'Continues a balance beyond its horizon if owed or withdrawn rows lie further back, and returns a new batch and '
+    'the watermark for that search. The search ignores all other rows, so it can safely go back past a purge.';
 GRANT EXECUTE ON FUNCTION begin_search TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION sought_rows(keys uuid[]) RETURNS uuid[]
@@ -8266,7 +12291,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     )
 $$;
 REVOKE ALL ON FUNCTION sought_rows FROM PUBLIC;
-COMMENT ON FUNCTION sought_rows IS 'Those of these rows that are owed or withdrawn.';
+COMMENT ON FUNCTION sought_rows IS
+    'Returns those of these keys whose rows are owed or withdrawn, which are the rows that a search considers.';
 GRANT EXECUTE ON FUNCTION sought_rows TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION balance_rows(
@@ -8291,15 +12317,20 @@ DECLARE
     unpriced uuid[];
     come_back uuid[];
 BEGIN
-    WITH judged AS MATERIALIZED (
+    -- `classified` has each row's status in the ledger, and `priced` adds its present amount and the one that was sent.
+    -- `edited` keeps the rows whose amount has changed or whose key was reused.
+    WITH classified AS MATERIALIZED (
         SELECT place, standing, digest <> digests[place] AS differs,
                CASE WHEN digest <> digests[place] AND own.send = 'once' THEN created_by END AS created_by,
-               -- A row whose values are unchanged has the amount with which it was sent.
+               -- The amount that was sent is looked up only if the row's values have changed. Otherwise it equals the
+               -- amount in the source.
                job IS NOT NULL
                    AND standing <> 'owed'
                    AND digest IS DISTINCT FROM digests[place]
                    AND cardinality(amounts) > 0 AS needs_ledger,
-               -- A file that was built since the balance began may have a newer version than the balance sees.
+               -- A row is new if no file has it or, under send = "changes", if its values have changed. A file that was
+               -- built since the balance began does not show a change, because it may have a newer version than the
+               -- balance sees.
                standing IS NULL
                    OR coalesce(
                        own.send = 'changes'
@@ -8336,7 +12367,7 @@ BEGIN
             SELECT array_agg(CASE WHEN is_new THEN 'owed' ELSE standing END) AS standings,
                    array_agg(differs) AS differences, array_agg(needs_ledger) AS needs, array_agg(is_new) AS news,
                    array_agg(created_by) AS limits
-            FROM (SELECT * FROM judged ORDER BY place) AS sorted
+            FROM (SELECT * FROM classified ORDER BY place) AS sorted
         ) AS listed,
              unnest(standings, differences, needs, news, limits, amounts, currencies, creations)
                  WITH ORDINALITY AS one (
@@ -8358,7 +12389,7 @@ BEGIN
            ARRAY(SELECT keys[place] FROM priced WHERE needs_ledger AND (sent).amount IS NULL),
            ARRAY(
                SELECT place
-               FROM judged
+               FROM classified
                WHERE is_new
                   OR CASE
                       WHEN standing <> 'delivered'
@@ -8407,20 +12438,20 @@ BEGIN
     IF owed IS NULL THEN
         RETURN;
     END IF;
-    -- Builds wait only for this part.
+    -- The ledger is locked only now, so that builds do not wait for the comparison above.
     PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
     UPDATE row_debts
     SET seen_by = named, is_missing = false,
         why = CASE WHEN why <> 'due' THEN why WHEN is_ordinary THEN 'due' ELSE 'late' END
     WHERE key = ANY (owed) AND (why IN ('late', 'unsure') OR (why = 'due' AND is_missing));
-    INSERT INTO row_debts AS debt (key, batch_id, owed_by, digest, why, seen_by, balanced_by, amount, currency)
+    INSERT INTO row_debts AS owed_row (key, batch_id, owed_by, digest, why, seen_by, balanced_by, amount, currency)
     SELECT DISTINCT ON (key) key, named, (SELECT id_range_of(own)), digest, reason, named, named, amount,
            CASE WHEN amount IS NOT NULL THEN currency END
     FROM unnest(owed, versions, owed_amounts, owed_currencies) AS one (key, digest, amount, currency)
     ON CONFLICT (key) DO UPDATE
-    SET balanced_by = CASE WHEN debt.balanced_by IS NOT NULL THEN greatest(debt.balanced_by, named) END,
+    SET balanced_by = CASE WHEN owed_row.balanced_by IS NOT NULL THEN greatest(owed_row.balanced_by, named) END,
         amount = excluded.amount, currency = excluded.currency
-    WHERE debt.balanced_by < named OR debt.amount IS NULL AND excluded.amount IS NOT NULL;
+    WHERE owed_row.balanced_by < named OR owed_row.amount IS NULL AND excluded.amount IS NOT NULL;
     UPDATE row_batches
     SET has_debts = true
     WHERE id = named AND NOT has_debts AND (SELECT true FROM row_debts WHERE batch_id = named LIMIT 1);
@@ -8430,9 +12461,11 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION balance_rows FROM PUBLIC;
 COMMENT ON FUNCTION balance_rows IS
-    'Counts rows by how they stand, and records those as owed that no file has. is_ordinary says that the next run '
-    'would return them. found_places are the owed and the refused rows, and reused_places the new '
-    'rows under old keys.';
+    'Compares a chunk of source rows with the ledger, and records those that no file has as owed. is_ordinary says '
+    'that the next regular run would also return the chunk. `tallies` has counts and sums by status and currency. The '
+    'other results name rows by their place in the chunk, from 1: found_places are the newly owed and the refused '
+    'rows, changed_amounts has the sent amount and currency of rows whose amount differs now, and reused_places are '
+    'new rows that reuse the key of an old one.';
 GRANT EXECUTE ON FUNCTION balance_rows TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION report_old_rows(named bigint, keys uuid[], digests bigint[]) RETURNS uuid[]
@@ -8447,13 +12480,15 @@ DECLARE
     is_past_purge boolean;
 BEGIN
     SELECT CASE WHEN own.since < checked_since THEN 'unsure' ELSE 'late' END,
-           coalesce(own.since < earliest_safe_watermark(known), false)
+           coalesce(own.since < earliest_safe_watermark(ledger), false)
     INTO reason, is_past_purge
-    FROM row_records AS known
+    FROM row_records AS ledger
     WHERE id = own.record_id
     FOR NO KEY UPDATE;
-    -- A row that was reported before keeps waiting, even if its values have changed.
-    -- Past a purge, a row that the ledger lacks has most likely been sent, so it is left out without a report.
+    -- must_wait is true for a row that already waits for a person's decision. It keeps waiting, even if its values have
+    -- changed. It is false for other owed or withdrawn rows, which the build may take, and null for the rest. If the
+    -- query has read back past a purge, those have most likely been sent and purged, so they are left out of the file
+    -- without being reported.
     SELECT array_agg(key), array_agg(key) FILTER (WHERE must_wait OR NOT is_past_purge),
            array_agg(digests[place]) FILTER (WHERE must_wait OR NOT is_past_purge)
     INTO unsent, reported, versions
@@ -8483,8 +12518,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION report_old_rows FROM PUBLIC;
 COMMENT ON FUNCTION report_old_rows IS
-    'Takes rows that a build has met beyond the usual lookback. It returns those that are neither sent nor owed, and '
-    'records them as a balance would.';
+    'Checks rows that a build has read beyond its usual lookback, because it went back for owed rows. Returns the '
+    'unsent ones that the build must not take, and records them as late or unsure, as a balance would.';
 GRANT EXECUTE ON FUNCTION report_old_rows TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION store_row_keys(named bigint, names jsonb) RETURNS void
@@ -8499,7 +12534,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION store_row_keys FROM PUBLIC;
 COMMENT ON FUNCTION store_row_keys IS
-    'Stores the keys that a balance has found: of owed rows, and of refused rows that the partner names by a label.';
+    'Stores the values of row keys in plain text, so that people can list the rows. `names` maps the digest of each '
+    'key to its values. They are stored for owed rows, and for refused rows that the partner names by a label.';
 GRANT EXECUTE ON FUNCTION store_row_keys TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION finish_balance(named bigint) RETURNS bigint
@@ -8529,11 +12565,12 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     claimed uuid;
 BEGIN
-    -- The first balance follows the first file by a day, and a host that dies in one delays the next by an hour.
+    -- A destination's first balance is due a day after its first batch. A claim moves the due time an hour ahead, so if
+    -- the host dies during the balance, the next one begins an hour later.
     INSERT INTO row_balances (destination_id, due_at, query_digest)
     SELECT destination_id, min(began_at) + interval '1 day', query_digests[array_position(served, destination_id)]
-    FROM row_records AS known,
-         LATERAL (SELECT began_at FROM row_batches WHERE record_id = known.id ORDER BY id LIMIT 1) AS first
+    FROM row_records AS ledger,
+         LATERAL (SELECT began_at FROM row_batches WHERE record_id = ledger.id ORDER BY id LIMIT 1) AS first
     WHERE destination_id = ANY (served)
     GROUP BY destination_id
     ON CONFLICT DO NOTHING;
@@ -8560,8 +12597,43 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION claim_balance FROM PUBLIC;
 COMMENT ON FUNCTION claim_balance IS
-    'Chooses one of these destinations whose daily balance is due, or whose queries have changed since the last.';
+    'Claims and returns one of the served destinations whose daily balance is due, or whose queries have changed since '
+    'its last balance. query_digests identify the host''s queries for each, which must be those of the active version. '
+    'Returns null if there is none.';
 GRANT EXECUTE ON FUNCTION claim_balance TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION record_balance(
+    destination uuid, queries text, said text, failed boolean, batches bigint[], not_run text, counted jsonb
+) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    -- The ledger may have lost rows in a restore or a change of its key. Back to this horizon, the balance has recorded
+    -- all of those as unsure, so any further row that turns up in that range is merely late.
+    UPDATE row_records AS ledger
+    SET checked_since = reached.horizon
+    FROM (
+        SELECT record_id, max(horizon) AS horizon
+        FROM row_batches
+        WHERE id = ANY (batches) AND built_at IS NOT NULL
+        GROUP BY record_id
+    ) AS reached
+    WHERE ledger.id = reached.record_id AND reached.horizon < checked_since AND NOT failed;
+    INSERT INTO row_balances AS last (
+        destination_id, due_at, query_digest, ended_at, sentence, has_failed, why_incomplete, figures
+    )
+    VALUES (
+        destination, clock_timestamp() + interval '1 day', queries, clock_timestamp(), said, failed, not_run, counted
+    )
+    ON CONFLICT (destination_id) DO UPDATE
+    SET due_at = CASE WHEN failed THEN last.due_at ELSE excluded.due_at END, ended_at = excluded.ended_at,
+        sentence = said, has_failed = failed, why_incomplete = not_run, figures = counted;
+END $$;
+REVOKE ALL ON FUNCTION record_balance FROM PUBLIC;
+COMMENT ON FUNCTION record_balance IS
+    'Stores the result of a destination''s balance and, unless it failed, makes the next one due in a day. `queries` '
+    'is the digest of the queries, `said` the summary for people, not_run why the balance is incomplete, and `counted` '
+    'its figures.';
+GRANT EXECUTE ON FUNCTION record_balance TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION note_latest_creation(named bigint, created text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -8587,7 +12659,8 @@ BEGIN
         RETURN;
     END IF;
     PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
-    -- Once a purge has removed the amount that was sent, nothing shows that its change was undone.
+    -- Remove the changes that were undone. A row whose sent amount was purged stays listed, because nothing can show
+    -- that its amount is the same again.
     DELETE FROM changed_rows
     WHERE key = ANY (ARRAY(
         SELECT key FROM changed_rows WHERE key = ANY (compared) EXCEPT SELECT unnest(keys || unpriced)
@@ -8600,8 +12673,77 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION note_changed_rows FROM PUBLIC;
 COMMENT ON FUNCTION note_changed_rows IS
-    'Records which of the rows that a balance has compared need a person. A change that is already known keeps its '
-    'time, so that a snooze still covers it.';
+    'Updates changed_rows for the rows that a balance has compared. `keys` are those whose change needs attention, and '
+    '`digests` identify each change. `unpriced` are those whose sent amount is not stored. A change that is already '
+    'known keeps its time, so that a snooze still covers it.';
+
+CREATE OR REPLACE FUNCTION note_write_off(
+    named bigint, positions int4multirange, person text, why text, is_undone boolean DEFAULT false
+) RETURNS void
+LANGUAGE sql AS $$
+    INSERT INTO audit (tenant_id, actor, action, target, detail)
+    SELECT tenant_id, person, CASE WHEN is_undone THEN 'resend_rows' ELSE 'write_off_rows' END, destination_id::text,
+           jsonb_build_object(
+               'reason', why,
+               'batch', named,
+               'positions', positions * int4multirange(int4range(chunk << 14, (chunk + 1) << 14))
+           )
+    FROM row_records AS known
+    JOIN destinations ON destinations.id = destination_id,
+        generate_series(coalesce(lower(positions), 0) >> 14, coalesce(upper(positions) - 1, 0) >> 14) AS chunk
+    WHERE known.id = (SELECT record_id FROM row_batches WHERE id = named)
+$$;
+REVOKE ALL ON FUNCTION note_write_off FROM PUBLIC;
+COMMENT ON FUNCTION note_write_off IS
+    'Adds a write-off or skip of these positions of the batch `named` to the audit, in entries of at most 16,384 rows. '
+    'With is_undone, it adds a decision to send them again, which may undo a write-off. Hosts copy these entries to '
+    'their journals, so that the decision survives a restore.';
+
+CREATE OR REPLACE FUNCTION write_off(of_record integer, keys uuid[], person text, words_of_person text) RETURNS void
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    skip bigint;
+BEGIN
+    INSERT INTO row_batches (
+        record_id, kind, decided_by, reason, send, built_at, is_open, rows_read, rows_taken, since, scope_digest
+    )
+    SELECT of_record, 'skip', person, words_of_person, send, clock_timestamp(), false, cardinality(keys),
+           cardinality(keys), least(since, horizon), scope_digest
+    FROM row_batches
+    WHERE id IN (SELECT batch_id FROM row_debts WHERE key = ANY (keys))
+    ORDER BY least(since, horizon) LIMIT 1
+    RETURNING id
+    INTO skip;
+    -- A waiting file that has one of these rows must not be sent. `was_passed` makes the guard at cutoff 2 look for
+    -- such rows.
+    WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
+    UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
+    WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING key, digest)
+    INSERT INTO row_entries (key, digest, batch_id, position)
+    SELECT key, digest, skip, row_number() OVER () - 1
+    FROM ended;
+    PERFORM note_write_off(skip, int4multirange(int4range(0, cardinality(keys))), person, words_of_person);
+END $$;
+REVOKE ALL ON FUNCTION write_off FROM PUBLIC;
+COMMENT ON FUNCTION write_off IS
+    'Writes off these owed rows of a ledger. They move to a new skip, so that no later file takes them.';
+
+CREATE OR REPLACE FUNCTION hold_rows_of(named uuid, holds boolean) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
+    UPDATE row_batches
+    SET holds_returned = holds
+    WHERE id = ANY (ARRAY(SELECT id FROM batches_of_delivery(own.tenant_id, owed_key(own))));
+END $$;
+REVOKE ALL ON FUNCTION hold_rows_of FROM PUBLIC;
+COMMENT ON FUNCTION hold_rows_of IS
+    'Sets whether the rows of the delivery of the job `named` go on hold if they become owed again. The host sets this '
+    'before it ends the delivery, so that no build can take the rows before the person''s decision about them is '
+    'applied.';
+GRANT EXECUTE ON FUNCTION hold_rows_of TO waybill_api;
 
 CREATE OR REPLACE FUNCTION decide_rows_of(
     named uuid, decision text, only_stuck boolean, person text, words_of_person text, selected uuid[] DEFAULT NULL
@@ -8619,14 +12761,23 @@ BEGIN
         IF update_owed_rows(batch.record_id) THEN
             RETURN 1;
         END IF;
-        keys := ARRAY(SELECT key FROM owed_rows_in(batch.record_id)
-                      WHERE owed_by @> batch.id AND (needs_person OR NOT (is_surplus AND batch_id = batch.id))
-                        AND (selected IS NULL OR key IN (SELECT unnest(selected)))
-                        AND CASE decision WHEN 'owed' THEN why = 'held' WHEN 'held' THEN why <> 'held'
-                                                                  ELSE needs_person OR NOT only_stuck END LIMIT 16384);
+        keys := ARRAY(
+            SELECT key
+            FROM owed_rows_in(batch.record_id)
+            WHERE owed_by @> batch.id
+              AND (needs_person OR NOT (is_surplus AND batch_id = batch.id))
+              AND (selected IS NULL OR key IN (SELECT unnest(selected)))
+              AND CASE decision
+                  WHEN 'owed' THEN why = 'held'
+                  WHEN 'held' THEN why <> 'held'
+                  ELSE needs_person OR NOT only_stuck
+              END
+            LIMIT 16384
+        );
         IF keys = '{}' THEN
-            UPDATE row_batches SET rows_dropped = 0 WHERE id = batch.id AND decision = 'written_off'
-                                                     AND selected IS NULL;
+            UPDATE row_batches
+            SET rows_dropped = 0
+            WHERE id = batch.id AND decision = 'written_off' AND selected IS NULL;
             CONTINUE;
         ELSIF decision = 'written_off' THEN
             PERFORM write_off(batch.record_id, keys, person, words_of_person);
@@ -8639,8 +12790,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION decide_rows_of FROM PUBLIC;
 COMMENT ON FUNCTION decide_rows_of IS
-    'Makes the rows that a delivery owes owed, held or written_off. With only_stuck, it writes off only those that '
-    'need a person. A selection limits it to those rows.';
+    'Applies a decision to up to 16,384 rows that the delivery of the job `named` owes. The decision is owed (take '
+    'them off hold), held (put them on hold) or written_off. With only_stuck, it writes off only rows that need a '
+    'person. If `selected` is not null, it considers only those keys. Call it until it returns 0.';
 GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
 
 CREATE OR REPLACE FUNCTION make_due(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -8651,7 +12803,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION make_due FROM PUBLIC;
 COMMENT ON FUNCTION make_due IS
-    'Lets late and held rows go into the next file, whose query then reaches back as far as the balance did.';
+    'Makes these rows due for the next file if they are late, unsure or on hold. For late and unsure rows, the query '
+    'of that file reads as far back as the balance that found them.';
 
 CREATE OR REPLACE FUNCTION withdraw_missing_rows(named uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -8671,7 +12824,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION withdraw_missing_rows FROM PUBLIC;
 COMMENT ON FUNCTION withdraw_missing_rows IS
-    'Withdraws some rows that a delivery owes and its query no longer returns. True if the call must be repeated.';
+    'Withdraws up to 16,384 rows that the delivery of the job `named` owes, and that its query no longer returns. '
+    'Returns true if the caller must call it again.';
 GRANT EXECUTE ON FUNCTION withdraw_missing_rows TO waybill_api;
 
 CREATE OR REPLACE FUNCTION owed_rows_among(keys uuid[], is_due boolean) RETURNS uuid[]
@@ -8690,8 +12844,20 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 REVOKE ALL ON FUNCTION owed_rows_among FROM PUBLIC;
 COMMENT ON FUNCTION owed_rows_among IS
-    'Those of these rows that a build may reach back for, or else those that wait for a person to send them.';
+    'With is_due, returns those of these rows that a build may take even beyond its usual lookback: owed rows that are '
+    'neither late nor unsure, and withdrawn rows that need no decision. Otherwise it returns those that wait for a '
+    'person to send them, because they are late, unsure or on hold.';
 GRANT EXECUTE ON FUNCTION owed_rows_among TO waybill_api, waybill_worker;
+
+CREATE OR REPLACE FUNCTION sample_of_rows(keys uuid[]) RETURNS TABLE (batch_id bigint, chunk integer) LANGUAGE sql STABLE AS $$
+    SELECT entry.batch_id, entry.position >> 14
+    FROM generate_series(128, cardinality(keys), 128) AS place,
+         LATERAL (SELECT * FROM row_entries WHERE key = keys[place] AND is_current LIMIT 1) AS entry
+$$;
+REVOKE ALL ON FUNCTION sample_of_rows FROM PUBLIC;
+COMMENT ON FUNCTION sample_of_rows IS
+    'Looks up every 128th of these keys. For each that has a current entry, returns its batch and its chunk of 16,384 '
+    'positions.';
 
 CREATE OR REPLACE FUNCTION successor_of_batch(batch row_batches) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -8706,23 +12872,23 @@ BEGIN
             WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.returned_at
             ORDER BY coalesce(built_at, 'infinity') LIMIT 1000
         ) AS next,
-             public.status_of_batch(later) AS now
+             public.status_of_batch(later) AS batch_status
         WHERE (later).kind = 'file'
           AND (later).repeats IS NULL
           AND NOT is_batch_of_piece(later)
           AND (later).scope_digest = batch.scope_digest
           AND (later).began_at >= batch.returned_at
           AND (later).rows_deferred = 0
-          AND NOT now.is_open
-          AND NOT isempty(now.held)
-          AND int4range(0, (later).rows_read) <@ now.held
+          AND NOT batch_status.is_open
+          AND NOT isempty(batch_status.held)
+          AND int4range(0, (later).rows_read) <@ batch_status.held
         LIMIT 1
     );
 END $$;
 REVOKE ALL ON FUNCTION successor_of_batch FROM PUBLIC;
 COMMENT ON FUNCTION successor_of_batch IS
-    'A job that asked the same query with the same scope after this batch had returned its rows, and delivered all '
-    'that were due.';
+    'For a batch whose file did not arrive, returns a later job that made up for it: one that ran the same query with '
+    'the same scope after the rows became owed again, and delivered all rows that were due. Null if there is none.';
 
 CREATE OR REPLACE FUNCTION describe_rows_of(named uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
@@ -8731,14 +12897,14 @@ DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
     of_set uuid := set_of(own);
     senders export_jobs[] := ARRAY[own];
-    fate text := outcome_of_rows(own);
+    rows_outcome text := outcome_of_rows(own);
 BEGIN
-    -- The job of a set speaks for all its files.
+    -- The description of a set's own job covers all files of the set.
     IF of_set IS NOT NULL AND own.member_of IS NULL THEN
         senders := senders || ARRAY(SELECT job FROM jobs_of_set(of_set) WHERE (job).member_of IS NOT NULL);
     END IF;
     RETURN jsonb_build_object(
-        'fate', CASE WHEN is_unconfirmed_member(own) THEN 'in_doubt' ELSE fate END,
+        'fate', CASE WHEN is_unconfirmed_member(own) THEN 'in_doubt' ELSE rows_outcome END,
         'owed', owed_rows_of(own),
         'has_unconfirmed_rows', CASE
             WHEN of_set IS NULL THEN false
@@ -8755,7 +12921,7 @@ BEGIN
         'sums', (SELECT sums FROM sums_of(senders)),
         'queries', ARRAY(
             SELECT jsonb_build_object(
-                'query', known.query,
+                'query', ledger.query,
                 'send', batch.send,
                 'taken', rows_taken,
                 'deferred', rows_deferred,
@@ -8764,14 +12930,14 @@ BEGIN
                     ELSE 0
                 END,
                 'left_owed', rows_left,
-                'withholds_taken', known.retired_at IS NULL
+                'withholds_taken', ledger.retired_at IS NULL
                     AND (
                         SELECT true
                         FROM row_entries
                         WHERE batch_id = batch.id AND position <@ carried.positions AND is_current
                         LIMIT 1
                     ) IS NOT NULL,
-                'gone', CASE fate WHEN 'pending' THEN rows_gone ELSE 0 END,
+                'gone', CASE rows_outcome WHEN 'pending' THEN rows_gone ELSE 0 END,
                 'delivered_until', since,
                 'is_complete', built_at IS NOT NULL,
                 'followed_by', (
@@ -8779,14 +12945,14 @@ BEGIN
                     FROM export_jobs
                     WHERE id = (
                         SELECT successor_of_batch(batch)
-                        WHERE fate = 'returned' AND NOT EXISTS (SELECT FROM rows_owed_by(batch))
+                        WHERE rows_outcome = 'returned' AND NOT EXISTS (SELECT FROM rows_owed_by(batch))
                     )
                 )
             )
             FROM rows_in_file_of(own) AS carried
             JOIN row_batches AS batch ON batch.id = carried.batch_id
-            JOIN row_records AS known ON known.id = batch.record_id
-            ORDER BY known.query
+            JOIN row_records AS ledger ON ledger.id = batch.record_id
+            ORDER BY ledger.query
         ),
         'depends_on_period', EXISTS (
             SELECT FROM destination_versions
@@ -8814,7 +12980,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION describe_rows_of FROM PUBLIC;
 COMMENT ON FUNCTION describe_rows_of IS
-    'What the record says about the rows of a job: how many it took, what has become of them, and which arrived twice.';
+    'Describes the rows of the job `named`: how many it took, what has become of them, and which arrived twice. In the '
+    'result, `fate` is the outcome of the rows, where `returned` means owed again, and `withheld` counts the rows that '
+    'were left out as already sent. RowsOfJob in host/store/src/rows/of_job.rs describes all fields.';
 GRANT EXECUTE ON FUNCTION describe_rows_of TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -8825,12 +12993,13 @@ LANGUAGE plpgsql STABLE AS $$
 DECLARE
     carried record;
 BEGIN
-    -- The constraint lets a row into a second file only while the first has returned it. So one of the two was revived.
+    -- The unique index lets a row into a second file only while the first counts as not delivered. So a row can have
+    -- arrived twice only if such a file later turned out to have arrived, which sets `revived_at`.
     FOR carried IN
-        SELECT batch.id, batch.send, own.positions, known.query
+        SELECT batch.id, batch.send, own.positions, ledger.query
         FROM public.rows_in_file_of(sender) AS own
         JOIN public.row_batches AS batch ON batch.id = own.batch_id
-        JOIN public.row_records AS known ON known.id = batch.record_id
+        JOIN public.row_records AS ledger ON ledger.id = batch.record_id
         WHERE sender.status = 'Completed'
           AND batch.send <> 'all'
           AND EXISTS (SELECT FROM public.row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at)
@@ -8855,7 +13024,7 @@ BEGIN
                  ) AS other
             WHERE other.batch_id <> carried.id AND own.released_by IS NULL AND other.released_by IS NULL
         ),
-        -- A resend has the same rows as the file that it repeats.
+        -- A resend has the same rows as the file that it repeats, so only the earliest job with those rows is listed.
         arrived AS MATERIALIZED (
             SELECT DISTINCT ON (batch.id, carrier.positions) batch.id AS batch_id, batch.send, carrier.positions,
                    (carrier.job).id AS job_id, public.owed_key(carrier.job) AS delivery_key,
@@ -8871,7 +13040,8 @@ BEGIN
                arrived.expected_file_name, max(place.other_number)
         FROM arrived,
              LATERAL (
-                 -- Grouping joins the two lists in one pass, whatever the planner knows of their sizes.
+                 -- This joins the two lists by grouping their union. That takes one pass, even if the planner misjudges
+                 -- their sizes.
                  SELECT position, NULL::bigint AS own_number, row_number() OVER (ORDER BY position) AS other_number
                  FROM public.row_entries
                  WHERE batch_id = arrived.batch_id AND position <@ arrived.positions
@@ -8886,8 +13056,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION rows_that_arrived_twice FROM PUBLIC;
 COMMENT ON FUNCTION rows_that_arrived_twice IS
-    'The rows of a delivered file that a delivered file of another delivery has too, with their numbers in both '
-    'files, from 1.';
+    'Returns the rows of a delivered file that are also in a delivered file of another delivery, with their row '
+    'numbers in both files, counted from 1.';
 
 CREATE OR REPLACE FUNCTION has_new_ledger(destination uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -8895,7 +13065,8 @@ BEGIN
     RETURN NOT EXISTS (
         SELECT FROM row_records AS ledger
         WHERE destination_id = destination
-          -- Confirming a ledger sets checked_since.
+          -- `last_answer` shows that a person has answered a question about the ledger, and `checked_since` that one
+          -- has confirmed it.
           AND (last_answer IS NOT NULL OR checked_since > '-infinity' OR EXISTS (
               SELECT FROM row_batches WHERE record_id = ledger.id AND kind = 'skip' AND built_at IS NOT NULL
           ))
@@ -8908,14 +13079,15 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION has_new_ledger FROM PUBLIC;
 COMMENT ON FUNCTION has_new_ledger IS
-    'True if a destination has never sent a file, and nobody has skipped rows for it or vouched for its ledger.';
+    'True if a destination has never sent a file, and nobody has skipped rows for it or confirmed its ledger.';
 GRANT EXECUTE ON FUNCTION has_new_ledger TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION note_earlier_files(destination uuid, folder text, folded_names text[]) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
-    -- Other destinations of the bundle may deliver to the same folder.
+    -- Other destinations of the bundle may deliver to the same folder, so a name that any job of this installation has
+    -- used does not count.
     UPDATE row_records
     SET lacks_earlier_files = true
     WHERE destination_id = destination
@@ -8929,7 +13101,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION note_earlier_files FROM PUBLIC;
 COMMENT ON FUNCTION note_earlier_files IS
-    'Makes the jobs of a new ledger wait for a person, unless this installation has sent all of these files itself.';
+    'Takes the names of data files that were found in a folder on the partner''s server. If the destination''s ledger '
+    'is new and this installation did not send one of those files, makes its jobs wait for a person and returns true.';
 GRANT EXECUTE ON FUNCTION note_earlier_files TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION note_invalid_rows(named bigint, bad jsonb, leaves_out boolean) RETURNS boolean
@@ -8950,21 +13123,22 @@ BEGIN
         UPDATE row_debts SET why = 'bad', words = one.words, cause = one.cause, carried_by = NULL, position = NULL,
                              owed_by = CASE WHEN leaves_out THEN owed_by ELSE owed_by + id_range_of(own) END
         WHERE key = one.key;
-        -- A bad row is the problem of a file, also if a balance has found it first.
+        -- Problems are reported for a delivery, and a balance has none. So if a balance found the invalid row first,
+        -- the row moves to the first later file that owes it.
         WITH moved AS (
-            UPDATE row_debts AS debt
+            UPDATE row_debts AS owed_row
             SET owed_by = owed_by + id_range_of(own),
                 batch_id = (
                     SELECT min(id)
                     FROM row_batches
                     WHERE record_id = own.record_id
-                      AND id > debt.batch_id
+                      AND id > owed_row.batch_id
                       AND kind = 'file'
                       AND (id = named OR owed_by @> id)
                 )
             WHERE key = one.key
               AND batch_id < named
-              AND (SELECT job_id IS NULL FROM row_batches WHERE id = debt.batch_id)
+              AND (SELECT job_id IS NULL FROM row_batches WHERE id = owed_row.batch_id)
             RETURNING batch_id
         )
         UPDATE row_batches
@@ -8982,9 +13156,22 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION note_invalid_rows FROM PUBLIC;
 COMMENT ON FUNCTION note_invalid_rows IS
-    'Records the rows on which the builder fails. With leaves_out, the batch goes on without them. False if the batch '
-    'takes no more.';
+    'Records the rows on which the builder fails as owed and invalid. `bad` lists the digest (key), key values (words) '
+    'and error (cause) of each. With leaves_out, they are removed from the batch, so that the file can be built '
+    'without them. Returns false if the batch has ended or does not track owed rows.';
 GRANT EXECUTE ON FUNCTION note_invalid_rows TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION note_dropped_rows(named bigint, dropped integer) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE row_batches
+    SET rows_dropped = dropped, has_debts = true
+    WHERE id = named AND counts_debts AND built_at IS NULL
+$$;
+REVOKE ALL ON FUNCTION note_dropped_rows FROM PUBLIC;
+COMMENT ON FUNCTION note_dropped_rows IS
+    'Records how many fewer rows the builder has reported than it received. The file is still sent, and then needs '
+    'attention.';
+GRANT EXECUTE ON FUNCTION note_dropped_rows TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION sync_ledgers() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -8992,18 +13179,19 @@ DECLARE
     queries jsonb := coalesce(NEW.rules #> '{rows,queries}', '{}');
     renamed record;
 BEGIN
-    -- If one query with a certain key has gone and one has appeared, it was renamed.
+    -- If exactly one query has disappeared and one with the same row key has appeared, the query was renamed, and keeps
+    -- its ledger.
     FOR renamed IN
-        SELECT min(known.query) AS former, min(rule.key) AS name, known.row_key
-        FROM row_records AS known
-        JOIN jsonb_each(queries) AS rule ON rule.value -> 'row_key' = to_jsonb(known.row_key)
+        SELECT min(ledger.query) AS former, min(rule.key) AS name, ledger.row_key
+        FROM row_records AS ledger
+        JOIN jsonb_each(queries) AS rule ON rule.value -> 'row_key' = to_jsonb(ledger.row_key)
         WHERE destination_id = NEW.id
           AND retired_at IS NULL
-          AND NOT queries ? known.query
+          AND NOT queries ? ledger.query
           AND NOT EXISTS (
-              SELECT FROM row_records WHERE destination_id = NEW.id AND query = rule.key AND row_key = known.row_key
+              SELECT FROM row_records WHERE destination_id = NEW.id AND query = rule.key AND row_key = ledger.row_key
           )
-        GROUP BY known.row_key
+        GROUP BY ledger.row_key
         HAVING count(*) = 1
     LOOP
         UPDATE row_records
@@ -9021,7 +13209,7 @@ BEGIN
     WHERE destination_id = NEW.id
       AND retired_at IS NULL
       AND queries #> ARRAY[query, 'row_key'] IS DISTINCT FROM to_jsonb(row_key);
-    -- The times of one column say nothing about those of another.
+    -- If `created` names a different column now, the stored creation times cannot be compared with its values.
     UPDATE row_batches
     SET latest_creation = NULL
     WHERE latest_creation IS NOT NULL
@@ -9032,9 +13220,12 @@ BEGIN
             AND queries #> ARRAY[query, 'created']
                 IS DISTINCT FROM OLD.rules #> ARRAY['rows', 'queries', query, 'created']
       );
-    -- A running job may pass cutoff 2 before this commits.
-    -- The backup may be older than a rule that appears during a hold.
-    INSERT INTO row_records AS known (
+    -- A new ledger needs confirmation if files were sent or rows written off without it. A running job counts too,
+    -- because it may be authorized to send (cutoff 2) before this commits.
+    --
+    -- A row key that appears during recovery mode may have been in use after the backup was made. Its ledger gets
+    -- `known_system` 0, so that it waits like a restored one.
+    INSERT INTO row_records AS ledger (
         destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline
     )
     SELECT NEW.id, rule.key, ARRAY(SELECT jsonb_array_elements_text(rule.value -> 'row_key')), rule.value ->> 'send',
@@ -9047,23 +13238,23 @@ BEGIN
     FROM jsonb_each(queries) AS rule, database_history()
     ON CONFLICT (destination_id, query, row_key) DO UPDATE
     SET send = excluded.send, retired_at = NULL,
-        lacks_earlier_files = known.lacks_earlier_files
+        lacks_earlier_files = ledger.lacks_earlier_files
             OR (
-                known.retired_at IS NOT NULL
+                ledger.retired_at IS NOT NULL
                 AND EXISTS (
                     SELECT FROM export_jobs
-                    WHERE destination_id = NEW.id AND (status = 'Running' OR delivery_authorized_at > known.retired_at)
+                    WHERE destination_id = NEW.id AND (status = 'Running' OR delivery_authorized_at > ledger.retired_at)
                     UNION ALL
                     SELECT FROM row_records AS other
                     JOIN row_batches ON record_id = other.id
-                    WHERE other.destination_id = NEW.id AND kind = 'skip' AND built_at > known.retired_at
+                    WHERE other.destination_id = NEW.id AND kind = 'skip' AND built_at > ledger.retired_at
                 )
             );
     RETURN NULL;
 END $$;
 REVOKE ALL ON FUNCTION sync_ledgers FROM PUBLIC;
 COMMENT ON FUNCTION sync_ledgers IS
-    'Gives each query with a row_key its record, and retires the records of the others.';
+    'Gives each query of a destination that has a row_key a ledger, and retires the destination''s other ledgers.';
 
 CREATE OR REPLACE FUNCTION written_off_rows(of_record integer) RETURNS bigint LANGUAGE sql STABLE AS $$
     SELECT (
@@ -9101,10 +13292,12 @@ CREATE OR REPLACE FUNCTION former_write_offs(destination uuid) RETURNS bigint LA
     FROM row_records
     WHERE destination_id = destination
       AND retired_at IS NOT NULL
-      AND coalesce(receiver = receiver_in_force(destination), true)
+      AND coalesce(receiver = active_receiver(destination), true)
 $$;
 REVOKE ALL ON FUNCTION former_write_offs FROM PUBLIC;
-COMMENT ON FUNCTION former_write_offs IS 'The same for the former ledgers of a destination''s receiver.';
+COMMENT ON FUNCTION former_write_offs IS
+    'How many rows people have skipped or written off in the retired ledgers that a destination had for its present '
+    'receiver.';
 
 CREATE OR REPLACE FUNCTION require_ledger_confirmation(of_record integer) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -9120,23 +13313,24 @@ BEGIN
     IF installation_in_recovery_mode() THEN
         RETURN false;
     END IF;
-    -- A withdrawn row may have come back and been sent in the time that the ledger lacks.
+    -- A withdrawn row may have come back and been sent in the time that is missing from the ledger, so it must not be
+    -- sent without a decision.
     UPDATE withdrawn_rows
     SET needs_decision = true
     WHERE batch_id = ANY (ARRAY(
         SELECT origin.id
-        FROM (SELECT * FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE) AS known
-        JOIN row_batches AS origin ON record_id = known.id AND withdrawn_at IS NOT NULL
+        FROM (SELECT * FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE) AS ledger
+        JOIN row_batches AS origin ON record_id = ledger.id AND withdrawn_at IS NOT NULL
         WHERE why_rows_wait(destination) IN ('restored', 'earlier_files')
     ));
-    UPDATE row_records AS known
+    UPDATE row_records AS ledger
     SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline,
         checked_since = CASE
-            WHEN why_ledger_waits(known) IN ('restored', 'earlier_files') THEN 'infinity'
+            WHEN why_ledger_waits(ledger) IN ('restored', 'earlier_files') THEN 'infinity'
             ELSE checked_since
         END,
         restored_after = CASE
-            WHEN why_ledger_waits(known) = 'restored' THEN (SELECT max(id) FROM row_batches)
+            WHEN why_ledger_waits(ledger) = 'restored' THEN (SELECT max(id) FROM row_batches)
             ELSE restored_after
         END
     FROM database_history() AS here
@@ -9152,15 +13346,16 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION confirm_ledgers FROM PUBLIC;
 COMMENT ON FUNCTION confirm_ledgers IS
-    'Records a person''s word that the records of a destination lack no row that has left. False during a hold.';
+    'Records a person''s confirmation that a destination''s ledgers have every row that was sent, and wakes its queued '
+    'jobs. In recovery mode, it does nothing and returns false.';
 GRANT EXECUTE ON FUNCTION confirm_ledgers TO waybill_api;
 
 CREATE OR REPLACE FUNCTION missed_rows(of_record integer, sends boolean) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
-    SELECT debt.*
-    FROM public.owed_rows_in(of_record) AS debt,
+    SELECT owed_row.*
+    FROM public.owed_rows_in(of_record) AS owed_row,
          LATERAL (
              SELECT (SELECT public.is_retired(destination_id) FROM public.row_records WHERE id = of_record),
-                    (SELECT job_id IS NULL FROM public.row_batches WHERE id = debt.batch_id)
+                    (SELECT job_id IS NULL FROM public.row_batches WHERE id = owed_row.batch_id)
          ) AS facts (has_no_next_file, has_no_job)
     WHERE (needs_person OR (has_no_next_file AND carried_by IS NULL))
       AND (
@@ -9171,7 +13366,10 @@ CREATE OR REPLACE FUNCTION missed_rows(of_record integer, sends boolean) RETURNS
       )
 $$;
 REVOKE ALL ON FUNCTION missed_rows FROM PUBLIC;
-COMMENT ON FUNCTION missed_rows IS 'The rows that a decision after a balance would send, or else write off.';
+COMMENT ON FUNCTION missed_rows IS
+    'Returns the owed rows of a ledger that a decision to send missed rows covers or, if `sends` is false, those that '
+    'a write-off covers. A write-off also covers unsure rows, and rows that wait for the next file of a retired '
+    'destination.';
 
 CREATE OR REPLACE FUNCTION count_missed_rows(destination uuid, sends boolean)
 RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
@@ -9185,7 +13383,9 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 REVOKE ALL ON FUNCTION count_missed_rows FROM PUBLIC;
 COMMENT ON FUNCTION count_missed_rows IS
-    'Counts and sums those rows for a plan. Absent rows can be sent only if the query returns them again.';
+    'Counts and sums the missed_rows of a destination by query and currency, to show a person what a decision covers. '
+    'The kind is present, or absent for rows that can be sent only if the query returns them again. `digest` is a hash '
+    'of the keys.';
 GRANT EXECUTE ON FUNCTION count_missed_rows TO waybill_api;
 
 CREATE OR REPLACE FUNCTION decide_balanced_rows(of_record integer, sends boolean, person text, words_of_person text)
@@ -9209,7 +13409,9 @@ BEGIN
     RETURN cardinality(keys);
 END $$;
 REVOKE ALL ON FUNCTION decide_balanced_rows FROM PUBLIC;
-COMMENT ON FUNCTION decide_balanced_rows IS 'Sends or writes off some of those rows. It is called until it returns 0.';
+COMMENT ON FUNCTION decide_balanced_rows IS
+    'Makes up to 16,384 of the missed_rows of a ledger due or, if `sends` is false, writes them off. Rows to be sent '
+    'that the query no longer returns are withdrawn. Call it until it returns 0.';
 GRANT EXECUTE ON FUNCTION decide_balanced_rows TO waybill_api;
 
 CREATE OR REPLACE FUNCTION has_sent_rows(of_record integer) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -9230,7 +13432,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION has_sent_rows FROM PUBLIC;
 COMMENT ON FUNCTION has_sent_rows IS
-    'False while a ledger has no row that was sent or is being sent, so that no change can make it wrong.';
+    'True if a ledger has a row that was skipped, was or may have been sent, or is being sent. Until then, no change '
+    'of settings can make the ledger wrong.';
 
 CREATE OR REPLACE FUNCTION ledger_to_resume(known row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -9241,28 +13444,30 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION ledger_to_resume FROM PUBLIC;
 COMMENT ON FUNCTION ledger_to_resume IS
-    'The former ledger that continues after either answer, because the change goes back to its receiver or source.';
+    'If the open question is about going back to an earlier receiver or source, returns the ledger that was in use '
+    'then. That ledger is resumed whether the answer is yes or no.';
 
 CREATE OR REPLACE FUNCTION sync_receiver(own destination_versions, former destination_versions) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
     earlier uuid;
 BEGIN
-    UPDATE row_records AS known
+    UPDATE row_records AS ledger
     SET receiver = own.receiver
     WHERE destination_id = own.destination_id
       AND retired_at IS NULL
       AND (
           receiver IS NULL
-          OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_ledger(known, NULL) IS NULL)
+          OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_ledger(ledger, NULL) IS NULL)
       );
-    -- A ledger from an earlier release learns its source from the next build, unless the query's address is edited
-    -- before that.
+    -- A ledger from an earlier release has no recorded source, and adopts that of the next build. If the query's
+    -- address is edited before that build, this placeholder makes the build ask whether the source is the same.
     UPDATE row_records SET sources = '{the database at its former address}'
     WHERE destination_id = own.destination_id AND sources = '{}' AND former.digest IS NOT NULL AND EXISTS (
         SELECT FROM unnest('{url,url_file,url_env}'::text[]) AS name, format('queries.%s.%s', query, name) AS key
         WHERE own.description -> key IS DISTINCT FROM former.description -> key);
-    -- A query with a new name and new SQL may return other rows under the same keys. The next build asks.
+    -- A query with both a new name and new SQL may return other rows under the same keys. This placeholder matches no
+    -- source, so the next build asks.
     UPDATE row_records
     SET sources = '{renamed_query}'
     WHERE destination_id = own.destination_id
@@ -9273,7 +13478,7 @@ BEGIN
           FROM jsonb_each(former.description)
           WHERE key LIKE 'queries.%.sql' AND NOT own.description ? key
       );
-    -- The edit may have undone what a build had noticed. Otherwise the next build asks again.
+    -- The edit may have undone the change that raised the question. If it has not, the next build asks again.
     UPDATE row_records
     SET question = NULL
     WHERE destination_id = own.destination_id AND question <> 'takeover' AND own.digest <> former.digest;
@@ -9296,7 +13501,8 @@ BEGIN
         WHERE new.id = own.destination_id
           AND new.rules ? 'rows'
           AND (other.name = new.name OR its.receiver = own.receiver)
-          -- Two destinations may well send different rows to one folder.
+          -- Two destinations may send different rows to one folder. So this is a takeover only if the other one is
+          -- disabled, has the same queries, or is not served by any host.
           AND (
               NOT other.enabled
               OR its.query_digest = own.query_digest
@@ -9320,8 +13526,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION sync_receiver FROM PUBLIC;
 COMMENT ON FUNCTION sync_receiver IS
-    'Gives new ledgers the receiver in force, withdraws approvals for another one, and notices a destination that '
-    'takes the place of another.';
+    'Updates a destination''s ledgers when the version `own` becomes active in place of `former`. Ledgers that have '
+    'sent nothing adopt the new receiver. If the receiver has changed, it withdraws the approvals of unsent files. If '
+    'the destination seems to replace another one, it raises the question takeover.';
 
 CREATE OR REPLACE FUNCTION question_about_source(known row_records, source text, spelling text) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -9335,27 +13542,28 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION question_about_source FROM PUBLIC;
 COMMENT ON FUNCTION question_about_source IS
-    'What a person must answer before a ledger takes rows from this source, with keys of this spelling.';
+    'Returns the question that a person must answer before a ledger takes rows from this source with this type of key: '
+    'other_source, other_key_type, or null if there is none.';
 GRANT EXECUTE ON FUNCTION question_about_source TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION check_source_of_batch(named bigint, source text, spelling text, complete_until timestamptz,
-    is_behind boolean)
-RETURNS text
+CREATE OR REPLACE FUNCTION check_source_of_batch(
+    named bigint, source text, spelling text, complete_until timestamptz, is_behind boolean
+) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
-    known row_records;
+    ledger row_records;
     asked text;
 BEGIN
-    SELECT * INTO known FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
-    IF known.key_type IS DISTINCT FROM spelling OR NOT source = ANY (known.sources) THEN
-        asked := question_about_source(known, source, spelling);
+    SELECT * INTO ledger FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+    IF ledger.key_type IS DISTINCT FROM spelling OR NOT source = ANY (ledger.sources) THEN
+        asked := question_about_source(ledger, source, spelling);
         IF asked IS NULL THEN
-            UPDATE row_records SET sources = ARRAY[source], key_type = spelling WHERE id = known.id;
+            UPDATE row_records SET sources = ARRAY[source], key_type = spelling WHERE id = ledger.id;
         ELSE
             UPDATE row_records
             SET question = asked, question_about = CASE WHEN source = ANY (sources) THEN spelling ELSE source END
-            WHERE id = known.id;
+            WHERE id = ledger.id;
             RETURN 'Waits';
         END IF;
     END IF;
@@ -9364,7 +13572,7 @@ BEGIN
        AND complete_until < (
            SELECT coalesce(source_time, began_at)
            FROM row_batches
-           WHERE record_id = known.id AND rows_taken > 0 AND kind = 'file'
+           WHERE record_id = ledger.id AND rows_taken > 0 AND kind = 'file'
            ORDER BY id DESC LIMIT 1
        )
     THEN
@@ -9378,14 +13586,17 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION check_source_of_batch FROM PUBLIC;
 COMMENT ON FUNCTION check_source_of_batch IS
-    'Checks where the rows of a batch come from, before it is offered any. Behind: the source may have older versions '
-    'than an earlier file.';
+    'Checks the source and key type of the batch `named` before any row is offered to it. The source has all changes '
+    'up to complete_until, and is_behind says that it is a replica that may lag. Returns Open if the batch can go on, '
+    'Waits if a person must answer a question first, or Behind if the source may have older versions of rows than an '
+    'earlier file had.';
 GRANT EXECUTE ON FUNCTION check_source_of_batch TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION start_new_ledger(known row_records, why text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     former integer := ledger_to_resume(known);
-    -- The same answer may have been given, and rows sent after it, in the time that a restore has lost.
+    -- In the time that a restore has lost, a person may have given the same answer, and rows may have been sent after
+    -- it. The new ledger would lack those rows, so it needs confirmation.
     may_have_sent boolean := known.restored_after IS NOT NULL
         AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND id > known.restored_after AND is_whole);
 BEGIN
@@ -9400,13 +13611,15 @@ BEGIN
         destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline, receiver, sources
     )
     SELECT known.destination_id, known.query, known.row_key, known.send, why = 'other_key_type' OR may_have_sent,
-           known.known_system, known.known_timeline, receiver_in_force(known.destination_id),
+           known.known_system, known.known_timeline, active_receiver(known.destination_id),
            CASE why WHEN 'other_source' THEN ARRAY[known.question_about] ELSE '{}' END
     WHERE NOT FOUND;
 END $$;
 REVOKE ALL ON FUNCTION start_new_ledger FROM PUBLIC;
 COMMENT ON FUNCTION start_new_ledger IS
-    'Retires a ledger because it is about another receiver, other rows or other keys. Its rows can still be found.';
+    'Retires a ledger because the receiver, the source or the keys have changed, and replaces it with ledger_to_resume '
+    'or else with an empty one. `why` is the question that was answered. People can still find the rows of the retired '
+    'ledger.';
 
 CREATE OR REPLACE FUNCTION take_over_ledger(known row_records) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -9421,7 +13634,8 @@ DECLARE
 BEGIN
     UPDATE row_records SET question = NULL, lacks_earlier_files = true WHERE id = known.id;
     IF earlier.id IS NOT NULL THEN
-        -- The two change places, so the earlier destination waits for a person if it is ever used again.
+        -- The two destinations swap ledgers. The earlier one gets the empty, unconfirmed ledger, so its jobs wait for a
+        -- person if it is ever used again. The empty query name avoids a unique violation during the swap.
         UPDATE row_records SET query = '' WHERE id = known.id;
         UPDATE row_records
         SET destination_id = known.destination_id, send = known.send, receiver = known.receiver
@@ -9434,49 +13648,50 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION take_over_ledger FROM PUBLIC;
 COMMENT ON FUNCTION take_over_ledger IS
-    'Gives a new destination the ledger of the one whose place it takes. If their keys differ, a person must skip the '
-    'rows that were sent.';
+    'Gives a new destination the ledger of the destination that it replaces. If that has no ledger with the same query '
+    'name and row key, jobs wait until a person has skipped the rows that were sent and confirmed the ledger.';
 
 CREATE OR REPLACE FUNCTION answer_ledger_question(destination uuid, asked text, is_yes boolean, person text, why text)
 RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    known row_records;
+    ledger row_records;
 BEGIN
     PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     IF installation_in_recovery_mode() OR why_rows_wait(destination) IS DISTINCT FROM asked THEN
         RETURN false;
     END IF;
-    FOR known IN
+    FOR ledger IN
         SELECT *
         FROM row_records AS one
         WHERE destination_id = destination AND retired_at IS NULL AND why_ledger_waits(one) = asked
     LOOP
-        UPDATE row_records SET question = NULL WHERE id = known.id AND question = asked;
+        UPDATE row_records SET question = NULL WHERE id = ledger.id AND question = asked;
         IF asked = 'takeover' THEN
-            PERFORM take_over_ledger(known) WHERE is_yes;
+            PERFORM take_over_ledger(ledger) WHERE is_yes;
         ELSIF asked = 'purged' AND is_yes THEN
+            -- The partner has the old rows. An empty skip moves the watermark of the new scope past the purged ones.
             INSERT INTO row_batches (
                 record_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, covers_until
             )
-            SELECT known.id, 'skip', person, why, known.send, clock_timestamp(), false,
-                   decode(known.question_about, 'hex'),
-                   greatest(max(watermark(known.id, scope_digest)), known.purged_until)
+            SELECT ledger.id, 'skip', person, why, ledger.send, clock_timestamp(), false,
+                   decode(ledger.question_about, 'hex'),
+                   greatest(max(watermark(ledger.id, scope_digest)), ledger.purged_until)
             FROM (
-                SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = known.id AND covers_until IS NOT NULL
+                SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = ledger.id AND covers_until IS NOT NULL
             ) AS earlier;
         ELSIF asked = 'purged' THEN
             UPDATE row_records
             SET scopes_past_purge = scopes_past_purge || decode(question_about, 'hex')
-            WHERE id = known.id;
-        ELSIF is_yes AND ledger_to_resume(known) IS NULL THEN
+            WHERE id = ledger.id;
+        ELSIF is_yes AND ledger_to_resume(ledger) IS NULL THEN
             UPDATE row_records
-            SET receiver = receiver_in_force(destination),
+            SET receiver = active_receiver(destination),
                 sources = CASE asked WHEN 'other_source' THEN sources || question_about ELSE sources END,
                 key_type = CASE asked WHEN 'other_key_type' THEN question_about ELSE key_type END
-            WHERE id = known.id;
+            WHERE id = ledger.id;
         ELSE
-            PERFORM start_new_ledger(known, asked);
+            PERFORM start_new_ledger(ledger, asked);
         END IF;
     END LOOP;
     UPDATE row_records SET last_answer = is_yes WHERE destination_id = destination;
@@ -9491,8 +13706,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION answer_ledger_question FROM PUBLIC;
 COMMENT ON FUNCTION answer_ledger_question IS
-    'Records a person''s answer. Yes always means that what was sent before still counts. False if that question is '
-    'not the open one.';
+    'Applies a person''s answer to the question `asked`, and wakes the destination''s queued jobs. Yes always means '
+    'that rows which were sent before still count as sent. Returns false in recovery mode, or if that question is not '
+    'the open one.';
 GRANT EXECUTE ON FUNCTION answer_ledger_question TO waybill_api;
 
 CREATE OR REPLACE FUNCTION last_ledger_decision(destination uuid) RETURNS boolean
@@ -9503,13 +13719,14 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 REVOKE ALL ON FUNCTION last_ledger_decision FROM PUBLIC;
 COMMENT ON FUNCTION last_ledger_decision IS
-    'The last answer about a destination''s ledgers. Null while its jobs wait again.';
+    'True if a person answered the last question about a destination''s ledgers with yes, and false if with no. Null '
+    'if there was none, or while its jobs wait again.';
 GRANT EXECUTE ON FUNCTION last_ledger_decision TO waybill_api;
 
 CREATE OR REPLACE FUNCTION describe_ledger_question(destination uuid) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT CASE why_ledger_waits(known)
-        WHEN 'other_receiver' THEN jsonb_build_object('was', receiver, 'now', receiver_in_force(destination))
+    SELECT CASE why_ledger_waits(ledger)
+        WHEN 'other_receiver' THEN jsonb_build_object('was', receiver, 'now', active_receiver(destination))
         WHEN 'other_source' THEN jsonb_build_object('was', sources[cardinality(sources)], 'now', question_about)
         WHEN 'other_key_type' THEN jsonb_build_object('was', key_type, 'now', question_about)
         WHEN 'earlier_files' THEN jsonb_build_object(
@@ -9520,17 +13737,20 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                 SELECT jsonb_build_object('other_destination', name) FROM destinations WHERE id::text = question_about
             )
     END || jsonb_build_object(
-        'wait', why_ledger_waits(known), 'query', query, 'was_used_before', ledger_to_resume(known) IS NOT NULL
+        'wait', why_ledger_waits(ledger), 'query', query, 'was_used_before', ledger_to_resume(ledger) IS NOT NULL
     )
-    FROM row_records AS known
-    WHERE destination_id = destination AND retired_at IS NULL AND why_ledger_waits(known) = why_rows_wait(destination)
+    FROM row_records AS ledger
+    WHERE destination_id = destination
+      AND retired_at IS NULL
+      AND why_ledger_waits(ledger) = why_rows_wait(destination)
     LIMIT 1
 $$;
 REVOKE ALL ON FUNCTION describe_ledger_question FROM PUBLIC;
-COMMENT ON FUNCTION describe_ledger_question IS 'The facts behind the open question of a destination.';
+COMMENT ON FUNCTION describe_ledger_question IS
+    'Returns the facts behind the open question about a destination''s ledgers, such as the former and the new '
+    'receiver. Null if there is no question.';
 GRANT EXECUTE ON FUNCTION describe_ledger_question TO waybill_api, waybill_corrector, waybill_reader,
-    waybill_reconciler,
-    waybill_recovery, waybill_worker;
+    waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION ledgers_with_same_question(destination uuid)
 RETURNS TABLE (other uuid, ledger integer, question text, about text)
@@ -9542,7 +13762,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
       AND its.retired_at IS NULL
       AND its.destination_id <> own.destination_id
       AND own.question = why_rows_wait(own.destination_id)
-      -- One table can keep its keys in a new database while another starts again at 1.
+      -- The answer holds only for the same query and key. In a new database, one table can keep its keys while another
+      -- starts again at 1.
       AND (its.query, its.row_key) = (own.query, own.row_key)
       AND (
           SELECT count(DISTINCT query_digest) = 1 AND count(*) = 2
@@ -9576,8 +13797,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 REVOKE ALL ON FUNCTION ledgers_with_same_question FROM PUBLIC;
 COMMENT ON FUNCTION ledgers_with_same_question IS
-    'The ledgers of other destinations that ask this one''s question about the same query and source, or will with '
-    'their next build.';
+    'Returns the ledgers of other destinations that have the same open question as this destination, about the same '
+    'query and source, or that will have it at their next build.';
 GRANT EXECUTE ON FUNCTION ledgers_with_same_question TO waybill_api;
 
 CREATE OR REPLACE FUNCTION share_ledger_question(destination uuid, with_other uuid) RETURNS void
@@ -9588,13 +13809,15 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
 $$;
 REVOKE ALL ON FUNCTION share_ledger_question FROM PUBLIC;
 COMMENT ON FUNCTION share_ledger_question IS
-    'Lets one of those destinations ask the question now, so that it can be answered.';
+    'Raises a destination''s open question at the destination with_other too, if ledgers_with_same_question lists it. '
+    'A person can then answer it there without waiting for a build.';
 GRANT EXECUTE ON FUNCTION share_ledger_question TO waybill_api;
 
 CREATE OR REPLACE FUNCTION owed_rows_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     batches row_batches[] := ARRAY(SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one);
-    -- What an earlier build owes may now wait in this job's own file or set, which is not a later file.
+    -- A row that an earlier build owes may be waiting in this job's own file or set. It must not be reported as being
+    -- in a later file.
     own_batches bigint[] := ARRAY(
         SELECT batch.id
         FROM unnest(batches) AS batch
@@ -9614,7 +13837,7 @@ BEGIN
         ),
         'has_counted', EXISTS (
             SELECT FROM unnest(batches) AS batch
-            JOIN row_records AS known ON known.id = batch.record_id
+            JOIN row_records AS ledger ON ledger.id = batch.record_id
             WHERE counts_debts AND rows_taken > 0 AND retired_at IS NULL
         ),
         'is_known', (SELECT coalesce(bool_or(built_at IS NOT NULL), false) FROM unnest(batches))
@@ -9632,11 +13855,11 @@ BEGIN
                         CASE WHEN bool_and(is_carried) THEN 'on_its_way' ELSE 'due' END
                     ) AS why,
                     bool_and(is_surplus) AS is_surplus
-                FROM unnest(batches) AS batch, rows_owed_by(batch) AS debt
+                FROM unnest(batches) AS batch, rows_owed_by(batch) AS owed_row
                 WHERE needs_person
                    OR NOT is_carried
                    OR (
-                       SELECT batch_id = ANY (own_batches) FROM row_entries WHERE key = debt.key AND is_current
+                       SELECT batch_id = ANY (own_batches) FROM row_entries WHERE key = owed_row.key AND is_current
                    ) IS NOT TRUE
                 GROUP BY key
             ) AS owed
@@ -9645,7 +13868,9 @@ BEGIN
     );
 END $$;
 REVOKE ALL ON FUNCTION owed_rows_of FROM PUBLIC;
-COMMENT ON FUNCTION owed_rows_of IS 'How many rows a job''s delivery owes, by the reason.';
+COMMENT ON FUNCTION owed_rows_of IS
+    'Counts the rows that a job''s delivery owes, by reason, and those that its builder dropped or that were '
+    'withdrawn. OwedByDelivery in host/store/src/rows/of_job.rs describes the fields.';
 
 CREATE OR REPLACE FUNCTION amounts_between(batch bigint, first integer, until integer)
 RETURNS TABLE (currency text, decimals integer, rows integer, amount numeric) LANGUAGE sql STABLE AS $$
@@ -9664,19 +13889,20 @@ RETURNS TABLE (currency text, decimals integer, rows integer, amount numeric) LA
 $$;
 REVOKE ALL ON FUNCTION amounts_between FROM PUBLIC;
 COMMENT ON FUNCTION amounts_between IS
-    'Terms that add up to the amounts at a range of positions: the stored sums of the whole chunks in it, and the '
-    'single amounts before and after them.';
+    'Returns partial sums that add up to the amounts of a batch from the position `first` up to, but excluding, '
+    '`until`. They are the stored sums of the whole chunks of 1,024 rows in that range, and the single amounts before '
+    'and after those.';
 
 CREATE OR REPLACE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUAGE sql STABLE AS $$
-    -- The rows of each file in each batch, with the verdict on those that no answer names.
+    -- The range of positions that each file has in each batch. `unnamed` is the verdict on rows that no answer names.
     WITH file AS MATERIALIZED (
-        SELECT batch.id AS batch_id, batch.query, bounds.*, tied.parts, said.*,
+        SELECT batch.id AS batch_id, batch.query, bounds.*, job_parts.parts, said.*,
                answers.pending_rows > 0 AS has_pending_rows,
-               -- Reading all rows in their order is then cheaper than looking up each one that is named.
+               -- If the answers name many rows, reading all rows in order is cheaper than looking up each named one.
                coalesce(said.unnamed IS NULL AND answers.accepted_rows * 4 > answers.total_rows, false) AS names_many
         FROM unnest(senders) AS sender
         LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = sender.id OFFSET 0) AS answers ON true
-        CROSS JOIN LATERAL (SELECT array_agg((part).id) AS parts FROM parts_of_job(sender.id)) AS tied
+        CROSS JOIN LATERAL (SELECT array_agg((part).id) AS parts FROM parts_of_job(sender.id)) AS job_parts
         CROSS JOIN LATERAL (
             SELECT is_clear AND answers.result <> 'refused' AS is_judged_by_row,
                    CASE
@@ -9725,10 +13951,10 @@ CREATE OR REPLACE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums js
             SELECT found.*
             FROM (
                 SELECT DISTINCT row_digest
-                FROM unnest(parts) AS tied (id), LATERAL (
-                    SELECT row_digest FROM answer_rows WHERE part_id = tied.id AND result <> 'accepted'
+                FROM unnest(parts) AS job_parts (id), LATERAL (
+                    SELECT row_digest FROM answer_rows WHERE part_id = job_parts.id AND result <> 'accepted'
                     UNION ALL
-                    SELECT row_digest FROM answer_rows WHERE unnamed IS NULL AND part_id = tied.id
+                    SELECT row_digest FROM answer_rows WHERE unnamed IS NULL AND part_id = job_parts.id
                     OFFSET 0
                 ) AS said
                 WHERE NOT names_many
@@ -9750,9 +13976,9 @@ CREATE OR REPLACE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums js
         WHERE is_judged_by_row
         GROUP BY file.batch_id, file.query, own.position, own.currency, own.amount
     ),
-    -- Several files of a set can have the same row. It counts once, with the worst of their verdicts. So this walks
-    -- through each batch, and counts the files that include each position at which a file begins or ends, or a row is
-    -- named.
+    -- Several files of a set can have the same row, which must count once, with the worst of their verdicts. So this
+    -- sweeps over the positions of each batch. `step` is 1 where a file begins, -1 where it ends, and 0 at a named row,
+    -- and its running sum is the number of files that include the position.
     point AS MATERIALIZED (
         SELECT batch_id, query, position, currency, amount, verdict, step = 0 AS is_named,
                lead(position) OVER (PARTITION BY batch_id, step = 0 ORDER BY position) AS until,
@@ -9800,27 +14026,29 @@ CREATE OR REPLACE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums js
 $$;
 REVOKE ALL ON FUNCTION sums_of FROM PUBLIC;
 COMMENT ON FUNCTION sums_of IS
-    'The exact sums of the rows in these jobs'' files, and of those that the partner has accepted and refused, unless '
-    'their answers about a file disagree.';
+    'Returns the exact sums of the amounts in these jobs'' files, by query and currency: sent, accepted and refused. A '
+    'file about which the partner''s answers disagree counts only as sent.';
 
-CREATE OR REPLACE FUNCTION owed_at(destination uuid) RETURNS TABLE (query text, batch bigint, why text, words text[], cause text)
+CREATE OR REPLACE FUNCTION owed_rows_at(destination uuid)
+RETURNS TABLE (query text, batch bigint, why text, words text[], cause text)
 LANGUAGE sql STABLE AS $$
-    SELECT known.query, owed.*
-    FROM public.row_records AS known,
+    SELECT ledger.query, owed.*
+    FROM public.row_records AS ledger,
          LATERAL (
              SELECT batch_id,
                     CASE
                         WHEN carried_by IN (
                             SELECT id
                             FROM public.row_batches AS one
-                            WHERE record_id = known.id AND is_open AND isempty(public.rows_to_owe_again(one))
+                            WHERE record_id = ledger.id AND is_open AND isempty(public.rows_to_owe_again(one))
                         ) THEN 'on_its_way'
                         WHEN is_missing THEN 'missing'
                         ELSE why
                     END,
                     words, CASE why WHEN 'bad' THEN cause END
-             FROM public.owed_rows_in(known.id)
+             FROM public.owed_rows_in(ledger.id)
              UNION ALL
+             -- The rows of files that did not arrive are owed even before the next build adds them to `row_debts`.
              SELECT one.id, 'due', NULL, NULL
              FROM public.row_batches AS one, public.rows_to_owe_again(one) AS positions,
                   LATERAL (
@@ -9831,28 +14059,61 @@ LANGUAGE sql STABLE AS $$
                         AND position <@ positions
                         AND (SELECT true FROM public.row_debts WHERE key = entry.key) IS NULL
                       OFFSET 0
-                  ) AS returned
-             WHERE record_id = known.id AND (is_open OR held <> applied)
+                  ) AS owed_again
+             WHERE record_id = ledger.id AND (is_open OR held <> applied)
          ) AS owed
     WHERE destination_id = destination AND retired_at IS NULL
 $$;
-REVOKE ALL ON FUNCTION owed_at FROM PUBLIC;
-COMMENT ON FUNCTION owed_at IS 'The rows that a destination owes, each with the batch that found it.';
+REVOKE ALL ON FUNCTION owed_rows_at FROM PUBLIC;
+COMMENT ON FUNCTION owed_rows_at IS
+    'Returns the rows that a destination owes, each with the batch that found it. `words` has the values of the key if '
+    'they are stored, and `cause` the builder''s error for an invalid row.';
+
+CREATE OR REPLACE FUNCTION list_owed_rows(destination uuid, most integer) RETURNS jsonb
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT coalesce(
+        jsonb_agg(jsonb_build_object(
+            'query', query,
+            'why', why,
+            'key', words,
+            'cause', cause,
+            'rows', count,
+            'delivery_key', (
+                SELECT delivery_key
+                FROM row_batches
+                JOIN export_jobs ON export_jobs.id = job_id
+                WHERE row_batches.id = batch
+            )
+        )),
+        '[]'
+    )
+    FROM (
+        SELECT query, batch, why, words, cause, count(*)
+        FROM owed_rows_at(destination)
+        GROUP BY query, batch, why, words, cause
+        ORDER BY why IN ('due', 'on_its_way'), batch, length(words::text), words LIMIT most
+    ) AS listed
+$$;
+REVOKE ALL ON FUNCTION list_owed_rows FROM PUBLIC;
+COMMENT ON FUNCTION list_owed_rows IS
+    'Lists the owed rows of a destination in up to `most` items, beginning with those that need a person. Rows whose '
+    'keys are not stored are counted by file.';
+GRANT EXECUTE ON FUNCTION list_owed_rows TO waybill_api;
 
 CREATE OR REPLACE FUNCTION describe_ledger_of(destination uuid) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT jsonb_build_object(
         'owed', (
             SELECT coalesce(jsonb_object_agg(why, count), '{}')
-            FROM (SELECT why, count(*) FROM owed_at(destination) GROUP BY why) AS counted
+            FROM (SELECT why, count(*) FROM owed_rows_at(destination) GROUP BY why) AS counted
         ),
         'delivered_until', (
-            SELECT coalesce(jsonb_object_agg(query, delivered_until(known.id, scope_digest)), '{}')
-            FROM row_records AS known,
+            SELECT coalesce(jsonb_object_agg(query, delivered_until(ledger.id, scope_digest)), '{}')
+            FROM row_records AS ledger,
                  LATERAL (
                      SELECT scope_digest
                      FROM row_batches
-                     WHERE record_id = known.id AND covers_until IS NOT NULL
+                     WHERE record_id = ledger.id AND covers_until IS NOT NULL
                      ORDER BY id DESC LIMIT 1
                  ) AS last
             WHERE destination_id = destination AND retired_at IS NULL
@@ -9864,7 +14125,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 REVOKE ALL ON FUNCTION describe_ledger_of FROM PUBLIC;
 COMMENT ON FUNCTION describe_ledger_of IS
-    'What a destination owes, how far it has delivered, and what its last balance found.';
+    'Returns the number of rows that a destination owes for each reason, the watermark of each query, and the result '
+    'of the last balance.';
 GRANT EXECUTE ON FUNCTION describe_ledger_of TO waybill_api, waybill_reader, waybill_worker;
 
 CREATE OR REPLACE FUNCTION look_up_rows(keys uuid[]) RETURNS jsonb
@@ -9872,8 +14134,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     SELECT jsonb_agg(
         jsonb_build_object(
             'standing', CASE
-                WHEN debt.why = 'unsure' THEN 'in_doubt'
-                WHEN debt.why IS NOT NULL THEN 'owed'
+                WHEN owed_row.why = 'unsure' THEN 'in_doubt'
+                WHEN owed_row.why IS NOT NULL THEN 'owed'
                 ELSE coalesce(standing, 'not_on_record')
             END,
             'job', job,
@@ -9883,10 +14145,14 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         ORDER BY place
     )
     FROM status_of_rows(keys)
-    LEFT JOIN LATERAL (SELECT why FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1) AS debt ON true
+    LEFT JOIN LATERAL (
+        SELECT why FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1
+    ) AS owed_row ON true
 $$;
 REVOKE ALL ON FUNCTION look_up_rows FROM PUBLIC;
-COMMENT ON FUNCTION look_up_rows IS 'The status of each of these rows, in their order.';
+COMMENT ON FUNCTION look_up_rows IS
+    'Returns the status (standing), job and partner''s verdict of each of these rows, in the order of keys. The status '
+    'is not_on_record if a row is neither in the ledger nor owed.';
 GRANT EXECUTE ON FUNCTION look_up_rows TO waybill_api;
 
 CREATE OR REPLACE FUNCTION row_findings() RETURNS TABLE (kind text, destination uuid, subject text, why text)
@@ -9900,8 +14166,8 @@ BEGIN
     )
     SELECT DISTINCT 'rows_to_follow', keyed.id, query, NULL::text
     FROM keyed
-    JOIN row_records AS known ON destination_id = keyed.id AND retired_at IS NULL
-    JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
+    JOIN row_records AS ledger ON destination_id = keyed.id AND retired_at IS NULL
+    JOIN row_batches AS batch ON record_id = ledger.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
     WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1)
     UNION ALL
     SELECT 'deletions_unsent', keyed.id, query, NULL
@@ -9924,7 +14190,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION row_findings FROM PUBLIC;
 COMMENT ON FUNCTION row_findings IS
-    'What the doctor says about rows and sources, apart from what needs a person, which is in open_concerns.';
+    'Returns the doctor''s notes about rows and sources. Findings that need a person are in open_concerns instead. The '
+    'kinds are rows_to_follow (owed rows wait for the next file), deletions_unsent (send = "changes" does not report '
+    'deleted rows), no_balance (no daily balance is set), query_unchecked (a query has an error that is not certain) '
+    'and source_in_doubt (a build has left a note about its source).';
 GRANT EXECUTE ON FUNCTION row_findings TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -9939,7 +14208,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     )
 $$;
 REVOKE ALL ON FUNCTION unknown_rows FROM PUBLIC;
-COMMENT ON FUNCTION unknown_rows IS 'Those of these rows that are neither in the ledger, nor owed or withdrawn.';
+COMMENT ON FUNCTION unknown_rows IS
+    'Returns those of these keys that have no current entry in a ledger, and are neither owed nor withdrawn.';
 GRANT EXECUTE ON FUNCTION unknown_rows TO waybill_api, waybill_worker;
 
 CREATE OR REPLACE FUNCTION reopen_refusals(batch row_batches) RETURNS void
@@ -9952,7 +14222,8 @@ BEGIN
         FROM jobs_with_batch(batch)
         WHERE (SELECT result FROM job_answers WHERE job_id = (job).id) IN ('partly_accepted', 'refused')
     LOOP
-        -- The conflict would wait for whoever changes that problem, and they may be waiting for the record.
+        -- ON CONFLICT alone would wait for a transaction that is changing the open problem. That transaction may be
+        -- waiting for the ledger's lock, which would be a deadlock.
         CONTINUE WHEN EXISTS (
             SELECT FROM problems
             WHERE tenant_id = refused.tenant_id AND delivery_key = owed_key(refused) AND closed_at IS NULL
@@ -9966,8 +14237,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION reopen_refusals FROM PUBLIC;
 COMMENT ON FUNCTION reopen_refusals IS
-    'Opens the problem of a refusal again, once the newer version that had taken the place of a refused row has not '
-    'arrived.';
+    'Reopens the problems of the files of a batch that the partner has refused wholly or partly. A newer version of a '
+    'refused row closes such a problem, so it must open again if that version does not arrive.';
 
 CREATE OR REPLACE FUNCTION choose_current(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
@@ -9985,8 +14256,9 @@ BEGIN
             SELECT (
                 SELECT ctid
                 FROM row_entries
-                WHERE key = one AND NOT is_current AND batch_id + 0 = (SELECT max(batch_id)
-                FROM active_entries_of_row(one))
+                WHERE key = one
+                  AND NOT is_current
+                  AND batch_id + 0 = (SELECT max(batch_id) FROM active_entries_of_row(one))
             )
             FROM unnest(keys) AS one
         ))
@@ -9999,7 +14271,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION choose_current FROM PUBLIC;
 COMMENT ON FUNCTION choose_current IS
-    'Makes the latest entry of each row that is neither returned nor released its current one.';
+    'Makes the latest active entry of each of these rows its current one. An entry is active if its row has arrived or '
+    'still may, and no person has marked it to be sent again.';
 
 CREATE OR REPLACE FUNCTION apply_row_batch(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -10024,8 +14297,9 @@ BEGIN
       AND position >> 14 = chunk
       AND position <@ (part - batch.held)
       AND released_by IS NULL;
-    -- Only a file that has passed cutoff 2 can turn out to have arrived.
-    -- The rows of a file that an approver has refused are compared with those of the next one.
+    -- Only a file that has passed cutoff 2, the authorization to send, can later turn out to have arrived, so the
+    -- entries of other files can be deleted. Those of a file that an approver has refused stay, to be compared with the
+    -- rows of the next file. Those of a piece stay too, because its owed rows are looked up through them.
     IF NOT EXISTS (SELECT FROM jobs_with_batch(batch) WHERE (job).delivery_authorized_at IS NOT NULL)
        AND NOT EXISTS (SELECT FROM export_jobs AS job WHERE id = batch.job_id AND is_refused(job))
        AND NOT is_batch_of_piece(batch)
@@ -10037,7 +14311,8 @@ BEGIN
           AND position >= lower(part)
           AND position < upper(part)
           AND position <@ (part - batch.held);
-        -- This form finds each debt by its index, and inserts none.
+        -- Move the amounts to the owed rows. This is an update written as an upsert, so that each owed row is found
+        -- through the index. It never inserts a row.
         WITH gone AS (
             DELETE FROM row_amounts
             WHERE batch_id = batch.id
@@ -10058,33 +14333,36 @@ BEGIN
     UPDATE row_batches SET applied = (applied - part) + (held * part) WHERE id = batch.id;
 END $$;
 REVOKE ALL ON FUNCTION apply_row_batch FROM PUBLIC;
-COMMENT ON FUNCTION apply_row_batch IS 'Brings is_current in line with held, for at most 16,384 rows of a batch.';
+COMMENT ON FUNCTION apply_row_batch IS
+    'Applies a change of a batch''s held positions to at most 16,384 of its rows. Rows that did not arrive become owed '
+    'again, and the current entry of each row is chosen anew.';
 
 CREATE OR REPLACE FUNCTION review_row_batch(named bigint, may_return boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     batch row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
-    now record := status_of_batch(batch);
+    batch_status record := status_of_batch(batch);
     read int4multirange := int4multirange(int4range(0, batch.rows_read));
 BEGIN
     IF NOT may_return THEN
-        now.held := now.held + batch.held;
-        now.is_open := true;
+        batch_status.held := batch_status.held + batch.held;
+        batch_status.is_open := true;
     END IF;
-    IF NOT batch.counts_debts AND batch.rows_taken > 0 AND NOT isempty((batch.held - now.held) * read) THEN
+    -- If the batch does not track owed rows, only an earlier watermark makes the query find its undelivered rows again.
+    IF NOT batch.counts_debts AND batch.rows_taken > 0 AND NOT isempty((batch.held - batch_status.held) * read) THEN
         PERFORM rewind_watermark(batch);
     END IF;
     UPDATE row_batches
-    SET held = now.held, is_open = now.is_open,
-        covers_until = CASE WHEN built_at IS NOT NULL OR now.is_open THEN covers_until END,
-        rows_dropped = CASE WHEN isempty(now.held) THEN 0 ELSE rows_dropped END,
-        returned_at = CASE WHEN held <@ now.held THEN returned_at ELSE clock_timestamp() END,
-        revived_at = CASE WHEN isempty((now.held - held) * read) THEN revived_at ELSE clock_timestamp() END
-    WHERE id = named AND (held, is_open) <> (now.held, now.is_open);
+    SET held = batch_status.held, is_open = batch_status.is_open,
+        covers_until = CASE WHEN built_at IS NOT NULL OR batch_status.is_open THEN covers_until END,
+        rows_dropped = CASE WHEN isempty(batch_status.held) THEN 0 ELSE rows_dropped END,
+        returned_at = CASE WHEN held <@ batch_status.held THEN returned_at ELSE clock_timestamp() END,
+        revived_at = CASE WHEN isempty((batch_status.held - held) * read) THEN revived_at ELSE clock_timestamp() END
+    WHERE id = named AND (held, is_open) <> (batch_status.held, batch_status.is_open);
 END $$;
 REVOKE ALL ON FUNCTION review_row_batch FROM PUBLIC;
 COMMENT ON FUNCTION review_row_batch IS
-    'Writes down how a batch stands. Without may_return it keeps its rows, which a replacement can then still send '
-    'from the kept file.';
+    'Stores the status of the batch `named`, as it follows from the state of its jobs. If may_return is false, the '
+    'batch stays open and gives up no rows, so that a replacement can still send them from the kept file.';
 
 CREATE OR REPLACE FUNCTION reopen_rows(tenant uuid, destination uuid, of_key text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -10097,19 +14375,19 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION reopen_rows FROM PUBLIC;
 COMMENT ON FUNCTION reopen_rows IS
-    'Reviews the rows of a delivery whose recorded outcome has changed or is disputed. Rows that may have arrived '
-    'count again at once.';
+    'Reviews the batches of a delivery whose recorded outcome was corrected or is disputed. Rows that may have arrived '
+    'count as sent again immediately, without waiting for the next build.';
 
 CREATE OR REPLACE FUNCTION update_owed_rows(of_record integer) RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     batch row_batches;
-    paying record;
+    delivered record;
     handled bigint := 0;
     removed bigint;
 BEGIN
     FOR batch IN SELECT * FROM row_batches WHERE record_id = of_record AND held <> applied LOOP
         PERFORM apply_row_batch(batch);
-        -- One step takes many small batches. Each costs about as much as 64 rows.
+        -- One call can handle many small batches. The overhead of each batch is about the cost of 64 rows.
         handled := handled + batch.rows_taken + 64;
         EXIT WHEN handled >= 16384;
     END LOOP;
@@ -10118,11 +14396,11 @@ BEGIN
     ELSIF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND has_debts) THEN
         RETURN false;
     END IF;
-    FOR paying IN SELECT * FROM batches_delivering_owed_rows(of_record) LOOP
+    FOR delivered IN SELECT * FROM batches_delivering_owed_rows(of_record) LOOP
         DELETE FROM row_debts
-        WHERE ctid = ANY (
-            ARRAY(SELECT ctid FROM row_debts WHERE carried_by = paying.payer AND position <@ paying.arrived LIMIT 65536)
-        );
+        WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM row_debts WHERE carried_by = delivered.payer AND position <@ delivered.arrived LIMIT 65536
+        ));
         GET DIAGNOSTICS removed = ROW_COUNT;
         handled := handled + removed;
         EXIT WHEN handled >= 65536;
@@ -10141,8 +14419,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION update_owed_rows FROM PUBLIC;
 COMMENT ON FUNCTION update_owed_rows IS
-    'Does one short step of turning returned rows into debts, or of removing paid debts. True if the caller must '
-    'repeat the call.';
+    'Does one short step of updating a ledger''s owed rows: it adds rows whose file did not arrive, or removes rows '
+    'that have been delivered. Returns true if the caller must call it again.';
 
 CREATE OR REPLACE FUNCTION note_search_terms(of_batch bigint, columns text[], terms uuid[], keys uuid[]) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -10155,14 +14433,16 @@ BEGIN
         FROM unnest(columns) AS name
     )
     WHERE id = own.record_id AND (searchable_since ?& columns AND searchable_since - columns = '{}') IS NOT TRUE;
-    -- A build and a balance may insert the same terms at once. In the same order, they cannot deadlock.
+    -- A build and a balance may insert the same terms concurrently. Both insert in sorted order, so they cannot
+    -- deadlock.
     INSERT INTO row_search_terms (term, key)
     SELECT * FROM unnest(terms, keys) ORDER BY 1, 2
     ON CONFLICT DO NOTHING;
 END $$;
 REVOKE ALL ON FUNCTION note_search_terms FROM PUBLIC;
 COMMENT ON FUNCTION note_search_terms IS
-    'Records the values by which rows can be found, and since when each of these columns is recorded.';
+    'Stores search terms, each with the digest of its row''s key, and records since when each of these find_by columns '
+    'is searchable.';
 GRANT EXECUTE ON FUNCTION note_search_terms TO waybill_api, waybill_worker;
 
 CREATE OR REPLACE FUNCTION rows_with_terms(terms uuid[]) RETURNS TABLE (term uuid, key uuid)
@@ -10171,7 +14451,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     FROM unnest(terms) AS wanted, LATERAL (SELECT key FROM row_search_terms WHERE term = wanted LIMIT 100) AS found
 $$;
 REVOKE ALL ON FUNCTION rows_with_terms FROM PUBLIC;
-COMMENT ON FUNCTION rows_with_terms IS 'Up to a hundred rows for each of these search terms.';
+COMMENT ON FUNCTION rows_with_terms IS 'Returns the key digests of up to 100 rows for each of these search terms.';
 GRANT EXECUTE ON FUNCTION rows_with_terms TO waybill_api;
 
 CREATE OR REPLACE FUNCTION batches_with_row(digest uuid) RETURNS SETOF row_batches
@@ -10189,15 +14469,16 @@ BEGIN
     ) AS found, LATERAL (SELECT * FROM row_batches WHERE id = found.batch_id OFFSET 0) AS batch;
 END $$;
 REVOKE ALL ON FUNCTION batches_with_row FROM PUBLIC;
-COMMENT ON FUNCTION batches_with_row IS 'The batches that have taken a row, or that found it and left it unsent.';
+COMMENT ON FUNCTION batches_with_row IS
+    'Returns the batches that have taken the row with this key digest, or that found it and left it owed or withdrawn.';
 GRANT EXECUTE ON FUNCTION batches_with_row TO waybill_api, waybill_worker;
 
 CREATE OR REPLACE FUNCTION mark_rows_to_send_again(of_record integer, keys uuid[], person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    release bigint;
+    decision_batch bigint;
     holders bigint[];
-    released integer;
+    marked_rows integer;
     places int4multirange[];
 BEGIN
     PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
@@ -10206,10 +14487,11 @@ BEGIN
     FROM row_records
     WHERE id = of_record
     RETURNING id
-    INTO release;
-    -- A debt whose row has arrived is over. The release begins a new one.
-    DELETE FROM row_debts AS debt USING batches_delivering_owed_rows(of_record)
-    WHERE key = ANY (keys) AND carried_by + 0 = payer AND debt.position <@ arrived;
+    INTO decision_batch;
+    -- A row that has arrived may still be listed as owed from before. Remove that, because the row is owed anew from
+    -- this decision.
+    DELETE FROM row_debts AS owed_row USING batches_delivering_owed_rows(of_record)
+    WHERE key = ANY (keys) AND carried_by + 0 = payer AND owed_row.position <@ arrived;
     DELETE FROM changed_rows WHERE key = ANY (keys);
     PERFORM make_due(keys);
     PERFORM CASE
@@ -10218,14 +14500,14 @@ BEGIN
     END
     FROM (
         SELECT batch_id, array_agg(key) AS owed, array_agg(digest) AS digests
-        FROM unnest(keys) AS one, LATERAL (SELECT *
-        FROM active_entries_of_row(one) ORDER BY batch_id DESC LIMIT 1) AS holder
+        FROM unnest(keys) AS one,
+             LATERAL (SELECT * FROM active_entries_of_row(one) ORDER BY batch_id DESC LIMIT 1) AS holder
         GROUP BY batch_id
     ) AS latest
     JOIN row_batches AS batch ON batch.id = latest.batch_id;
     WITH freed AS (
         UPDATE row_entries AS entry
-        SET released_by = release, is_current = false
+        SET released_by = decision_batch, is_current = false
         WHERE ctid = ANY (ARRAY(
             SELECT found.ctid
             FROM unnest(keys) AS one,
@@ -10245,23 +14527,26 @@ BEGIN
         RETURNING key, batch_id, position
     )
     SELECT array_agg(batch_id), array_agg(positions), (SELECT count(DISTINCT key) FROM freed)
-    INTO holders, places, released
+    INTO holders, places, marked_rows
     FROM (
         SELECT batch_id, range_agg(int4range(position, position + 1)) AS positions FROM freed GROUP BY batch_id
     ) AS holder;
-    -- A recovery only repeats what the journals have already.
+    -- The audit entry takes the decision to the journals. In recovery mode, the decision is being restored from a
+    -- journal, which already has it.
     PERFORM note_write_off(holder, positions, person, why, true)
     FROM unnest(holders, places) AS one (holder, positions)
     WHERE NOT installation_in_recovery_mode();
     UPDATE row_batches SET was_passed = true WHERE id = ANY (holders);
-    -- A build that is under way may have withheld these rows already, and must not call them missing.
-    UPDATE row_debts SET seen_by = release, carried_by = NULL, position = NULL WHERE key = ANY (keys);
-    UPDATE row_batches SET rows_taken = released WHERE id = release;
-    RETURN released;
+    -- A running build may already have filtered these rows out as sent. Advancing `seen_by` keeps it from marking them
+    -- as missing from the query when it ends.
+    UPDATE row_debts SET seen_by = decision_batch, carried_by = NULL, position = NULL WHERE key = ANY (keys);
+    UPDATE row_batches SET rows_taken = marked_rows WHERE id = decision_batch;
+    RETURN marked_rows;
 END $$;
 REVOKE ALL ON FUNCTION mark_rows_to_send_again FROM PUBLIC;
 COMMENT ON FUNCTION mark_rows_to_send_again IS
-    'Lets rows be sent again, by a person''s decision, and returns how many counted as already sent.';
+    'Records a person''s decision to send these rows of a ledger again, and returns how many of them had counted as '
+    'already sent. Rows that were late, unsure or on hold become due.';
 GRANT EXECUTE ON FUNCTION mark_rows_to_send_again TO waybill_api;
 
 CREATE OR REPLACE FUNCTION send_refused_rows_again(
@@ -10271,27 +14556,29 @@ CREATE OR REPLACE FUNCTION send_refused_rows_again(
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE tenant_id = tenant AND id = of_job);
-    standing job_answers;
+    answer_summary job_answers;
     label_doubt text;
 BEGIN
-    -- No build takes a row, and no answer changes one, between the choice of the rows and their release.
+    -- These locks keep builds from taking a row, and answers from changing its result, between selecting the rows and
+    -- marking them.
     PERFORM FROM row_records WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
     PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
-    SELECT * INTO standing FROM job_answers WHERE job_id = job.id;
+    SELECT * INTO answer_summary FROM job_answers WHERE job_id = job.id;
     SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
            count(*) FILTER (WHERE is_current AND is_disputed), count(*) FILTER (WHERE is_current IS NULL)
-    INTO released, released_before, disputed, not_on_record FROM refused_rows_in_ledger(job.id)
+    INTO released, released_before, disputed, not_on_record
+    FROM refused_rows_in_ledger(job.id)
     WHERE selected IS NULL OR row_digest IN (SELECT unnest(selected));
     label_doubt := doubt_about_labels(job);
     outcome := CASE
         WHEN answer_with_differences(job.id) IS NOT NULL THEN 'ReadDifferently'
-        WHEN standing.result = 'refused' THEN 'WhollyRefused'
-        WHEN standing.is_disputed THEN 'Disputed'
+        WHEN answer_summary.result = 'refused' THEN 'WhollyRefused'
+        WHEN answer_summary.is_disputed THEN 'Disputed'
         WHEN EXISTS (SELECT FROM refused_rows_in_ledger(job.id) WHERE NOT filters_sent_rows(record_id)) THEN 'SendsAll'
         WHEN released = 0 THEN 'NothingToRelease'
         WHEN job.status <> 'Completed' THEN 'NotCompleted'
         WHEN label_doubt IS NOT NULL THEN label_doubt
-        -- The rows may have been released, and have left again, in the lost time.
+        -- In the time that a restore has lost, the rows may already have been marked and sent again.
         WHEN was_lost_since(job.publish_intended_at) THEN 'BeforeLoss'
         ELSE 'Released'
     END;
@@ -10309,7 +14596,13 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION send_refused_rows_again FROM PUBLIC;
 COMMENT ON FUNCTION send_refused_rows_again IS
-    'Marks the refused rows of this job, or the selected ones, for resending. If person is null, it only counts them.';
+    'Marks the rows that the partner has refused in a job''s file, or the selected ones among them, to be sent again. '
+    'If person is null, it only counts them. `released` counts the marked rows, released_before those that were '
+    'already marked or sent again, `disputed` those on which the answers disagree, and not_on_record those that the '
+    'ledger does not have in this file. The outcome is Released, or says why nothing was marked: ReadDifferently (a '
+    'second reading of an answer awaits review), WhollyRefused (the file was refused as a whole), Disputed, SendsAll '
+    '(the query has send = "all"), NothingToRelease, NotCompleted, a code of doubt_about_labels, or BeforeLoss (a '
+    'restore may have lost later deliveries).';
 GRANT EXECUTE ON FUNCTION send_refused_rows_again TO waybill_api;
 
 CREATE OR REPLACE FUNCTION cancel_sending_again(job export_jobs, keys uuid[], accepted_times timestamptz[]) RETURNS void
@@ -10336,7 +14629,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION cancel_sending_again FROM PUBLIC;
 COMMENT ON FUNCTION cancel_sending_again IS
-    'Takes back the releases of these rows from before each of these times, unless a build has taken the row.';
+    'Cancels the decisions to send these rows of a job''s file again, after it has turned out that the partner '
+    'accepted them or did not refuse them. A decision is canceled only if it was made before the row''s time in '
+    'accepted_times, and no build has taken the row since.';
 
 CREATE OR REPLACE FUNCTION send_unconfirmed_rows_again(named uuid, person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -10356,7 +14651,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION send_unconfirmed_rows_again FROM PUBLIC;
 COMMENT ON FUNCTION send_unconfirmed_rows_again IS
-    'Marks some unconfirmed rows of a set that was given up for resending. It is called until it returns 0.';
+    'For a set that was given up, marks up to 16,384 rows of its delivered but unconfirmed files to be sent again. '
+    '`named` is a job of the set. Call it until it returns 0.';
 GRANT EXECUTE ON FUNCTION send_unconfirmed_rows_again TO waybill_api;
 
 CREATE OR REPLACE FUNCTION row_in_file(
@@ -10365,12 +14661,12 @@ CREATE OR REPLACE FUNCTION row_in_file(
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 BEGIN
     SELECT (
-               SELECT known.query
-               FROM row_records AS known
+               SELECT ledger.query
+               FROM row_records AS ledger
                WHERE id = (SELECT record_id FROM row_batches WHERE id = entry.batch_id)
            ),
-           sent.amount, sent.currency, CASE WHEN NOT entry.is_current
-               THEN (delivery_of_sent_row(wanted)).kind = 'skip' END
+           sent.amount, sent.currency,
+           CASE WHEN NOT entry.is_current THEN (batch_of_sent_row(wanted)).kind = 'skip' END
     INTO query, amount, currency, is_skipped
     FROM (SELECT * FROM entries_of_row(wanted) OFFSET 0) AS entry
     JOIN rows_in_file_of((SELECT job FROM export_jobs AS job WHERE id = of_job)) AS carried
@@ -10382,7 +14678,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION row_in_file FROM PUBLIC;
 COMMENT ON FUNCTION row_in_file IS
-    'The query of a row, and the amount that it had in a job''s file. All are null if the file did not have the row.';
+    'Returns the query of a row, and the amount and currency that it had in a job''s file. is_skipped is true if a '
+    'person has skipped the row or written it off since. All are null if the file did not have the row.';
 GRANT EXECUTE ON FUNCTION row_in_file TO waybill_api;
 
 CREATE OR REPLACE FUNCTION invalid_rows_of(of_job uuid) RETURNS jsonb
@@ -10402,11 +14699,12 @@ BEGIN
             SELECT DISTINCT one.key, (SELECT query FROM row_records WHERE id = batch.record_id)
             FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, rows_owed_by(batch) AS one
             WHERE one.why = 'bad' AND one.needs_person
-        ) AS owed, LATERAL (SELECT words, cause FROM row_debts WHERE key = owed.key LIMIT 1) AS debt
+        ) AS owed, LATERAL (SELECT words, cause FROM row_debts WHERE key = owed.key LIMIT 1) AS owed_row
     );
 END $$;
 REVOKE ALL ON FUNCTION invalid_rows_of FROM PUBLIC;
-COMMENT ON FUNCTION invalid_rows_of IS 'The rows that a job''s delivery owes because its builder fails on them.';
+COMMENT ON FUNCTION invalid_rows_of IS
+    'Lists the invalid rows that a job''s delivery owes, each with its key and the error that the builder gave for it.';
 GRANT EXECUTE ON FUNCTION invalid_rows_of TO waybill_api;
 
 CREATE OR REPLACE FUNCTION describe_row(wanted uuid) RETURNS jsonb
@@ -10422,7 +14720,8 @@ BEGIN
                 'job', job_id,
                 'found_at', began_at
             )
-            FROM row_debts AS debt, LATERAL (SELECT * FROM row_batches WHERE id = debt.batch_id OFFSET 0) AS origin
+            FROM row_debts AS owed_row,
+                 LATERAL (SELECT * FROM row_batches WHERE id = owed_row.batch_id OFFSET 0) AS origin
             WHERE key = wanted AND carried_by IS NULL
         ),
         'findings', ARRAY(
@@ -10447,7 +14746,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION describe_row FROM PUBLIC;
 COMMENT ON FUNCTION describe_row IS
-    'The ledger that knows a row, why the row is owed if it is, and what each answer of the partner says about it.';
+    'Returns the id of the ledger that has a row (as `record`), whether the row is withdrawn, why it is owed if it is, '
+    'and the first 200 findings about it in the partner''s answers.';
 GRANT EXECUTE ON FUNCTION describe_row TO waybill_api;
 
 CREATE OR REPLACE FUNCTION refused_entries(of_job uuid, is_whole boolean) RETURNS SETOF row_entries
@@ -10459,14 +14759,15 @@ DECLARE
 BEGIN
     IF NOT is_whole THEN
         RETURN QUERY
-        SELECT entry.* FROM refused_rows_in_ledger(of_job) AS refused,
+        SELECT entry.*
+        FROM refused_rows_in_ledger(of_job) AS refused,
              LATERAL (SELECT * FROM row_entries WHERE key = row_digest AND is_current LIMIT 1) AS entry
         WHERE refused.is_current AND NOT is_disputed AND filters_sent_rows(record_id);
         RETURN;
     END IF;
     FOR carried IN
-        -- A set's summary counts as having all rows that it has read.
-        -- The partner may have accepted those in the files that hold them.
+        -- The summary file of a set counts as having all rows that its builder has read. The partner may have accepted
+        -- those rows in the set's other files, so the positions of accepted files are subtracted.
         SELECT batch.id,
                one.positions - (
                    SELECT coalesce(range_agg(other.positions), '{}')
@@ -10487,8 +14788,8 @@ BEGIN
                ) AS positions
         FROM rows_in_file_of(own) AS one
         JOIN row_batches AS batch ON batch.id = one.batch_id
-        JOIN row_records AS known ON known.id = record_id
-        WHERE known.retired_at IS NULL AND known.send <> 'all'
+        JOIN row_records AS ledger ON ledger.id = record_id
+        WHERE ledger.retired_at IS NULL AND ledger.send <> 'all'
     LOOP
         RETURN QUERY
         SELECT *
@@ -10501,8 +14802,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION refused_entries FROM PUBLIC;
 COMMENT ON FUNCTION refused_entries IS
-    'The refused rows of one file that still count as sent. is_whole says that the partner has refused the file, and '
-    'not single rows.';
+    'Returns the ledger entries of the rows that the partner has refused in a job''s file, and that still count as '
+    'sent. is_whole says that the partner has refused the whole file, and not single rows.';
 GRANT EXECUTE ON FUNCTION refused_entries TO waybill_api;
 
 CREATE OR REPLACE FUNCTION has_decided_rows(of_job uuid) RETURNS boolean
@@ -10518,13 +14819,26 @@ BEGIN
              ) AS entry
         WHERE NOT is_current
           AND filters_sent_rows((SELECT record_id FROM row_batches WHERE id = carried.batch_id))
-          AND (released_by IS NOT NULL OR (delivery_of_sent_row(key)).kind = 'skip')
+          AND (released_by IS NOT NULL OR (batch_of_sent_row(key)).kind = 'skip')
     );
 END $$;
 REVOKE ALL ON FUNCTION has_decided_rows FROM PUBLIC;
 COMMENT ON FUNCTION has_decided_rows IS
     'True if the partner has refused a job''s file, and a person has retried or skipped one of its rows.';
 GRANT EXECUTE ON FUNCTION has_decided_rows TO waybill_api;
+
+CREATE OR REPLACE FUNCTION note_refusals_written_off(of_job uuid, is_whole boolean, person text, why text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM note_write_off(batch_id, range_agg(int4range(position, position + 1)), person, why)
+    FROM refused_entries(of_job, is_whole)
+    GROUP BY batch_id;
+END $$;
+REVOKE ALL ON FUNCTION note_refusals_written_off FROM PUBLIC;
+COMMENT ON FUNCTION note_refusals_written_off IS
+    'Adds the write-off of a job''s refused rows to the audit, from which hosts copy it to their journals. Otherwise '
+    'it would be recorded only as the dismissal of their problem, which a restore can lose.';
+GRANT EXECUTE ON FUNCTION note_refusals_written_off TO waybill_api;
 
 CREATE OR REPLACE FUNCTION write_off_refused_rows(of_job uuid, is_whole boolean, selected uuid[], person text, why text)
 RETURNS bigint
@@ -10534,7 +14848,8 @@ DECLARE
     skip bigint;
     written_off bigint := 0;
 BEGIN
-    -- No person retries a row, and no answer changes one, between the choice of the rows and their write-off.
+    -- These locks keep other people from retrying a row, and answers from changing its result, between selecting the
+    -- rows and writing them off.
     PERFORM FROM row_records
     WHERE destination_id = (SELECT destination_id FROM export_jobs WHERE id = of_job)
     ORDER BY id FOR NO KEY UPDATE;
@@ -10609,9 +14924,10 @@ BEGIN
              ) AS one
     ),
     found AS (
-        -- Grouping joins the two lists in one pass, whatever the planner knows of their sizes.
-        SELECT joined.kind, record_id, key, coalesce(joined.amount, debt.amount) AS amount,
-               coalesce(joined.currency, debt.currency) AS currency
+        -- This joins the rows with their amounts by grouping a union. That takes one pass, even if the planner
+        -- misjudges the sizes of the two lists.
+        SELECT joined.kind, record_id, key, coalesce(joined.amount, owed_row.amount) AS amount,
+               coalesce(joined.currency, owed_row.currency) AS currency
         FROM (
             SELECT key, max(half.kind) AS kind, max(record_id) AS record_id, max(amount) AS amount,
                    max(half.currency) AS currency
@@ -10633,7 +14949,7 @@ BEGIN
             FROM row_debts AS one
             WHERE joined.amount IS NULL AND one.key = joined.key
             LIMIT 1
-        ) AS debt ON true
+        ) AS owed_row ON true
         WHERE joined.kind IS NOT NULL
         UNION ALL
         SELECT 'unconfirmed', (SELECT record_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
@@ -10673,20 +14989,22 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION rows_at_stake FROM PUBLIC;
 COMMENT ON FUNCTION rows_at_stake IS
-    'Counts and sums the rows of a file that are refused and not written off, and those of its delivery that are due, '
-    'held, stuck, carried by a later file, or unconfirmed in an incomplete set. With a selection, it considers only '
-    'those rows, and lists them.';
+    'Counts and sums the rows that a decision about a job''s file affects, by kind, query and currency. The kind '
+    'refused has the refused rows that are not written off. with_unsent adds rows of the job''s delivery: due, held '
+    '(on hold), stuck (need a person for another reason), carried (in a later file) and unconfirmed (in the delivered '
+    'files of an incomplete set). `digest` is a hash of the keys. If `selected` is not null, only those rows count, '
+    'and `ids` lists them.';
 GRANT EXECUTE ON FUNCTION rows_at_stake TO waybill_api, waybill_corrector, waybill_reader;
 
 CREATE OR REPLACE FUNCTION rows_in_ledgers(destination uuid)
 RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
-    SELECT one.kind, known.query, currency, sum(count)::bigint, sum(total)::text, 0::bigint
-    FROM row_records AS known,
+    SELECT one.kind, ledger.query, currency, sum(count)::bigint, sum(total)::text, 0::bigint
+    FROM row_records AS ledger,
          LATERAL (
              SELECT 'written_off' AS kind, NULL AS currency,
-                    written_off_rows(known.id) + (SELECT count(*) FROM owed_rows_in(known.id)
-                    WHERE why = 'held') AS count,
+                    written_off_rows(ledger.id)
+                        + (SELECT count(*) FROM owed_rows_in(ledger.id) WHERE why = 'held') AS count,
                     NULL::numeric AS total
              UNION ALL
              SELECT 'sent', counted.*
@@ -10710,17 +15028,18 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                       ) AS entry
                       GROUP BY currency
                   ) AS counted
-             -- Reading the rows of a large ledger would take too long, so those are only counted.
-             WHERE record_id = known.id
+             -- Reading every row of a large ledger would take too long. The next branch counts those from their
+             -- batches, without amounts.
+             WHERE record_id = ledger.id
                AND batch.kind = 'file'
-               AND (SELECT sum(rows_taken) FROM row_batches WHERE record_id = known.id) <= 2000000
+               AND (SELECT sum(rows_taken) FROM row_batches WHERE record_id = ledger.id) <= 2000000
              UNION ALL
              SELECT 'sent', NULL, sum(rows_taken) FILTER (WHERE kind = 'file'), NULL
              FROM row_batches
-             WHERE record_id = known.id
+             WHERE record_id = ledger.id
              HAVING sum(rows_taken) > 2000000
          ) AS one
-    WHERE known.id IN (
+    WHERE ledger.id IN (
         SELECT CASE
             WHEN question = 'takeover' THEN (
                 SELECT max(id)
@@ -10741,7 +15060,9 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 REVOKE ALL ON FUNCTION rows_in_ledgers FROM PUBLIC;
 COMMENT ON FUNCTION rows_in_ledgers IS
-    'Counts and sums the rows that a destination would forget if its open question were answered with no.';
+    'Counts and sums the rows that could be sent after all if a person answered no to the open question about a '
+    'destination''s ledgers (see questions.sql). The kind is sent, or written_off, which includes skipped rows and '
+    'rows on hold.';
 GRANT EXECUTE ON FUNCTION rows_in_ledgers TO waybill_api;
 
 CREATE OR REPLACE FUNCTION status_of_rows(keys uuid[])
@@ -10759,12 +15080,13 @@ BEGIN
             LIMIT 1
         ) AS entry ON true
     ),
+    -- One row for each job whose file has rows of these batches, with the status that applies to the file as a whole.
     file AS (
         SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at,
                creation_limit(batch) AS created_by,
                coalesce(carrier.positions, '{[0,)}') AS positions, answers.refused_rows > 0 AS has_refusals,
                CASE WHEN answers.refused_rows > 0 THEN written_off_parts((carrier.job).id) END AS written_off,
-               -- Any row that the partner has not named may be among those that they lack.
+               -- The partner has refused rows without saying which, so any row that no answer names may be one of them.
                answers.result = 'partly_accepted'
                    AND NOT answers.accepts_the_rest
                    AND (
@@ -10776,9 +15098,9 @@ BEGIN
                END AS is_given_up,
                CASE
                    WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
-                   WHEN fate = 'pending' THEN 'on_its_way'
-                   WHEN fate = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
-                   WHEN fate IS DISTINCT FROM 'arrived' THEN 'owed'
+                   WHEN rows_outcome = 'pending' THEN 'on_its_way'
+                   WHEN rows_outcome = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
+                   WHEN rows_outcome IS DISTINCT FROM 'arrived' THEN 'owed'
                    WHEN answers.result = 'refused' THEN 'refused'
                    WHEN is_unconfirmed_member(carrier.job) THEN 'in_doubt'
                    WHEN EXISTS (
@@ -10792,12 +15114,13 @@ BEGIN
                END AS standing
         FROM row_batches AS batch
         LEFT JOIN LATERAL (
-            SELECT one.*, outcome_of_rows(one.job) AS fate FROM jobs_with_batch(batch) AS one OFFSET 0
+            SELECT one.*, outcome_of_rows(one.job) AS rows_outcome FROM jobs_with_batch(batch) AS one OFFSET 0
         ) AS carrier ON true
         LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS answers ON true
         WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM found))
     ),
-    -- Of several files with the same row, the one that got furthest counts.
+    -- If several files have the same row, the one that got furthest decides its status. `own_positions` are the
+    -- positions that a file decides.
     part AS MATERIALIZED (
         SELECT file.*,
                positions - coalesce(
@@ -10825,8 +15148,8 @@ BEGIN
                    AND has_unnamed_refusals
                    AND NOT EXISTS (
                        SELECT FROM findings_about(found.key) AS said
-                       JOIN answer_parts AS tied ON tied.id = said.part_id
-                       WHERE said.result = 'accepted' AND tied.job_id = part.job
+                       JOIN answer_parts AS answer_part ON answer_part.id = said.part_id
+                       WHERE said.result = 'accepted' AND answer_part.job_id = part.job
                        OFFSET 0
                    ) THEN 'in_doubt'
                WHEN found.batch_id IS NOT NULL THEN coalesce(part.standing, 'owed')
@@ -10837,8 +15160,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION status_of_rows FROM PUBLIC;
 COMMENT ON FUNCTION status_of_rows IS
-    'How the latest recorded version of each row stands, and in which job. The standing is null if no file has the '
-    'row.';
+    'Returns the status of the latest recorded version of each row, and the job whose file has it. `place` is the '
+    'index in keys. `standing` is delivered, on_its_way, in_doubt, refused, owed or written_off, or null if the row '
+    'has no current entry. `digest` is that of the recorded values, and created_by is the creation_limit of the row''s '
+    'batch.';
 
 CREATE OR REPLACE FUNCTION begin_rows(
     destination uuid, own_rules jsonb, asked jsonb, named uuid, attempt uuid, person text, why text, within interval
@@ -10848,7 +15173,7 @@ DECLARE
     own export_jobs := (
         SELECT one FROM export_jobs AS one WHERE id = named AND attempt_id = attempt AND status = 'Running'
     );
-    known row_records;
+    ledger row_records;
     batch row_batches;
     earlier row_batches[];
     scope bytea;
@@ -10875,85 +15200,90 @@ BEGIN
     ) THEN
         RETURN '"Unrepeatable"';
     END IF;
-    FOR known IN
+    FOR ledger IN
         SELECT *
         FROM row_records
         WHERE destination_id = destination AND retired_at IS NULL AND asked ? query
         ORDER BY id
     LOOP
-        PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = known.id AND is_open;
-        IF update_owed_rows(known.id) THEN
+        -- Rows of earlier files that did not arrive become owed again first, so that this build can take them.
+        PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = ledger.id AND is_open;
+        IF update_owed_rows(ledger.id) THEN
             RETURN '"Again"';
         END IF;
-        scope := sha256(known.secret || convert_to(asked #>> ARRAY[known.query, 'scope'], 'UTF8'));
+        scope := sha256(ledger.secret || convert_to(asked #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
         IF named IS NOT NULL
-           AND (asked #> ARRAY[known.query, 'covers'])::boolean
-           AND asked #>> ARRAY[known.query, 'since'] IS NULL
-           AND may_read_purged_rows(known, scope)
+           AND (asked #> ARRAY[ledger.query, 'covers'])::boolean
+           AND asked #>> ARRAY[ledger.query, 'since'] IS NULL
+           AND may_read_purged_rows(ledger, scope)
         THEN
-            UPDATE row_records SET question = 'purged', question_about = encode(scope, 'hex') WHERE id = known.id;
+            UPDATE row_records SET question = 'purged', question_about = encode(scope, 'hex') WHERE id = ledger.id;
             RETURN '"Waits"';
         END IF;
         UPDATE row_batches
         SET rows_seen = 0
-        WHERE record_id = known.id AND is_open AND rows_seen > 0 AND named IS NOT NULL;
+        WHERE record_id = ledger.id AND is_open AND rows_seen > 0 AND named IS NOT NULL;
     END LOOP;
-    FOR known IN
+    FOR ledger IN
         SELECT *
         FROM row_records
         WHERE destination_id = destination AND retired_at IS NULL AND asked ? query
         ORDER BY id
     LOOP
+        -- If an earlier file of the same delivery may have arrived, the new batch must repeat exactly its rows.
         earlier := ARRAY(
             SELECT one
             FROM export_jobs AS job
             JOIN row_batches AS one ON one.job_id = job.id
             WHERE job.tenant_id = own.tenant_id
               AND job.delivery_key = own.delivery_key
-              AND known.send <> 'all'
-              AND one.record_id = known.id
+              AND ledger.send <> 'all'
+              AND one.record_id = ledger.id
               AND NOT isempty(one.held)
         );
-        scope := sha256(known.secret || convert_to(asked #>> ARRAY[known.query, 'scope'], 'UTF8'));
+        scope := sha256(ledger.secret || convert_to(asked #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, decided_by, reason, send, repeats, expires_at, scope_digest, since,
             covers_until, counts_debts, period_end, max_rows, reads_since
         )
-        SELECT known.id, CASE WHEN named IS NULL THEN 'skip' ELSE 'file' END, named, attempt, person, why, known.send,
-               array_agg(one.id), clock_timestamp() + within, scope,
+        SELECT ledger.id, CASE WHEN named IS NULL THEN 'skip' ELSE 'file' END, named, attempt, person, why,
+               ledger.send, array_agg(one.id), clock_timestamp() + within, scope,
                least(
-                   min(one.since), delivered_until(known.id, scope),
-                   (asked #>> ARRAY[known.query, 'since'])::timestamptz
+                   min(one.since), delivered_until(ledger.id, scope),
+                   (asked #>> ARRAY[ledger.query, 'since'])::timestamptz
                ),
                CASE
-                   WHEN count(*) = 0 AND (asked #> ARRAY[known.query, 'covers'])::boolean
-                       THEN least(clock_timestamp(), (asked #>> ARRAY[known.query, 'period_end'])::timestamptz)
+                   WHEN count(*) = 0 AND (asked #> ARRAY[ledger.query, 'covers'])::boolean
+                       THEN least(clock_timestamp(), (asked #>> ARRAY[ledger.query, 'period_end'])::timestamptz)
                END,
-               named IS NOT NULL AND known.send <> 'all', (asked #>> ARRAY[known.query, 'period_end'])::timestamptz,
+               named IS NOT NULL AND ledger.send <> 'all', (asked #>> ARRAY[ledger.query, 'period_end'])::timestamptz,
                CASE
-                   WHEN count(*) = 0 AND named IS NOT NULL THEN (own_rules #>> ARRAY[known.query, 'max_rows'])::integer
+                   WHEN count(*) = 0 AND named IS NOT NULL THEN (own_rules #>> ARRAY[ledger.query, 'max_rows'])::integer
                END,
-               CASE WHEN named IS NOT NULL AND known.send <> 'all' THEN clock_timestamp() - keep_rows(known.id) / 4 END
+               CASE
+                   WHEN named IS NOT NULL AND ledger.send <> 'all' THEN clock_timestamp() - keep_rows(ledger.id) / 4
+               END
         FROM unnest(earlier) AS one
         RETURNING * INTO batch;
         begun := begun || jsonb_build_object(
-            known.query, jsonb_build_object(
-                'record', known.id,
+            ledger.query, jsonb_build_object(
+                'record', ledger.id,
                 'batch', batch.id,
-                'secret', encode(known.secret, 'hex'),
+                'secret', encode(ledger.secret, 'hex'),
                 'delivered_until', batch.since,
                 'watermark', (
-                    SELECT watermark(known.id, scope)
+                    SELECT watermark(ledger.id, scope)
                     WHERE batch.counts_debts
                       AND batch.repeats IS NULL
                       AND (
-                          EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND has_debts)
-                          OR withdrawn_since(known.id, scope) IS NOT NULL
+                          EXISTS (SELECT FROM row_batches WHERE record_id = ledger.id AND has_debts)
+                          OR withdrawn_since(ledger.id, scope) IS NOT NULL
                       )
                 ),
                 'notes_rereads', batch.reads_since IS NOT NULL,
-                'bad_rows', (SELECT count(*) FROM owed_rows_in(known.id) AS debt
-                             WHERE needs_person AND debt.why = 'bad'),
+                'bad_rows', (
+                    SELECT count(*) FROM owed_rows_in(ledger.id) AS owed_row WHERE needs_person AND owed_row.why = 'bad'
+                ),
                 'must_repeat', (SELECT max(rows_taken) FROM unnest(earlier))
             )
         );
@@ -10962,8 +15292,12 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION begin_rows FROM PUBLIC;
 COMMENT ON FUNCTION begin_rows IS
-    'Takes back the rows that did not arrive, and begins a batch for each query in asked: for an attempt, or for a '
-    'person''s skip. After Again, the caller repeats the call.';
+    'Makes the rows of files that did not arrive owed again, and begins a batch for each query in `asked`. A build '
+    'passes its job (`named`) and attempt. A skip passes `person`, `why`, and the time `within` which it must finish. '
+    'own_rules are the row rules of the caller''s bundle. The result is Begun, with the batch of each query, or one of '
+    'these codes. Again: call it again. OtherRules: the active version has other row rules. NotOwner: the attempt does '
+    'not own the job. Waits: recovery mode is on, or a ledger needs a person''s decision. Unrepeatable: the job '
+    'replaces a file that may have arrived, and the ledger does not have that file''s rows.';
 GRANT EXECUTE ON FUNCTION begin_rows TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION classify_rows(of_record integer, keys uuid[], digests bigint[]) RETURNS text[]
@@ -10971,14 +15305,15 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 DECLARE
     rule text := (SELECT send FROM public.row_records WHERE id = of_record);
     unsettled jsonb := (
-        SELECT jsonb_object_agg(id, to_jsonb(now))
-        FROM public.row_batches AS batch, public.status_of_batch(batch) AS now
+        SELECT jsonb_object_agg(id, to_jsonb(batch_status))
+        FROM public.row_batches AS batch, public.status_of_batch(batch) AS batch_status
         WHERE record_id = of_record AND batch.is_open
     );
 BEGIN
     RETURN ARRAY(
         SELECT CASE
-            WHEN (SELECT owed_row_is_blocked(debt, one.digest) FROM row_debts AS debt WHERE key = one.key) THEN 'held'
+            WHEN (SELECT owed_row_is_blocked(owed_row, one.digest) FROM row_debts AS owed_row WHERE key = one.key)
+                THEN 'held'
             WHEN latest.batch_id IS NULL THEN 'new'
             WHEN (unsettled #> ARRAY[latest.batch_id::text, 'is_open'])::boolean THEN 'open'
             WHEN rule <> 'once'
@@ -11002,7 +15337,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION classify_rows FROM PUBLIC;
 COMMENT ON FUNCTION classify_rows IS
-    'How each row stands, without writing: new, changed, sent, held, or open (in a file that is not settled).';
+    'Returns the status of each row in a ledger, without writing: new, changed, sent, held (owed, but blocked until a '
+    'person decides) or open (in a file whose outcome is not settled).';
 GRANT EXECUTE ON FUNCTION classify_rows TO waybill_api, waybill_worker;
 
 CREATE OR REPLACE FUNCTION classify_offered_rows(own row_batches, keys uuid[], digests bigint[])
@@ -11028,11 +15364,13 @@ LANGUAGE sql STABLE AS $$
                )
                AND public.was_returned(one.key, entry.batch_id)
                THEN NULL
-               WHEN (SELECT public.owed_row_is_blocked(debt, one.digest) FROM public.row_debts AS debt
-               WHERE debt.key = one.key)
-                   THEN 'hold'
-               -- A new version leaves only after the older one has arrived, and only from a snapshot that is certainly
-               -- newer.
+               WHEN (
+                   SELECT public.owed_row_is_blocked(owed_row, one.digest)
+                   FROM public.row_debts AS owed_row
+                   WHERE owed_row.key = one.key
+               ) THEN 'hold'
+               -- A new version of a row is sent only after the older one has arrived, and only if it comes from a
+               -- snapshot that is certainly newer. Otherwise the partner could end up with the older values.
                WHEN entry.batch_id IS NULL
                    OR (SELECT NOT is_open AND built_at < own.began_at FROM public.row_batches WHERE id = entry.batch_id)
                THEN 'take'
@@ -11048,9 +15386,11 @@ LANGUAGE sql STABLE AS $$
 $$;
 REVOKE ALL ON FUNCTION classify_offered_rows FROM PUBLIC;
 COMMENT ON FUNCTION classify_offered_rows IS
-    'Whether a batch may take each row, or must defer or hold it. The verdict is null for a row that is not due.';
+    'Decides what the batch `own` does with each offered row. The verdict is take, defer (a changed row must wait for '
+    'the file with its older version), hold (an owed row is blocked until a person decides), or null if the row is not '
+    'due. `place` counts from 1, and `holder` is the batch that has the row''s current entry.';
 
-CREATE OR REPLACE FUNCTION files_within(own row_batches) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION unsettled_batches_covered_by(own row_batches) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN ARRAY(
         SELECT id
@@ -11063,8 +15403,46 @@ BEGIN
           AND covers_batch(own, other)
     );
 END $$;
-REVOKE ALL ON FUNCTION files_within FROM PUBLIC;
-COMMENT ON FUNCTION files_within IS 'The unsettled batches whose rows the query of this one should return too.';
+REVOKE ALL ON FUNCTION unsettled_batches_covered_by FROM PUBLIC;
+COMMENT ON FUNCTION unsettled_batches_covered_by IS
+    'Returns the batches of earlier files that are not settled, and whose rows the query of the batch `own` should '
+    'also return.';
+
+CREATE OR REPLACE FUNCTION compare_with_earlier_files(own row_batches, keys uuid[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    waiting bigint[] := unsettled_batches_covered_by(own);
+    restored bigint := (SELECT restored_after FROM row_records WHERE id = own.record_id AND send = 'changes');
+BEGIN
+    IF waiting <> '{}' THEN
+        UPDATE row_batches
+        SET rows_seen = rows_seen + seen.count
+        FROM (
+            SELECT batch_id, count(*) FROM row_entries WHERE key = ANY (keys) AND is_current GROUP BY batch_id
+        ) AS seen
+        WHERE id = seen.batch_id AND id = ANY (waiting);
+    END IF;
+    -- The first builds after a restore read the rows that may have changed in the time that was lost. Nobody knows
+    -- which version of them the partner has. Clearing the stored digest makes them count as changed.
+    IF restored IS NOT NULL
+       AND NOT EXISTS (
+           SELECT FROM row_batches
+           WHERE record_id = own.record_id
+             AND id > restored
+             AND is_whole
+             AND scope_digest = own.scope_digest
+             AND NOT was_lost_since(least(period_end, source_time, began_at))
+       )
+    THEN
+        UPDATE row_entries
+        SET digest = NULL
+        WHERE key = ANY (keys) AND is_current AND batch_id + 0 <= restored AND digest IS NOT NULL;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION compare_with_earlier_files FROM PUBLIC;
+COMMENT ON FUNCTION compare_with_earlier_files IS
+    'For each earlier file that is not settled, counts how many of its rows are among the offered keys, and so are '
+    'still in the source. Under send = "changes", it also clears the digests of values that a restore has made '
+    'uncertain.';
 
 CREATE OR REPLACE FUNCTION take_rows(named bigint, first integer, keys uuid[], digests bigint[], too_old uuid[] DEFAULT '{}')
 RETURNS integer[]
@@ -11077,24 +15455,37 @@ DECLARE
     deferred integer := 0;
     taken integer[];
     owed integer[];
-    is_in_debt boolean;
+    has_owed_rows boolean;
     takes_all_new boolean;
 BEGIN
-    -- finish_rows commits durably, and notices if a crash has lost one of these commits.
+    -- This commit need not wait for the disk. finish_rows commits durably, and notices from the number of rows read if
+    -- a crash has lost one of these commits.
     PERFORM set_config('synchronous_commit', 'off', true);
     PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
     SELECT * INTO own FROM row_batches WHERE id = named AND is_open AND built_at IS NULL AND rows_read = first;
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;
-    is_in_debt := EXISTS (SELECT FROM row_batches WHERE record_id = own.record_id AND has_debts);
-    takes_all_new := own.repeats IS NULL AND own.max_rows IS NULL AND too_old = '{}'
-                     AND NOT (is_in_debt AND EXISTS (
-                         SELECT FROM row_batches AS origin WHERE record_id = own.record_id AND has_debts
-                           AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person
-                                                             AND why IN ('held', 'late', 'unsure') LIMIT 1)));
+    has_owed_rows := EXISTS (SELECT FROM row_batches WHERE record_id = own.record_id AND has_debts);
+    -- The two fast paths below take every row that is not in the ledger, so they are valid only if no limit or decision
+    -- could exclude such a row.
+    takes_all_new := own.repeats IS NULL
+        AND own.max_rows IS NULL
+        AND too_old = '{}'
+        AND NOT (has_owed_rows AND EXISTS (
+            SELECT FROM row_batches AS origin
+            WHERE record_id = own.record_id
+              AND has_debts
+              AND (
+                  SELECT true
+                  FROM row_debts
+                  WHERE batch_id = origin.id AND needs_person AND why IN ('held', 'late', 'unsure')
+                  LIMIT 1
+              )
+        ));
     PERFORM compare_with_earlier_files(own, keys) WHERE own.counts_debts AND own.repeats IS NULL;
-    -- Many rows that all seem new are first tried as a whole, which takes a third less time.
+    -- If a sample suggests that all rows of a large chunk are new, try a plain insert first. It takes a third less
+    -- time.
     IF takes_all_new AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
         BEGIN
             INSERT INTO row_entries (key, digest, batch_id, position)
@@ -11109,10 +15500,13 @@ BEGIN
         WITH entry AS (
             INSERT INTO row_entries (key, digest, batch_id, position)
             SELECT key, digest, named, first + place - 1 FROM rows_to_offer(keys, digests, own.send)
-            ON CONFLICT DO NOTHING RETURNING position)
+            ON CONFLICT DO NOTHING
+            RETURNING position
+        )
         SELECT array_agg(position) INTO taken FROM entry;
     ELSIF taken IS NULL THEN
-        -- Some rows may be taken from the batch that has them. Those entries make room first.
+        -- A row may already have a current entry in another batch, for example with older values. That entry must stop
+        -- being current before the new one is inserted. `was_passed` marks the batches to which this happened.
         SELECT array_agg(place) FILTER (WHERE fits), array_agg(key) FILTER (WHERE fits AND holder IS NOT NULL),
                array_agg(DISTINCT holder) FILTER (WHERE fits AND holder IS NOT NULL),
                count(*) FILTER (WHERE verdict = 'defer'), array_agg(place) FILTER (WHERE NOT fits)
@@ -11128,7 +15522,7 @@ BEGIN
                        ) AS fits
             FROM classify_offered_rows(own, keys, digests)
             WHERE verdict IS NOT NULL AND (verdict = 'hold' OR key NOT IN (SELECT unnest(too_old)))
-        ) AS judged;
+        ) AS classified;
         PERFORM add_owed_rows(own, array_agg(keys[place]), array_agg(digests[place]), 'due', true)
         FROM unnest(owed) AS place
         HAVING count(*) > 0;
@@ -11148,7 +15542,7 @@ BEGIN
         INTO taken
         FROM entry;
     END IF;
-    PERFORM mark_owed_rows_seen(own, keys, digests) WHERE is_in_debt;
+    PERFORM mark_owed_rows_seen(own, keys, digests) WHERE has_owed_rows;
     PERFORM end_withdrawals(own.record_id, keys) WHERE own.repeats IS NULL;
     UPDATE row_batches
     SET rows_read = rows_read + cardinality(keys), rows_taken = rows_taken + coalesce(cardinality(taken), 0),
@@ -11158,9 +15552,39 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION take_rows FROM PUBLIC;
 COMMENT ON FUNCTION take_rows IS
-    'Offers the next rows of a query to a batch, and returns the positions of those that it has taken. Null if the '
-    'batch takes no more. It leaves out too_old, the result of report_old_rows.';
+    'Offers the next rows of a query to the batch `named`, and returns the positions of those that it takes. `first` '
+    'is the number of rows offered before. The rows in too_old, which is the result of report_old_rows, are left out. '
+    'Returns null if the batch has ended, or has not read exactly `first` rows.';
 GRANT EXECUTE ON FUNCTION take_rows TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION rows_to_offer(keys uuid[], digests bigint[], send text)
+RETURNS TABLE (key uuid, digest bigint, place integer)
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN QUERY
+    SELECT one.key, one.digest, one.place::integer
+    FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
+    WHERE send = 'all'
+       OR (
+           (one.key, CASE send WHEN 'once' THEN 0 ELSE one.digest END) IN (
+               SELECT entry.key, CASE send WHEN 'once' THEN 0 ELSE entry.digest END
+               FROM (
+                   SELECT batch_id, chunk FROM sample_of_rows(keys) GROUP BY batch_id, chunk HAVING count(*) >= 8
+               ) AS near,
+                    LATERAL (
+                        SELECT *
+                        FROM row_entries AS held
+                        WHERE batch_id = near.batch_id AND position >> 14 = near.chunk AND is_current
+                        OFFSET 0
+                    ) AS entry
+               WHERE send = 'once' OR entry.digest IS NOT NULL
+           )
+       ) IS NOT TRUE;
+END $$;
+REVOKE ALL ON FUNCTION rows_to_offer FROM PUBLIC;
+COMMENT ON FUNCTION rows_to_offer IS
+    'Returns the offered rows, without many of those that count as already sent under the rule `send`. This is only an '
+    'optimization: take_rows still checks every row that remains.';
 
 CREATE OR REPLACE FUNCTION finish_rows(named bigint, read integer, is_whole boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -11175,9 +15599,11 @@ BEGIN
     WHERE id = named AND rows_read = read AND NOT isempty(held)
     RETURNING * INTO own;
     IF own.is_whole THEN
-        UPDATE row_batches SET rows_gone = greatest(0, rows_taken - rows_seen) WHERE id = ANY (files_within(own));
+        UPDATE row_batches SET rows_gone = greatest(0, rows_taken - rows_seen)
+        WHERE id = ANY (unsettled_batches_covered_by(own));
         PERFORM withdraw_unseen_rows(own);
-        -- The limit keeps this statement short. The next build marks further rows.
+        -- The batch has read its whole query, so an owed row that it was not offered is missing from the source. The
+        -- limit keeps this statement short, and the next build marks further rows.
         UPDATE row_debts
         SET is_missing = true
         WHERE ctid = ANY (ARRAY(
@@ -11202,8 +15628,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION finish_rows FROM PUBLIC;
 COMMENT ON FUNCTION finish_rows IS
-    'Ends a batch. is_whole says that it was offered every row of its query. False if its rows were taken back, or '
-    'some were lost.';
+    'Ends the batch `named`, which the caller has offered `read` rows. is_whole says that these were all rows of its '
+    'query. Returns false if the batch has given up its rows meanwhile, or a crash has lost some of them.';
 GRANT EXECUTE ON FUNCTION finish_rows TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION skip_run(
@@ -11225,8 +15651,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION skip_run FROM PUBLIC;
 COMMENT ON FUNCTION skip_run IS
-    'Makes a run no longer due, for hosts of every release. False if the schedule has moved, or the caller''s version '
-    'is not in force.';
+    'Skips the run at the time "run" by moving schedules.since to it, which hosts of every release respect. why is the '
+    'explanation, and repeated is set if the schedule''s own times give several runs the same name. Returns false if '
+    'the schedule has changed since the caller read seen_since and previous, or if own_version is not the active '
+    'version.';
 GRANT EXECUTE ON FUNCTION skip_run TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION clear_clashes() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -11237,7 +15665,21 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION clear_clashes FROM PUBLIC;
 COMMENT ON FUNCTION clear_clashes IS
-    'Another version may name its files differently, so the runs that are still to come are judged again.';
+    'Clears the recorded clashes when another version of the destination becomes active. That version may name its '
+    'files differently, so the runs that are still to come are checked again.';
+
+CREATE OR REPLACE FUNCTION flag_open_periods(destination uuid) RETURNS void LANGUAGE sql
+BEGIN ATOMIC
+    UPDATE schedules
+    SET problem = CASE WHEN problem IS NULL THEN 'open_period' END
+    WHERE destination_id = destination
+      AND (problem IS NOT NULL)
+          <> EXISTS (SELECT FROM open_periods WHERE chain = schedules.chain AND closed_at IS NULL);
+END;
+REVOKE ALL ON FUNCTION flag_open_periods FROM PUBLIC;
+COMMENT ON FUNCTION flag_open_periods IS
+    'Sets schedules.problem for each of the destination''s schedules that has an open period, and clears it for the '
+    'others. A schedule with a problem is listed as needing attention.';
 
 CREATE OR REPLACE FUNCTION mark_open_periods_uncertain() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -11249,7 +15691,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION mark_open_periods_uncertain FROM PUBLIC;
 COMMENT ON FUNCTION mark_open_periods_uncertain IS
-    'When a schedule is resumed after a restore, adds to its open periods that they may have been sent.';
+    'When a schedule is resumed after a restore, adds a warning to its open periods that they may already have been '
+    'sent.';
 
 CREATE OR REPLACE FUNCTION close_period(period bigint, person text, job uuid, key text, parameters jsonb) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -11262,7 +15705,7 @@ BEGIN
         RETURN 'NotOpen';
     END IF;
     IF job IS NOT NULL THEN
-        -- The period may have been sent in the time that a restore has lost.
+        -- After a restore, the database may have lost the job that already sent this period.
         IF installation_in_recovery_mode()
            OR EXISTS (
                SELECT FROM schedules
@@ -11272,7 +15715,7 @@ BEGIN
             RETURN 'Held';
         END IF;
         IF NOT create_period_job(left_open.destination_id, left_open.chain,
-                                 coalesce(corrected_queries(left_open.chain), left_open.query_digest),
+                                 coalesce(queries_for_earlier_period(left_open.chain), left_open.query_digest),
                                  left_open.period_end, person, job, key, parameters, NULL, NULL) THEN
             RETURN 'KeyTaken';
         END IF;
@@ -11283,8 +15726,67 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION close_period FROM PUBLIC;
 COMMENT ON FUNCTION close_period IS
-    'Records a person''s decision about an open period: it gets this job, or none if the job is null.';
+    'Records a person''s decision about an open period. It creates the job with this id, key and parameters, or skips '
+    'the period if job is null. Returns Closed, NotOpen, KeyTaken, or Held if the installation or the schedule is in '
+    'recovery mode.';
 GRANT EXECUTE ON FUNCTION close_period TO waybill_api;
+
+CREATE OR REPLACE FUNCTION awaits_query_approval(bound scheduled_jobs) RETURNS boolean
+LANGUAGE sql STABLE
+RETURN EXISTS (
+    SELECT FROM export_jobs WHERE id = (bound).job_id AND destination_id = (bound).destination_id AND status = 'Queued'
+)
+AND EXISTS (
+    SELECT FROM destination_versions
+    WHERE destination_id = (bound).destination_id
+      AND in_force_since IS NOT NULL
+      AND query_digest IS DISTINCT FROM (bound).query_digest
+)
+-- A job that sends a kept file runs no query.
+AND NOT EXISTS (SELECT FROM kept_files WHERE job_id = (bound).job_id AND is_fixed);
+REVOKE ALL ON FUNCTION awaits_query_approval FROM PUBLIC;
+COMMENT ON FUNCTION awaits_query_approval IS
+    'True if a scheduled job is queued, and was created for other queries than those of the active version.';
+GRANT EXECUTE ON FUNCTION awaits_query_approval TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION queries_for_earlier_period(of_chain uuid) RETURNS text
+LANGUAGE sql STABLE
+RETURN (
+    SELECT active.query_digest
+    FROM schedules AS schedule
+    JOIN destinations AS destination ON destination.id = schedule.destination_id
+    JOIN destination_versions AS active
+        ON active.destination_id = destination.id AND active.in_force_since IS NOT NULL
+    WHERE schedule.chain = of_chain AND active.revision = destination.revision
+);
+REVOKE ALL ON FUNCTION queries_for_earlier_period FROM PUBLIC;
+COMMENT ON FUNCTION queries_for_earlier_period IS
+    'Returns the query digest for a job that a person creates for an earlier period of a schedule, which is that of '
+    'the active version. Null if the schedule was removed or the revision was rolled back. The caller then uses the '
+    'period''s original queries.';
+GRANT EXECUTE ON FUNCTION queries_for_earlier_period TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION approve_queries(jobs uuid[]) RETURNS SETOF uuid
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    job uuid;
+BEGIN
+    FOR job IN
+        UPDATE scheduled_jobs AS bound SET query_digest = active.query_digest
+        FROM destination_versions AS active
+        WHERE bound.job_id = ANY (jobs) AND awaits_query_approval(bound)
+          AND active.destination_id = bound.destination_id AND active.in_force_since IS NOT NULL
+        RETURNING bound.job_id
+    LOOP
+        PERFORM wake_job(job);
+        RETURN NEXT job;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION approve_queries FROM PUBLIC;
+COMMENT ON FUNCTION approve_queries IS
+    'Binds those of these jobs that await a query approval to the queries of the active version, wakes them and '
+    'returns their ids.';
+GRANT EXECUTE ON FUNCTION approve_queries TO waybill_api;
 
 REVOKE EXECUTE ON FUNCTION bind_replacement_to_queries() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION bind_replacement_to_queries() RETURNS trigger
@@ -11293,7 +15795,8 @@ BEGIN
     INSERT INTO scheduled_jobs (job_id, destination_id, chain, scope_keys, query_digest)
     SELECT NEW.id, earlier.destination_id, earlier.chain, earlier.scope_keys,
            coalesce(
-               CASE WHEN NEW.standing_order_id IS NULL THEN corrected_queries(earlier.chain) END, earlier.query_digest
+               CASE WHEN NEW.standing_order_id IS NULL THEN queries_for_earlier_period(earlier.chain) END,
+               earlier.query_digest
            )
     FROM export_jobs AS job
     JOIN scheduled_jobs AS earlier ON earlier.job_id = job.id
@@ -11303,7 +15806,32 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION bind_replacement_to_queries FROM PUBLIC;
 COMMENT ON FUNCTION bind_replacement_to_queries IS
-    'Gives the replacement of a scheduled job its queries. A standing order repeats those of the job before it.';
+    'Binds the replacement of a scheduled job to its queries. A person''s retry gets those of '
+    'queries_for_earlier_period, if any. An automatic retry keeps those of the previous job.';
+
+CREATE OR REPLACE FUNCTION has_same_times(before jsonb, after jsonb) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+RETURN coalesce(
+    before -> 'cron' = after -> 'cron'
+        AND before -> 'time_zone' = after -> 'time_zone'
+        AND coalesce(before ->> 'on_day_off', 'skip') = coalesce(after ->> 'on_day_off', 'skip')
+        AND (
+            after ->> 'on_day_off' IN ('before', 'after')
+            OR (
+                after -> 'days_off' @> (before -> 'days_off')
+                AND (
+                    after ->> 'on_day_off' = 'run'
+                    OR coalesce(after #> '{calendar,days_off}', '[]') @> coalesce(before #> '{calendar,days_off}', '[]')
+                )
+            )
+        ),
+    false
+);
+REVOKE ALL ON FUNCTION has_same_times FROM PUBLIC;
+COMMENT ON FUNCTION has_same_times IS
+    'True if the definition "after" of a schedule has no run that the definition "before" lacks. A run that is only '
+    'moved by a change of the days off counts as the same run, so it is caught up if its new time has passed.';
+GRANT EXECUTE ON FUNCTION has_same_times TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION sync_schedules(destination uuid, definitions jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -11316,7 +15844,8 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
-    -- A schedule that has lost its name or its scope counts as removed, until another one continues it below.
+    -- A schedule whose name or scope has changed is first treated as removed. The loop below may then let a new
+    -- definition continue its chain.
     WITH gone AS (
         DELETE FROM schedules AS known
         WHERE destination_id = destination
@@ -11341,9 +15870,10 @@ BEGIN
             FROM jsonb_array_elements(definitions) AS one
             LEFT JOIN schedules AS known ON known.destination_id = destination AND known.name = one ->> 'name'
         ),
-        -- The scope says which data a chain is about, so it counts before the name. A schedule that stays absorbs a
-        -- chain only if it has not run yet, or if its times change in the same edit, as when two are joined into one.
-        heirs AS (
+        -- Choose the schedule that continues each removed chain. The scope determines which data a chain covers, so a
+        -- matching scope takes priority over a matching name. An existing schedule takes over a chain only if it has
+        -- not run yet, or if its times change in the same edit, as when two schedules are merged.
+        successors AS (
             SELECT DISTINCT ON (removed.chain) removed.chain, listed.name, same_scope
             FROM removed_schedules AS removed, listed,
                  LATERAL (
@@ -11359,12 +15889,13 @@ BEGIN
         )
         SELECT one, name, is_new,
                coalesce(
-                   (SELECT array_agg(chain) FROM heirs WHERE heirs.name = listed.name AND same_scope),
-                   (SELECT array_agg(chain) FROM heirs WHERE heirs.name = listed.name)
+                   (SELECT array_agg(chain) FROM successors WHERE successors.name = listed.name AND same_scope),
+                   (SELECT array_agg(chain) FROM successors WHERE successors.name = listed.name)
                ) AS continues
         FROM listed
     LOOP
-        -- The backup may be older than the schedule, so what appears during a hold is not known either.
+        -- A schedule that seems new in recovery mode may only be newer than the backup, and may have run already. The
+        -- system 0 marks its position as unknown.
         INSERT INTO schedules AS known (destination_id, name, definition, known_system, known_timeline)
         SELECT destination, wanted.name, wanted.one,
                CASE WHEN may_have_lost_rules(destination) THEN 0 ELSE system END, timeline
@@ -11376,11 +15907,12 @@ BEGIN
                 ELSE excluded.since
             END;
 
-        -- The chain that has come farthest is the last in this loop, and gives a new schedule its identity.
+        -- The chain with the latest run comes last in this loop, so a new schedule ends up with that chain's id.
         FOR former IN
             SELECT * FROM removed_schedules WHERE chain = ANY (wanted.continues) ORDER BY last_occurrence NULLS FIRST
         LOOP
-            -- Two chains that become one need not have touched. The time between them is in no file.
+            -- There may be a gap between two chains that are merged. No file covers that time, so it becomes an open
+            -- period.
             INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
             SELECT destination, former.chain, gap.period_start, gap.period_end, coalesce(wanted.one -> 'scope', '{}'),
                    (
@@ -11392,29 +15924,35 @@ BEGIN
                        'it lies between the periods of the schedule %s and those of a schedule that was joined with it',
                        former.name
                    )
-            FROM schedules AS heir,
+            FROM schedules AS successor,
                  LATERAL (
-                     VALUES (former.last_occurrence, heir.first_start), (heir.last_occurrence, former.first_start)
+                     VALUES (former.last_occurrence, successor.first_start),
+                            (successor.last_occurrence, former.first_start)
                  ) AS gap (period_start, period_end)
-            WHERE heir.destination_id = destination AND heir.name = wanted.name AND gap.period_start < gap.period_end;
-            UPDATE schedules AS heir
-            SET first_start = least(heir.first_start, former.first_start),
+            WHERE successor.destination_id = destination
+              AND successor.name = wanted.name
+              AND gap.period_start < gap.period_end;
+            UPDATE schedules AS successor
+            SET first_start = least(successor.first_start, former.first_start),
                 returned_at = CASE
                     WHEN former.removed_at <> this_transaction THEN this_transaction
-                    ELSE heir.returned_at
+                    ELSE successor.returned_at
                 END,
-                chain = CASE WHEN wanted.is_new THEN former.chain ELSE heir.chain END,
-                last_occurrence = greatest(heir.last_occurrence, former.last_occurrence),
-                earliest_start = greatest(heir.earliest_start, former.earliest_start),
-                began_at = CASE WHEN former.closed THEN heir.began_at ELSE least(heir.began_at, former.began_at) END,
-                -- A schedule that is only renamed still makes up for each run that is due.
+                chain = CASE WHEN wanted.is_new THEN former.chain ELSE successor.chain END,
+                last_occurrence = greatest(successor.last_occurrence, former.last_occurrence),
+                earliest_start = greatest(successor.earliest_start, former.earliest_start),
+                began_at = CASE
+                    WHEN former.closed THEN successor.began_at
+                    ELSE least(successor.began_at, former.began_at)
+                END,
+                -- A schedule that is only renamed still catches up on every run that is due.
                 since = CASE
                     WHEN former.removed_at = this_transaction AND has_same_times(former.definition, wanted.one)
                         THEN former.since
-                    ELSE heir.since
+                    ELSE successor.since
                 END
             WHERE destination_id = destination AND name = wanted.name;
-            -- A position that a restore has put in doubt stays in doubt.
+            -- If the former schedule was not yet resumed after a restore, its successor must wait for that too.
             UPDATE schedules SET known_system = former.known_system, known_timeline = former.known_timeline
             WHERE destination_id = destination AND name = wanted.name AND NOT former.closed
               AND NOT history_is_known(NULL, former.known_system, former.known_timeline, true);
@@ -11422,19 +15960,107 @@ BEGIN
         IF wanted.continues IS NOT NULL THEN
             DELETE FROM removed_schedules WHERE chain = ANY (wanted.continues);
             UPDATE open_periods
-            SET chain = heir.chain
-            FROM schedules AS heir
+            SET chain = successor.chain
+            FROM schedules AS successor
             WHERE open_periods.chain = ANY (wanted.continues)
-              AND heir.destination_id = destination
-              AND heir.name = wanted.name;
+              AND successor.destination_id = destination
+              AND successor.name = wanted.name;
             PERFORM flag_open_periods(destination);
         END IF;
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION sync_schedules FROM PUBLIC;
 COMMENT ON FUNCTION sync_schedules IS
-    'Makes these the schedules of a destination. Each continues the chain of periods that it has or inherits. A '
-    'retired destination gets them when it is resumed.';
+    'Replaces a destination''s schedules with these definitions. Each schedule continues its own chain of periods, or '
+    'that of a removed schedule with the same scope or name. For a retired destination, the definitions are only '
+    'stored, and take effect when it is resumed.';
+
+CREATE OR REPLACE FUNCTION create_period_job(
+    destination uuid, of_chain uuid, queries text, due timestamptz, creator text,
+    job uuid, key text, parameters jsonb, expected_by timestamptz, latest timestamptz) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    tenant uuid := (SELECT tenant_id FROM destinations WHERE id = destination);
+BEGIN
+    INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, deadline, not_after)
+    VALUES (tenant, key, job, expected_by, latest) ON CONFLICT DO NOTHING;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    INSERT INTO export_jobs (
+        id, tenant_id, status, version, destination_id, scope, delivery_key, created_by, occurrence, woken_at,
+        known_system, known_timeline
+    )
+    SELECT job, tenant, 'Queued', 1, destination, parameters, key, creator, due, clock_timestamp(), system, timeline
+    FROM database_history();
+    INSERT INTO scheduled_jobs (job_id, destination_id, chain, scope_keys, query_digest)
+    VALUES (job, destination, of_chain, ARRAY(SELECT jsonb_object_keys(parameters)), queries);
+    PERFORM wake_job(job);
+    RETURN true;
+END $$;
+REVOKE ALL ON FUNCTION create_period_job FROM PUBLIC;
+COMMENT ON FUNCTION create_period_job IS
+    'Creates and wakes the job for one period of a schedule. due is the end of the period, queries the query digest, '
+    'expected_by the deadline, and latest the time after which it must not be sent. Returns false if the delivery key '
+    'is taken.';
+
+CREATE OR REPLACE FUNCTION create_occurrence(
+    destination uuid, own_definition jsonb, own_queries text, previous timestamptz, due timestamptz,
+    job uuid, key text, unusable_key text, parameters jsonb, expected_by timestamptz, latest timestamptz,
+    OUT moved_on boolean, OUT left_open text)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    tenant uuid;
+    schedule schedules;
+BEGIN
+    -- Lock the destination before the schedule, as a change of the destination does, to avoid a deadlock.
+    SELECT tenant_id INTO tenant FROM destinations WHERE id = destination FOR KEY SHARE;
+    -- Several hosts may find the run due, but this update succeeds for only one. That host must have the active
+    -- definition of the schedule, and the active queries.
+    UPDATE schedules
+    SET last_occurrence = due,
+        first_start = coalesce(
+            first_start, CASE WHEN previous IS NULL THEN (parameters ->> 'period_start')::timestamptz END, '-infinity'
+        )
+    WHERE destination_id = destination
+      AND name = own_definition ->> 'name'
+      AND definition = own_definition
+      AND last_occurrence IS NOT DISTINCT FROM previous
+      AND due > greatest(since, last_occurrence)
+      AND due <= clock_timestamp()
+      AND EXISTS (
+          SELECT FROM destination_versions
+          WHERE destination_id = destination AND in_force_since IS NOT NULL AND query_digest = own_queries
+      )
+      AND history_is_known(NULL, known_system, known_timeline, true)
+    RETURNING * INTO schedule;
+    moved_on := FOUND;
+    IF NOT moved_on THEN
+        RETURN;
+    END IF;
+    IF unusable_key IS NULL THEN
+        IF create_period_job(destination, schedule.chain, own_queries, due, 'schedule ' || schedule.name,
+                             job, key, parameters, expected_by, latest) THEN
+            RETURN;
+        END IF;
+    END IF;
+    -- The run gets no job. Another job with the same key may already have sent these rows, so only a person can decide
+    -- whether the period still has to be sent.
+    left_open := coalesce(unusable_key, format('the delivery key %s was taken', key));
+    INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
+    VALUES (destination, schedule.chain, (parameters ->> 'period_start')::timestamptz, due,
+            own_definition -> 'scope', own_queries, left_open);
+    PERFORM flag_open_periods(destination);
+    PERFORM announce('schedule.period_open', tenant, destination, NULL, jsonb_build_object(
+        'why', format('The schedule %s made no job for the period from %s to %s, because %s.',
+                      schedule.name, parameters ->> 'period_start', parameters ->> 'period_end', left_open)));
+END $$;
+REVOKE ALL ON FUNCTION create_occurrence FROM PUBLIC;
+COMMENT ON FUNCTION create_occurrence IS
+    'Advances a schedule from the run at "previous" to the run at "due", and creates that run''s job. If the key is '
+    'taken, or unusable_key gives a reason why there is no valid key, it records an open period instead and returns '
+    'the reason in left_open. moved_on is false if nothing was done, for example because another host was first.';
+GRANT EXECUTE ON FUNCTION create_occurrence TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION run_schedule_now(
     of_chain uuid, known_definition jsonb, previous timestamptz, period_end timestamptz,
@@ -11444,9 +16070,9 @@ DECLARE
     schedule schedules;
     queries text;
 BEGIN
-    -- A change of the destination locks its row and then its schedules, so the same order is kept here.
+    -- Lock the destination before the schedule, as a change of the destination does, to avoid a deadlock.
     PERFORM FROM destinations WHERE id = (SELECT destination_id FROM schedules WHERE chain = of_chain) FOR KEY SHARE;
-    -- The scheduler moves the same row under the same condition, so only one of the two gets the period.
+    -- The scheduler advances the same row under the same condition, so only one of the two gets the period.
     SELECT * INTO schedule FROM schedules
     WHERE chain = of_chain AND definition = known_definition AND last_occurrence IS NOT DISTINCT FROM previous
       AND coalesce(period_end > last_occurrence, true) AND period_end <= clock_timestamp()
@@ -11454,9 +16080,10 @@ BEGIN
     IF NOT FOUND THEN
         RETURN 'Moved';
     END IF;
-    -- The period may have been sent in the time that a restore has lost.
+    -- After a restore, the database may have lost the job that already sent this period.
     IF installation_in_recovery_mode()
-        OR NOT history_is_known(NULL, schedule.known_system, schedule.known_timeline, true) THEN
+       OR NOT history_is_known(NULL, schedule.known_system, schedule.known_timeline, true)
+    THEN
         RETURN 'Held';
     END IF;
     SELECT query_digest INTO queries FROM destination_versions
@@ -11476,8 +16103,24 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION run_schedule_now FROM PUBLIC;
 COMMENT ON FUNCTION run_schedule_now IS
-    'Ends a schedule''s current period early and creates its job, so that the next run starts where this one ends.';
+    'Ends a schedule''s current period early, at period_end, and creates its job. The next period starts there. '
+    'Returns Created, KeyTaken, Moved if the schedule has changed or run since the caller read it, or Held in recovery '
+    'mode.';
 GRANT EXECUTE ON FUNCTION run_schedule_now TO waybill_api;
+
+CREATE OR REPLACE FUNCTION close_removed_schedule(of_chain uuid) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    UPDATE removed_schedules SET closed = true, last_occurrence = NULL, first_start = NULL,
+                                 earliest_start = date_trunc('second', clock_timestamp())
+    WHERE chain = of_chain AND NOT closed;
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION close_removed_schedule FROM PUBLIC;
+COMMENT ON FUNCTION close_removed_schedule IS
+    'Records a person''s decision that the time since the last period of a removed schedule needs no file. Returns '
+    'false if there is no such schedule, or it is already closed.';
+GRANT EXECUTE ON FUNCTION close_removed_schedule TO waybill_api;
 
 CREATE OR REPLACE FUNCTION is_discarded(member export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -11491,7 +16134,7 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION is_discarded FROM PUBLIC;
 COMMENT ON FUNCTION is_discarded IS
-    'True of a canceled member whose set was not approved, and has since been built again with new members.';
+    'True for a canceled member whose set was not approved, and has since been built again with new members.';
 GRANT EXECUTE ON FUNCTION is_discarded TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION members_of(of_set uuid) RETURNS SETOF export_jobs LANGUAGE sql STABLE AS $$
@@ -11525,15 +16168,15 @@ BEGIN
     -- The subquery hides the number of keys. PostgreSQL would otherwise plan each call again.
     FROM unnest((SELECT keys)) AS key,
          LATERAL (
-             -- As a range, so that only the index on keys has the order.
+             -- The equality is written as a range with ORDER BY, so that only the index on keys can avoid a sort.
              SELECT * FROM public.export_jobs WHERE tenant_id = tenant AND delivery_key BETWEEN key AND key
              ORDER BY delivery_key
          ) AS job;
 END $$;
 REVOKE ALL ON FUNCTION jobs_with_keys FROM PUBLIC;
 COMMENT ON FUNCTION jobs_with_keys IS
-    'Looks up each of some distinct keys by itself. With ANY, a plan that was made while the tenant had few jobs would '
-    'read them all.';
+    'Returns all jobs that have one of these delivery keys, which must be distinct. It looks up each key separately, '
+    'because with ANY, a plan that was cached while the tenant had few jobs would read all of them.';
 GRANT EXECUTE ON FUNCTION jobs_with_keys TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION jobs_of_set(of_set uuid) RETURNS TABLE (place integer, job export_jobs) LANGUAGE plpgsql STABLE AS $$
@@ -11566,13 +16209,16 @@ BEGIN
     ORDER BY 1;
 END $$;
 REVOKE ALL ON FUNCTION jobs_of_set FROM PUBLIC;
-COMMENT ON FUNCTION jobs_of_set IS 'For each file of a set, in order, the job that says how that file stands.';
+COMMENT ON FUNCTION jobs_of_set IS
+    'Returns a row for each file of a set, in sending order, with the job that determines the file''s status: a '
+    'Completed job, else one with an unknown outcome, else the newest. For a job outside a set, it returns one row.';
 GRANT EXECUTE ON FUNCTION jobs_of_set TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION add_member(own export_jobs, of_set uuid, place integer, resent uuid) RETURNS uuid LANGUAGE plpgsql AS $$
 DECLARE
     member uuid := gen_random_uuid();
-    -- No key that a person gives has a slash. A set that is built again continues the numbers of its discarded members.
+    -- Keys that people choose cannot contain a slash, so this key is free. A set that is built again continues the
+    -- numbering after its discarded members.
     key text := own.delivery_key || '/'
         || (SELECT count(*) + 1 FROM export_jobs WHERE member_of = of_set AND replaces_job_id IS NULL);
 BEGIN
@@ -11595,7 +16241,57 @@ BEGIN
     RETURN member;
 END $$;
 REVOKE ALL ON FUNCTION add_member FROM PUBLIC;
-COMMENT ON FUNCTION add_member IS 'Creates the job that sends one file of a set.';
+COMMENT ON FUNCTION add_member IS
+    'Creates and wakes the job that sends the file at this place in a set, and returns its id. own is the set''s own '
+    'job. If the set is a resend, resent is the original job of the file that is sent again.';
+
+CREATE OR REPLACE FUNCTION set_has_ended(of_set uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM public.jobs_of_set(of_set)
+                   WHERE (job).status IN ('Canceled', 'Rejected', 'Stopped') OR (job).stop_request_id IS NOT NULL);
+END $$;
+REVOKE ALL ON FUNCTION set_has_ended FROM PUBLIC;
+COMMENT ON FUNCTION set_has_ended IS
+    'True if a file of the set was canceled, rejected or stopped, or is being stopped, so that the set cannot be '
+    'completed.';
+GRANT EXECUTE ON FUNCTION set_has_ended TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION set_given_up_by(of_set uuid) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_set);
+BEGIN
+    RETURN (
+        SELECT person
+        FROM (
+            SELECT requested_by, recorded_at
+            FROM export_jobs AS one
+            JOIN cancellation_requests AS request ON request.tenant_id = one.tenant_id AND request.job_id = one.id
+            WHERE one.tenant_id = own.tenant_id AND one.delivery_key = own.delivery_key
+            UNION ALL
+            SELECT dismissed_by, closed_at
+            FROM problems
+            WHERE tenant_id = own.tenant_id
+              AND delivery_key = own.delivery_key
+              AND closed_as = 'dismissed'
+              AND state = 'failed'
+        ) AS decision (person, at)
+        -- If a person has retried a file of the set since, that later decision overrides this one.
+        WHERE NOT EXISTS (
+            SELECT FROM jobs_of_set(of_set)
+            WHERE (job).replaces_job_id IS NOT NULL
+              AND (job).standing_order_id IS NULL
+              AND (job).created_at > decision.at
+        )
+        ORDER BY at DESC LIMIT 1
+    );
+END $$;
+REVOKE ALL ON FUNCTION set_given_up_by FROM PUBLIC;
+COMMENT ON FUNCTION set_given_up_by IS
+    'Returns the person who has canceled a set or dismissed its failure, or null. Such a set ends as soon as one of '
+    'its files has failed.';
+GRANT EXECUTE ON FUNCTION set_given_up_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION set_can_be_completed(of_set uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -11619,7 +16315,8 @@ BEGIN
     RETURN NOT EXISTS (
             SELECT FROM jobs_with_keys(sender.tenant_id, ARRAY[owed_key(sender)]) AS last
             WHERE status = 'Completed'
-              -- To refuse a manifest, which has no rows of its own, can be to refuse the whole set.
+              -- If the last file has no rows of its own, it is a manifest (a list of the set's files). By refusing it,
+              -- the partner may have refused the whole set.
               AND (
                   NOT partner_has_refused(last)
                   OR EXISTS (
@@ -11670,7 +16367,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION cancel_part FROM PUBLIC;
 COMMENT ON FUNCTION cancel_part IS
-    'Cancels a member with its set, a piece with its run, or a refused file. The caller holds the job''s lock.';
+    'Records a cancellation request for one job, and cancels the job if it is queued, or asks it to stop if it is '
+    'running. It is used for the members of a set, the pieces of a run, and with as_refusal for a file that an '
+    'approver refused. The caller must hold the job''s row lock.';
 GRANT EXECUTE ON FUNCTION cancel_part TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION cancel_members(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
@@ -11680,13 +16379,15 @@ BEGIN
     IF of_set IS NULL THEN
         RETURN public.cancel_pieces(named, person, why);
     END IF;
-    -- Cutoff 2 of a member waits for these locks, or the next statement sees it.
+    -- A member that is about to be authorized to send (cutoff 2) either waits for these locks, or has committed, in
+    -- which case the next statement sees it.
     PERFORM FROM public.export_jobs WHERE member_of = of_set ORDER BY id FOR NO KEY UPDATE;
     IF public.set_has_begun(of_set) THEN
         PERFORM public.wake_set(of_set);
         RETURN 'TooLate';
-    ELSIF EXISTS (SELECT FROM public.export_jobs AS one WHERE member_of = of_set
-        AND public.job_in_recovery_mode(one)) THEN
+    ELSIF EXISTS (
+        SELECT FROM public.export_jobs AS one WHERE member_of = of_set AND public.job_in_recovery_mode(one)
+    ) THEN
         RETURN 'HistoryUnknown';
     END IF;
     PERFORM public.cancel_part(member, person, why) FROM public.export_jobs AS member
@@ -11695,8 +16396,27 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION cancel_members FROM PUBLIC;
 COMMENT ON FUNCTION cancel_members IS
-    'Cancels all members of a set, or none. The caller holds the lock of the set''s own job.';
+    'Cancels all members of the set of the job "named", or none. Returns Done, TooLate if a member may have arrived, '
+    'or HistoryUnknown if one is in recovery mode. For any job but a set''s own, it calls cancel_pieces. The caller '
+    'must hold the row lock of the named job.';
 GRANT EXECUTE ON FUNCTION cancel_members TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION advance_set(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    of_set uuid := set_of(changed);
+BEGIN
+    IF changed.piece_of IS NOT NULL THEN
+        PERFORM end_piece(changed, former.status);
+    END IF;
+    -- A job that goes back to the queue has its own wake-up and delay, so the set is not woken. The exception is the
+    -- set's own job, which goes back after building the files, when the first member can start.
+    IF of_set IS NOT NULL AND (changed.status <> 'Queued' OR (changed.member_of IS NULL AND NOT set_has_begun(of_set)))
+    THEN
+        PERFORM wake_set(of_set);
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION advance_set FROM PUBLIC;
+COMMENT ON FUNCTION advance_set IS 'Wakes the next job of a set or a run when one of its jobs ends.';
 
 CREATE OR REPLACE FUNCTION status_of_piece(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -11728,7 +16448,8 @@ BEGIN
     THEN
         RETURN 'unsent';
     END IF;
-    -- A purge removes the event, and passes over a piece that needs a person.
+    -- A piece is postponed if it failed only because the partner was unavailable. A purge removes the event that shows
+    -- this, but it skips pieces that need attention, so a purged piece must have been postponed.
     RETURN CASE
         WHEN job.purged_at IS NOT NULL
             OR EXISTS (
@@ -11746,19 +16467,20 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION status_of_piece FROM PUBLIC;
 COMMENT ON FUNCTION status_of_piece IS
-    'delivered, unknown, under_way, failed (it keeps its rows until a person decides), postponed (its rows go into a '
-    'later piece, as when an API was busy) or unsent (given up, replaced or too late).';
+    'Returns the status of a piece''s job: delivered, unknown, under_way, failed (it keeps its rows until a person '
+    'decides), postponed (its rows go into a later piece, as when an API was busy) or unsent (given up, replaced or '
+    'too late).';
 
-CREATE OR REPLACE FUNCTION is_left_to_its_run(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION is_retried_by_its_run(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
     piece export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
 BEGIN
     RETURN piece.piece_of IS NOT NULL AND status_of_piece(piece) = 'postponed'
        AND EXISTS (SELECT FROM jobs_of_set(piece.piece_of) WHERE (job).status IN ('Queued', 'Running'));
 END $$;
-REVOKE ALL ON FUNCTION is_left_to_its_run FROM PUBLIC;
-COMMENT ON FUNCTION is_left_to_its_run IS
-    'True of a failed piece that needs nobody, because its run will send its rows again.';
+REVOKE ALL ON FUNCTION is_retried_by_its_run FROM PUBLIC;
+COMMENT ON FUNCTION is_retried_by_its_run IS
+    'True for a postponed piece that needs no attention, because its run is still active and will send its rows again.';
 
 CREATE OR REPLACE FUNCTION is_batch_of_piece(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -11766,7 +16488,44 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION is_batch_of_piece FROM PUBLIC;
 COMMENT ON FUNCTION is_batch_of_piece IS
-    'True of the batch of a piece. It keeps its entries when its rows return, because they lead to its debts.';
+    'True if the batch belongs to a piece. Such a batch keeps its ledger entries when its rows are owed again, because '
+    'its owed rows are found through them.';
+
+CREATE OR REPLACE FUNCTION is_queued_piece(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN coalesce(
+        (SELECT piece_of IS NOT NULL AND status = 'Queued' FROM public.export_jobs WHERE id = named), false
+    );
+END $$;
+REVOKE ALL ON FUNCTION is_queued_piece FROM PUBLIC;
+COMMENT ON FUNCTION is_queued_piece IS
+    'True if the job is a queued piece. No row of its batch can have arrived or be owed again, so callers can skip it. '
+    'This is only an optimization for runs with thousands of waiting pieces.';
+
+CREATE OR REPLACE FUNCTION end_piece(piece export_jobs, was text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    -- Close the batch at once if all its rows have arrived (`held` covers every position). The next build would do that
+    -- too, but until then every report would have to examine each piece.
+    UPDATE row_batches SET is_open = false
+    WHERE (was, piece.status) = ('Delivering', 'Completed')
+      AND id = (SELECT id FROM row_batches WHERE job_id = piece.id AND held = '{[0,)}' FOR NO KEY UPDATE SKIP LOCKED);
+    -- A cancellation wakes the run once, however many pieces it ends.
+    PERFORM wake_set(piece.piece_of)
+    WHERE piece.status NOT IN ('Queued', 'Canceled') AND NOT has_queued_piece(piece.piece_of);
+END $$;
+REVOKE ALL ON FUNCTION end_piece FROM PUBLIC;
+COMMENT ON FUNCTION end_piece IS
+    'Closes the batch of a delivered piece, and wakes the run when no piece is left in the queue. was is the piece''s '
+    'previous status.';
+
+CREATE OR REPLACE FUNCTION has_queued_piece(run uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM export_jobs WHERE piece_of = run AND status = 'Queued');
+END $$;
+REVOKE ALL ON FUNCTION has_queued_piece FROM PUBLIC;
+COMMENT ON FUNCTION has_queued_piece IS
+    'True if a piece of the run is queued. The planner settings force an index scan, which stops at the first match.';
 
 CREATE OR REPLACE FUNCTION cancel_pieces(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
@@ -11777,7 +16536,8 @@ BEGIN
     IF NOT EXISTS (SELECT FROM public.export_jobs WHERE piece_of = run) THEN
         RETURN 'Done';
     END IF;
-    -- Cutoff 2 of a piece waits for these locks, or the next statement sees it.
+    -- A piece that is about to be authorized to send (cutoff 2) either waits for these locks, or has committed, in
+    -- which case the next statement sees it.
     PERFORM FROM public.export_jobs
     WHERE piece_of = run AND status IN ('Queued', 'Running', 'Failed')
     ORDER BY id
@@ -11788,7 +16548,8 @@ BEGIN
     ) THEN
         RETURN 'HistoryUnknown';
     END IF;
-    -- A piece that has failed after its publish stays a problem, so that it is never called canceled.
+    -- A failed piece that may have arrived is not canceled. It remains an open problem, because reporting it as
+    -- canceled would suggest that nothing was sent.
     PERFORM public.cancel_part(one, person, why) FROM public.export_jobs AS one
     WHERE piece_of = run AND stop_request_id IS NULL
       AND (status IN ('Queued', 'Running') OR (status = 'Failed' AND (public.arrival_of(one)).arrival = 'never'));
@@ -11797,9 +16558,61 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION cancel_pieces FROM PUBLIC;
 COMMENT ON FUNCTION cancel_pieces IS
-    'Cancels those pieces of a run that have not left. TooLate says that others have, or may have. The caller holds '
-    'the lock of the named job.';
+    'Cancels the pieces of the run "named" that have not been sent. Returns Done, TooLate if other pieces were sent or '
+    'may have been, or HistoryUnknown without canceling any if one is in recovery mode. The caller must hold the row '
+    'lock of the named job.';
 GRANT EXECUTE ON FUNCTION cancel_pieces TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION still_owed(destination uuid) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_build_object(
+            'open_jobs', (
+                SELECT count(*)
+                FROM export_jobs
+                WHERE destination_id = destination AND status IN ('Queued', 'Running', 'Delivering')
+            ),
+            'unknown_outcomes', (
+                SELECT count(*) FROM export_jobs WHERE destination_id = destination AND status = 'OutcomeUnknown'
+            ),
+            'problems', (
+                SELECT count(*)
+                FROM open_problems
+                WHERE destination_id = destination AND needs_person AND state <> 'unknown'
+            ),
+            'rows', (SELECT count(*) FROM owed_rows_at(destination)),
+            'open_periods', (
+                SELECT count(*) FROM open_periods WHERE destination_id = destination AND closed_at IS NULL
+            ),
+            'awaited_answers', files,
+            'answers_until', until,
+            'last_runs', ARRAY(
+                SELECT jsonb_build_object('schedule', name, 'at', last_occurrence)
+                FROM (
+                    SELECT name, last_occurrence
+                    FROM schedules
+                    WHERE destination_id = destination
+                    UNION ALL
+                    SELECT name, last_occurrence
+                    FROM removed_schedules
+                    WHERE destination_id = destination
+                      AND (
+                          NOT closed
+                          OR chain IN (SELECT unnest(chains) FROM retirements WHERE destination_id = destination)
+                      )
+                ) AS known
+                ORDER BY name
+            )
+        )
+        FROM awaited_answers(destination)
+    );
+END $$;
+REVOKE ALL ON FUNCTION still_owed FROM PUBLIC;
+COMMENT ON FUNCTION still_owed IS
+    'Returns, as JSON, what is unfinished at a destination: open jobs, unknown outcomes, problems, owed rows, open '
+    'periods and awaited answers. It also gives the last run of each schedule.';
+GRANT EXECUTE ON FUNCTION still_owed TO waybill_api;
 
 CREATE OR REPLACE FUNCTION retire_destination(destination uuid, person text, reason text) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -11808,8 +16621,8 @@ DECLARE
     definitions jsonb;
     owed jsonb;
 BEGIN
-    -- The scheduler and the registrar lock this row too.
-    -- A job that another request creates at this very moment waits, and is a concern.
+    -- The scheduler and the registrar lock this row too. Another request can still create a job at this very moment.
+    -- That job stays queued, and `retirement_concerns` reports it.
     SELECT tenant_id INTO STRICT tenant FROM destinations WHERE id = destination FOR UPDATE;
     IF NOT is_retired(destination) THEN
         UPDATE destinations SET enabled = false WHERE id = destination;
@@ -11831,7 +16644,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION retire_destination FROM PUBLIC;
 COMMENT ON FUNCTION retire_destination IS
-    'Retires a destination, and records and returns what is still owed. Its schedules keep their positions.';
+    'Retires a destination, and returns still_owed, which it also writes to the audit log. Each schedule remembers its '
+    'last run.';
 GRANT EXECUTE ON FUNCTION retire_destination TO waybill_api;
 
 REVOKE EXECUTE ON FUNCTION end_retirement() FROM PUBLIC;
@@ -11850,8 +16664,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION end_retirement FROM PUBLIC;
 COMMENT ON FUNCTION end_retirement IS
-    'Gives a destination that is enabled again its schedules and expected files back. Each schedule goes on where its '
-    'last period ended.';
+    'Restores the schedules and expected files of a retired destination that is enabled again. Each schedule continues '
+    'where its last period ended.';
 
 CREATE OR REPLACE FUNCTION add_version(version jsonb) RETURNS destination_versions LANGUAGE sql
 BEGIN ATOMIC
@@ -11870,12 +16684,149 @@ END;
 REVOKE ALL ON FUNCTION add_version FROM PUBLIC;
 COMMENT ON FUNCTION add_version IS 'Records a version unless it is known, and returns its row.';
 
+CREATE OR REPLACE FUNCTION describe_changes(before jsonb, after jsonb) RETURNS text LANGUAGE sql IMMUTABLE
+    RETURN (SELECT string_agg(CASE WHEN earlier.value IS NULL THEN format('%s added: %s', key, later.value)
+                                   WHEN later.value IS NULL THEN format('%s removed (it was %s)', key, earlier.value)
+                                   ELSE format('%s changed from %s to %s', key, earlier.value, later.value) END,
+                              '; ' ORDER BY key)
+            FROM jsonb_each_text(before) AS earlier FULL JOIN jsonb_each_text(after) AS later USING (key)
+            WHERE earlier.value IS DISTINCT FROM later.value);
+REVOKE ALL ON FUNCTION describe_changes FROM PUBLIC;
+COMMENT ON FUNCTION describe_changes IS
+    'Returns a text that lists the settings that differ between the descriptions of two versions, or null if none '
+    'does.';
+GRANT EXECUTE ON FUNCTION describe_changes TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION audit_version(own_host text, destination uuid, what text, reason text) RETURNS void LANGUAGE sql
+BEGIN ATOMIC
+    INSERT INTO audit (tenant_id, actor, action, target, detail, origin, outcome)
+    SELECT tenant_id, 'host ' || own_host, what, id::text, jsonb_build_object('reason', reason),
+           format('%s, login %s', coalesce(host(inet_client_addr()), 'local socket'), session_user), 'Done'
+    FROM destinations WHERE id = destination;
+END;
+REVOKE ALL ON FUNCTION audit_version FROM PUBLIC;
+COMMENT ON FUNCTION audit_version IS
+    'Writes an audit entry about a change in a host''s partners directory. what is the action.';
+
 CREATE OR REPLACE FUNCTION describe_signers(version jsonb) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN (SELECT 'signed by ' || string_agg(name, ', ')
             FROM jsonb_array_elements_text(nullif(version -> 'signed_by', 'null')) AS name);
 REVOKE ALL ON FUNCTION describe_signers FROM PUBLIC;
-COMMENT ON FUNCTION describe_signers IS 'Names the signers of a version as a host presents it. Null if it has none.';
+COMMENT ON FUNCTION describe_signers IS
+    'Returns "signed by" and the signers of a version that a host presents, or null if it has none.';
 GRANT EXECUTE ON FUNCTION describe_signers TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION may_take_effect(
+    own_host text, own_directory text, occasion text, destination uuid, own_revision integer, own_digest text
+) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    active public.destination_versions;
+    -- This host's version, if it is stored.
+    known public.destination_versions;
+    own CONSTANT text := public.revision_of(own_revision, own_digest);
+    -- The revisions that this host's directory was last seen with.
+    seen text[];
+BEGIN
+    SELECT * INTO active
+    FROM public.destination_versions
+    WHERE destination_id = destination AND in_force_since IS NOT NULL;
+    IF NOT FOUND OR active.digest = own_digest OR own_revision > nullif(active.revision, 0) THEN
+        RETURN true;
+    END IF;
+    SELECT * INTO known FROM public.destination_versions WHERE destination_id = destination AND digest = own_digest;
+    -- If an edit added protection, only another edit can bring back an earlier version without it. This does not apply
+    -- if the change came with replaced hosts, because there, starting hosts with the earlier files is how one rolls
+    -- back.
+    IF occasion <> 'edit' AND active.was_edited AND known.chosen_at < active.chosen_at
+       AND NOT public.protection_of(known.description) @> public.protection_of(active.description)
+       AND NOT EXISTS (
+           SELECT FROM public.served_versions
+           WHERE destination_id = destination AND directory = own_directory AND digest = active.digest
+       )
+    THEN
+        RETURN false;
+    END IF;
+    -- Unless both versions have a revision number, only the order in which they were seen tells which partner.toml is
+    -- newer.
+    IF 0 IN (own_revision, active.revision) AND own <> public.revision_of(active.revision, active.digest) THEN
+        seen := ARRAY(
+            SELECT public.revision_of(revision, digest)
+            FROM public.served_versions JOIN public.destination_versions USING (destination_id, digest)
+            WHERE destination_id = destination AND directory = own_directory
+              AND (occasion <> 'edit' OR host_id = own_host)
+        );
+        -- An edit takes effect at once if it changed partner.toml. Editing destinations.toml alone does not make the
+        -- partner.toml beside it newer.
+        IF occasion = 'edit' AND own <> ALL (seen) THEN
+            RETURN true;
+        END IF;
+        -- A superseded revision becomes active again only from a directory that had the active revision, which shows
+        -- that somebody reverted it there.
+        IF public.revision_of(active.revision, active.digest) <> ALL (seen) AND EXISTS (
+            SELECT FROM public.destination_versions
+            WHERE destination_id = destination AND chosen_at IS NOT NULL AND public.revision_of(revision, digest) = own
+        ) THEN
+            RETURN false;
+        END IF;
+    ELSIF own_revision = active.revision
+       AND (
+           occasion = 'edit'
+           OR active.chosen_at < (
+               SELECT chosen_at
+               FROM public.destination_versions
+               WHERE destination_id = destination AND digest = own_digest AND was_edited
+           )
+       )
+    THEN
+        RETURN true;
+    END IF;
+    -- From here on, this version may be outdated, so it normally becomes active only if no other host serves the active
+    -- one. Even then, a version without a `row_key` does not replace one that has it, except by an edit, because it
+    -- would send every row again.
+    IF occasion <> 'edit'
+       AND EXISTS (SELECT FROM jsonb_object_keys(active.description) AS key WHERE key LIKE 'queries.%.row_key')
+       AND EXISTS (
+           SELECT FROM public.destination_versions
+           WHERE destination_id = destination
+             AND digest = own_digest
+             AND NOT EXISTS (SELECT FROM jsonb_object_keys(description) AS key WHERE key LIKE 'queries.%.row_key')
+       )
+    THEN
+        RETURN false;
+    END IF;
+    -- A version that was never active and adds protection does not wait for the other hosts. It may be a change that
+    -- was lost in a restore.
+    IF known.chosen_at IS NULL AND own_revision NOT BETWEEN 1 AND active.revision - 1
+       AND public.protection_of(known.description) @> public.protection_of(active.description)
+       AND public.protection_of(known.description) <> public.protection_of(active.description)
+    THEN
+        RETURN true;
+    END IF;
+    RETURN NOT EXISTS (
+        SELECT FROM public.served_versions AS other
+        LEFT JOIN public.hosts AS process ON process.id = other.host_id
+        WHERE other.destination_id = destination
+          AND other.digest = active.digest
+          AND other.host_id <> own_host
+          AND CASE occasion
+              -- A process that read the same directory was killed, or is about to see the same edit.
+              WHEN 'start' THEN public.is_still_served(other) AND other.directory <> own_directory
+              WHEN 'edit' THEN public.is_still_served(other)
+              -- A host that has just stopped may be restarting, so it still counts. After a database outage, so does a
+              -- host that has not stopped, because it has had no time to report.
+              ELSE public.is_still_served(other)
+                  OR process.stopped_at > statement_timestamp() - interval '30 seconds'
+                  OR (occasion = 'reconnected' AND process.stopped_at IS NULL)
+          END
+    );
+END $$;
+REVOKE ALL ON FUNCTION may_take_effect FROM PUBLIC;
+COMMENT ON FUNCTION may_take_effect IS
+    'True if a host''s version of a destination should become the active one. occasion is start (the host begins to '
+    'serve the destination), edit (its files changed while it ran), comparison (a periodic check) or reconnected (such '
+    'a check soon after connecting to the database, when other hosts may not have reported yet).';
+GRANT EXECUTE ON FUNCTION may_take_effect TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION activate_version(own_host text, own_directory text, occasion text, version jsonb,
                                      OUT changes text, OUT removed text[])
@@ -11885,7 +16836,7 @@ DECLARE
     signers CONSTANT text := describe_signers(version);
     own destination_versions := add_version(version);
     former destination_versions;
-    -- The files changed under this host, or since the last process that read its directory.
+    -- True if the files changed while this host ran, or since the last process read its directory.
     is_edit boolean := occasion = 'edit'
         OR (
             occasion = 'start'
@@ -11898,7 +16849,8 @@ DECLARE
     this_transaction CONSTANT timestamptz := transaction_timestamp();
 BEGIN
     removed := '{}';
-    -- Only a version that takes effect is recorded as signed, so that one which never does cannot lock the others out.
+    -- Signatures are recorded only for a version that becomes active. Hosts refuse bundles that were signed earlier, so
+    -- a version that never became active could otherwise lock out the others.
     UPDATE destination_versions
     SET signed_by = presented.signed_by, signed_at = presented.signed_at, signed_list = presented.signed_list
     WHERE destination_id = own.destination_id AND digest = own.digest
@@ -11912,7 +16864,8 @@ BEGIN
     END IF;
     UPDATE destination_versions SET in_force_since = NULL
     WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL RETURNING * INTO former;
-    -- A bundle that is numbered again may use an earlier number for other contents.
+    -- A bundle that had no revision number for a while may reuse an earlier number for different contents, so the
+    -- stored details of the version are replaced.
     IF own.revision > 0
        AND EXISTS (SELECT FROM destination_versions WHERE destination_id = own.destination_id AND revision = 0)
     THEN
@@ -11923,21 +16876,24 @@ BEGIN
         )
         WHERE destination_id = own.destination_id AND digest = own.digest RETURNING * INTO own;
     END IF;
-    -- An older version that only fills in for absent hosts stays older, so that they take over again when they return.
+    -- An older version that is active only because other hosts are down keeps its `chosen_at`. It thus still counts as
+    -- older, and their version becomes active again when they come back.
     UPDATE destination_versions
     SET in_force_since = clock_timestamp(), was_edited = was_edited OR is_edit,
         chosen_at = CASE WHEN chosen_at IS NULL OR is_edit THEN clock_timestamp() ELSE chosen_at END
     WHERE destination_id = own.destination_id AND digest = own.digest;
-    -- An unsigned copy of a version must not show the signers of an earlier, signed one. Their time stays, so that
+    -- An unsigned copy of a version must not show the signers of an earlier, signed copy. `signed_at` is kept, so that
     -- older signed copies are still refused.
     UPDATE destination_versions SET signed_by = NULL
     WHERE destination_id = own.destination_id AND digest = own.digest AND signers IS NULL AND signed_by IS NOT NULL;
     PERFORM sync_receiver(own, former);
 
-    -- The row in destinations keeps the highest revision, so its trigger does not see the schedules of a lower one.
+    -- `destinations` keeps the rules of the highest revision, so its trigger `follow_rules` does not see the schedules
+    -- of a lower one.
     PERFORM sync_schedules(own.destination_id, version -> 'schedules');
-    -- A schedule that a newer version had removed must not come back merely because that version's hosts are away.
-    -- Other schedules may have exported its rows since, so it waits for a person, as it does after a restore.
+    -- A schedule that a newer version had removed must not run again merely because that version's hosts are down.
+    -- Other schedules may have exported its rows since. Setting `known_system` to 0 makes it wait for a person, as
+    -- after a restore. `returned_at` is when the schedule came back from `removed_schedules`.
     UPDATE schedules
     SET known_system = 0
     WHERE destination_id = own.destination_id
@@ -11948,7 +16904,8 @@ BEGIN
     removed := ARRAY(SELECT name FROM removed_schedules
                      WHERE destination_id = own.destination_id AND removed_at = this_transaction ORDER BY name);
 
-    -- Jobs and open periods from before the upgrade belong to the revision that the database had then.
+    -- Jobs and open periods from before the upgrade that added `query_digest` have none. They belong to the revision
+    -- that the database had at that upgrade.
     IF own.revision = (SELECT revision FROM destinations WHERE id = own.destination_id) THEN
         UPDATE scheduled_jobs
         SET query_digest = own.query_digest
@@ -11972,8 +16929,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION activate_version FROM PUBLIC;
 COMMENT ON FUNCTION activate_version IS
-    'Makes a version the one in force, and writes what changed to the audit. It returns that text and the schedules '
-    'that were removed.';
+    'Makes a version the active one, and writes what changed to the audit log. Returns that text, and the names of the '
+    'schedules that were removed. changes is null for a destination''s first version, and for one that was already '
+    'active.';
 GRANT EXECUTE ON FUNCTION activate_version TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION record_served_version(own_host text, own_directory text, version jsonb) RETURNS boolean
@@ -11991,7 +16949,8 @@ BEGIN
     ON CONFLICT (destination_id, host_id) DO UPDATE
     SET digest = excluded.digest, directory = excluded.directory, recorded_at = excluded.recorded_at
     WHERE served.digest <> excluded.digest;
-    -- A worker delivers with what it serves, even if that is not in force.
+    -- A worker delivers with its own version even if that is not the active one, so the difference goes into the audit
+    -- log.
     IF FOUND AND own.in_force_since IS NULL AND session_user = 'waybill_worker' THEN
         PERFORM audit_version(
             own_host, own.destination_id, 'destination.serve_other_version',
@@ -12017,14 +16976,15 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION record_served_version FROM PUBLIC;
 COMMENT ON FUNCTION record_served_version IS
-    'Records which version a host serves, and forgets hosts that have ended. False if the destination is not '
-    'registered.';
+    'Records which version a host serves. It also removes the rows of hosts that have ended, if they read the same '
+    'directory or were last seen over a day ago. Returns false if the destination is not registered.';
 GRANT EXECUTE ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION sync_rules() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- The backup may be older than the rule, so a counter that appears in recovery mode is not known either.
+    -- The backup may be older than the `serial` rule, so a counter that appears after a restore may already have been
+    -- used. A `known_system` of 0 makes it wait until its last number is known.
     INSERT INTO serial_numbers (destination_id, known_system, known_timeline)
     SELECT NEW.id, CASE WHEN may_have_lost_rules(NEW.id) THEN 0 ELSE system END, timeline FROM database_history()
     WHERE NEW.rules ? 'serial' ON CONFLICT DO NOTHING;
@@ -12035,7 +16995,9 @@ BEGIN
     RETURN NULL;
 END $$;
 REVOKE ALL ON FUNCTION sync_rules FROM PUBLIC;
-COMMENT ON FUNCTION sync_rules IS 'Keeps a row for each schedule and counter that a destination''s rules have.';
+COMMENT ON FUNCTION sync_rules IS
+    'Applies a change of a destination''s rules: creates its serial number counter, updates its schedules, and wakes '
+    'the next job if in_order was turned off.';
 
 CREATE OR REPLACE FUNCTION announce_state(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -12047,10 +17009,11 @@ BEGIN
         jsonb_strip_nulls(jsonb_build_object(
             'status', job.status, 'failure_reason', job.failure_reason, 'delivery_key', job.delivery_key,
             'member_of', job.member_of, 'piece_of', job.piece_of, 'resends', job.resends,
+            -- This is the id of the automatic retry that will replace the failed job, or may still do so.
             'awaits_standing_order', CASE WHEN job.status = 'Failed' THEN pending_automatic_retry(job) END)));
 END $$;
 REVOKE ALL ON FUNCTION announce_state FROM PUBLIC;
-COMMENT ON FUNCTION announce_state IS 'Writes the event for the state that a job has.';
+COMMENT ON FUNCTION announce_state IS 'Writes the event for a job''s present status.';
 
 CREATE OR REPLACE FUNCTION announce_contradiction(
     job uuid, why text, is_refusal boolean, is_news boolean DEFAULT true, judged_status text DEFAULT NULL
@@ -12064,8 +17027,9 @@ BEGIN
              'status', status, 'delivery_key', delivery_key, 'why', why, 'is_refusal', is_refusal
          ) AS about
     WHERE id = job
-      -- A person may have corrected the outcome during the check. A refusal that speaks against Completed would then be
-      -- recorded against Failed, and would leave the rows unconfirmed with no way to settle them.
+      -- A person may have corrected the outcome while the partner's server was being checked. A refusal that
+      -- contradicts Completed would then be recorded against Failed, and would leave the rows unconfirmed with no way
+      -- to settle them.
       AND status = coalesce(judged_status, status)
       AND NOT was_misread(job, about)
       AND (
@@ -12077,7 +17041,10 @@ BEGIN
     RETURN FOUND;
 END $$;
 REVOKE ALL ON FUNCTION announce_contradiction FROM PUBLIC;
-COMMENT ON FUNCTION announce_contradiction IS 'Announces that evidence speaks against a recorded outcome.';
+COMMENT ON FUNCTION announce_contradiction IS
+    'Writes the event job.contradicted, and returns whether it did. `is_refusal` says that the evidence is a refusal '
+    'by the partner. Nothing is written if a second reading of the answer has taken that refusal back, if the job''s '
+    'status differs from `judged_status`, or if `is_news` is false and the same contradiction was announced before.';
 GRANT EXECUTE ON FUNCTION announce_contradiction TO waybill_reconciler;
 
 CREATE OR REPLACE FUNCTION state_of_file(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
@@ -12117,7 +17084,8 @@ BEGIN
     END;
 END $$;
 REVOKE ALL ON FUNCTION state_of_file FROM PUBLIC;
-COMMENT ON FUNCTION state_of_file IS 'The state of a file or set, whatever has become of its rows since.';
+COMMENT ON FUNCTION state_of_file IS
+    'Returns the state of a file or set alone, regardless of what has become of its rows since.';
 GRANT EXECUTE ON FUNCTION state_of_file TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION state_of_delivery(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
@@ -12141,7 +17109,8 @@ BEGIN
     END;
 END $$;
 REVOKE ALL ON FUNCTION state_of_delivery FROM PUBLIC;
-COMMENT ON FUNCTION state_of_delivery IS 'The state of a delivery, which also considers the rows that it owes.';
+COMMENT ON FUNCTION state_of_delivery IS
+    'Returns the state of a delivery. It is that of its file or set, adjusted for the rows that it owes.';
 GRANT EXECUTE ON FUNCTION state_of_delivery TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION state_needs_person(state text) RETURNS boolean LANGUAGE sql IMMUTABLE
@@ -12163,8 +17132,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION delivery_state FROM PUBLIC;
 COMMENT ON FUNCTION delivery_state IS
-    'How a delivery stands as a whole, and which of its jobs shows that. The console, the doctor, the metrics and the '
-    'messages all take their answer from here. is_late: it is still owed, and has missed its deadline.';
+    'Returns the state of a delivery as a whole, and the job that this state is about. The console, the doctor, the '
+    'metrics and the notifications all take their answer from here. `is_late` means that the delivery is still owed '
+    'and has missed its deadline.';
 GRANT EXECUTE ON FUNCTION delivery_state TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -12175,7 +17145,9 @@ BEGIN
         SELECT CASE
             WHEN bool_or(job.status = 'Completed' OR job.rejection ->> 'code' = 'nothing_to_send') THEN false
             WHEN bool_or(job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')) THEN true
-            -- A person's last word counts: a cancellation, or a job that was created after it.
+            -- The latest decision by a person counts: either a cancellation, or a job that was created after it. A job
+            -- that an automatic retry has created (`standing_order_id`) is not such a decision, and neither is an
+            -- approver's refusal of the file.
             ELSE coalesce(
                 max(request.recorded_at) < max(job.created_at) FILTER (WHERE job.standing_order_id IS NULL), true
             )
@@ -12188,7 +17160,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION is_owed FROM PUBLIC;
 COMMENT ON FUNCTION is_owed IS
-    'False once a key is delivered, had nothing to send, or has ended after a person canceled one of its jobs.';
+    'True while a delivery is still to be made. It is false once the delivery has arrived, had nothing to send, or has '
+    'ended after a person canceled one of its jobs.';
 GRANT EXECUTE ON FUNCTION is_owed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -12212,7 +17185,8 @@ BEGIN
             AND dismissed.state = 'contradicted'
             AND dismissed.raised_at >= events.recorded_at
       )
-    -- A refused file of a set whose rows are sent again must not hide a refusal in another file.
+    -- In a set, a refused file whose rows are all being sent again must not hide a refusal in another file. So it sorts
+    -- last here, and the check below ignores it while single rows of the set are still refused.
     ORDER BY is_set AND is_wholly_sent_again(one.id), events.id DESC LIMIT 1;
     IF FOUND
        AND is_set
@@ -12225,7 +17199,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION disputed_job FROM PUBLIC;
 COMMENT ON FUNCTION disputed_job IS
-    'The job of a delivery whose recorded outcome is contradicted by evidence that no person has dismissed.';
+    'Returns the job of a delivery whose recorded outcome is contradicted by evidence that no person has dismissed, or '
+    'null. `keys` has the delivery''s key and those of the members of its set.';
 
 CREATE OR REPLACE FUNCTION leading_job(delivery deliveries, is_set boolean) RETURNS export_jobs LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -12234,6 +17209,7 @@ DECLARE
 BEGIN
     SELECT * INTO own FROM export_jobs WHERE tenant_id = delivery.tenant_id AND delivery_key = delivery.delivery_key
     ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1;
+    -- `delivery_forgotten` marks a job that a person closed as delivered after a restore.
     IF is_set AND own.status NOT IN ('Canceled', 'Stopped') AND NOT own.delivery_forgotten THEN
         missing := (
             SELECT file.job
@@ -12255,8 +17231,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION leading_job FROM PUBLIC;
 COMMENT ON FUNCTION leading_job IS
-    'The job that shows how far a delivery has come. For a set, that is its first file that has not arrived, unless '
-    'the set has ended without that file having failed.';
+    'Returns the job that shows how far a delivery has come: a completed one, or else one with an unknown outcome, or '
+    'else the newest. For a set it is the job of the first file that has not arrived, unless the set has ended without '
+    'that file having failed.';
 
 CREATE OR REPLACE FUNCTION progress_facts(delivery deliveries, own export_jobs, latest problems) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
@@ -12269,6 +17246,7 @@ BEGIN
         RETURN jsonb_build_object(
             'progress', 'under_way',
             'is_queued', own.status = 'Queued',
+            -- `standing_order_id` is set if an automatic retry has created the replacement.
             'is_manual_retry', own.replaces_job_id IS NOT NULL AND own.standing_order_id IS NULL
                 AND latest.id IS NOT NULL AND latest.closed_at IS NULL
         );
@@ -12306,12 +17284,14 @@ BEGIN
                        LATERAL (SELECT one FROM export_jobs AS one WHERE id = delivery.original_job_id) AS original
                 WHERE later.resends = (original.one).resends
                   AND later.status = 'Completed'
-                  AND follows_resend(later, original.one)
+                  AND supersedes_resend(later, original.one)
             )
     );
 END $$;
 REVOKE ALL ON FUNCTION progress_facts FROM PUBLIC;
-COMMENT ON FUNCTION progress_facts IS 'How far the leading job of a delivery has come, given its latest problem.';
+COMMENT ON FUNCTION progress_facts IS
+    'Returns the facts about how far a delivery has come. `own` is its leading job, and `latest` is its latest '
+    'problem, if it has one.';
 
 CREATE OR REPLACE FUNCTION file_facts(tenant uuid, key text) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -12330,7 +17310,8 @@ BEGIN
     keys := key || ARRAY(SELECT delivery_key FROM members_of(delivery.original_job_id));
     disputed := disputed_job(tenant, key, keys);
     own := leading_job(delivery, cardinality(keys) > 1);
-    -- A refused file whose rows are sent again needs nobody, and must not hide another file at which its set is stuck.
+    -- A refused file whose rows are all being sent again needs no attention. It must not hide another file at which its
+    -- set is stuck.
     IF disputed <> own.id AND cardinality(keys) > 1 AND own.status IN ('OutcomeUnknown', 'Failed') THEN
         IF is_wholly_sent_again(disputed)
            AND (own.status = 'OutcomeUnknown' OR set_given_up_by(delivery.original_job_id) IS NULL)
@@ -12338,13 +17319,15 @@ BEGIN
             disputed := NULL;
         END IF;
     END IF;
-    -- Whatever goes wrong with the file after a dismissal opens a new problem, which is then the latest.
+    -- Only the latest problem needs to be read. If anything goes wrong with the file after a dismissal, that opens a
+    -- new problem.
     is_given_up := coalesce(
         latest.closed_as = 'dismissed' AND latest.job_id = own.id
             AND (own.status <> 'Completed' OR latest.state = 'contradicted'),
         false
     );
-    -- Giving up an incomplete set decides nothing about the rows that were refused in its delivered files.
+    -- Giving up an incomplete set decides nothing about the rows that the partner refused in its delivered files, so
+    -- those refusals must still be reported.
     IF cardinality(keys) > 1 AND own.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped') THEN
         is_abandoned_set := EXISTS (
             SELECT FROM problems AS ended
@@ -12356,8 +17339,8 @@ BEGIN
         )
         AND EXISTS (
             SELECT FROM jobs_with_keys(tenant, keys) AS one
-            JOIN job_answers AS standing ON standing.job_id = one.id
-            WHERE standing.result = 'partly_accepted'
+            JOIN job_answers AS answered ON answered.job_id = one.id
+            WHERE answered.result = 'partly_accepted'
         );
     END IF;
     IF disputed IS NULL AND (own.status = 'Completed' OR is_abandoned_set) THEN
@@ -12366,9 +17349,9 @@ BEGIN
         FROM jobs_with_keys(tenant, keys) AS one,
              LATERAL (
                  SELECT job_id, raised_at FROM job_answers WHERE job_id = one.id AND result = 'partly_accepted' OFFSET 0
-             ) AS standing
-        WHERE has_open_refusals(standing.job_id)
-        ORDER BY standing.raised_at DESC LIMIT 1;
+             ) AS answered
+        WHERE has_open_refusals(answered.job_id)
+        ORDER BY answered.raised_at DESC LIMIT 1;
     END IF;
     RETURN progress_facts(delivery, own, latest) || jsonb_build_object(
         'job', coalesce(disputed, refused, own.id),
@@ -12379,7 +17362,7 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION file_facts FROM PUBLIC;
 COMMENT ON FUNCTION file_facts IS
-    'The facts about the file or set of a delivery key, without those about the rows that it owes.';
+    'Returns the facts about the file or set of a delivery key, without those about the rows that it owes.';
 
 CREATE OR REPLACE FUNCTION row_facts(tenant uuid, of_key text, has_failed boolean) RETURNS text
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
@@ -12399,7 +17382,9 @@ BEGIN
     ELSIF NOT has_failed OR batch.id IS NULL THEN
         RETURN 'none_owed';
     END IF;
-    -- A partner may wait for the file itself: for its number, for the rest of its set, or for an empty one.
+    -- The file has failed and owes no rows, but later files may still not make up for it. The partner may wait for the
+    -- file itself: for its serial number, for the rest of its set, or for an empty file. The outcome 'returned' means
+    -- that a job's rows did not arrive, and `job_blocking_order` is the job at the head of the delivery order.
     RETURN CASE
         WHEN (
             SELECT bool_and(is_accounted_for(one)) AND bool_or(rows_taken > 0 OR built_at IS NULL)
@@ -12409,13 +17394,17 @@ BEGIN
             SELECT FROM export_jobs AS job
             WHERE tenant_id = tenant
               AND delivery_key = of_key
-              AND (outcome_of_rows(job) <> 'returned' OR set_has_begun(id) OR id = turn_holder(destination_id))
+              AND (outcome_of_rows(job) <> 'returned' OR set_has_begun(id) OR id = job_blocking_order(destination_id))
         ) THEN 'made_up_for'
         ELSE 'none_owed'
     END;
 END $$;
 REVOKE ALL ON FUNCTION row_facts FROM PUBLIC;
-COMMENT ON FUNCTION row_facts IS 'What has become of the rows of a delivery that has ended.';
+COMMENT ON FUNCTION row_facts IS
+    'Returns what has become of the rows of a delivery that has ended. need_person: some will not be sent until a '
+    'person acts. owed: some are still to be delivered. made_up_for: the file failed, but each of its rows has arrived '
+    'in another file or was written off. Otherwise it returns none_owed. `has_failed` says that the file failed or was '
+    'rejected.';
 
 CREATE OR REPLACE FUNCTION delivery_facts(tenant uuid, key text) RETURNS jsonb
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -12429,13 +17418,14 @@ BEGIN
         IF NOT is_wholly_sent_again(shown) THEN
             RETURN facts;
         END IF;
+        -- A person has had all rows of the file sent again, so the state depends on those rows.
         facts := facts || '{"objection": "to_released_file"}';
     ELSIF of_file NOT IN ('failed', 'rejected', 'delivered', 'nothing_to_send', 'canceled', 'dismissed') THEN
         RETURN facts;
     END IF;
     facts := facts || jsonb_build_object('rows', row_facts(tenant, key, of_file IN ('failed', 'rejected')));
     IF of_file = 'failed' THEN
-        RETURN facts || jsonb_build_object('run_sends_rows', coalesce(is_left_to_its_run(shown), false));
+        RETURN facts || jsonb_build_object('run_sends_rows', coalesce(is_retried_by_its_run(shown), false));
     ELSIF of_file IN ('dismissed', 'canceled') THEN
         RETURN facts || jsonb_build_object(
             'pieces_owe_rows', EXISTS (
@@ -12449,7 +17439,7 @@ BEGIN
     RETURN facts;
 END $$;
 REVOKE ALL ON FUNCTION delivery_facts FROM PUBLIC;
-COMMENT ON FUNCTION delivery_facts IS 'All facts from which the state of a delivery follows.';
+COMMENT ON FUNCTION delivery_facts IS 'Returns all facts from which the state of a delivery is derived.';
 GRANT EXECUTE ON FUNCTION delivery_facts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -12471,7 +17461,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION contradicted_failures FROM PUBLIC;
 COMMENT ON FUNCTION contradicted_failures IS
-    'The failed jobs of a key whose files have turned out to be at the partner, even if that was dismissed.';
+    'Returns the failed jobs of a delivery key whose files have turned out to be at the partner, even if a person has '
+    'dismissed that problem.';
 GRANT EXECUTE ON FUNCTION contradicted_failures TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -12501,8 +17492,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION later_delivery_like FROM PUBLIC;
 COMMENT ON FUNCTION later_delivery_like IS
-    'The key of a delivered job that someone has created after this one, for the same destination and parameters. '
-    'That is how a script sends the data again. Only the next thousand jobs are searched.';
+    'Returns the key of a delivered job that someone created after this one, for the same destination and parameters, '
+    'or null. Such a job suggests that a script has already sent the data again under a new key. Only the next '
+    'thousand jobs are searched.';
 GRANT EXECUTE ON FUNCTION later_delivery_like TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -12561,7 +17553,7 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION review_rows_after_contradiction FROM PUBLIC;
 COMMENT ON FUNCTION review_rows_after_contradiction IS
-    'Reviews the rows of a delivery against whose outcome evidence speaks.';
+    'Reviews the rows of the delivery that a job.contradicted event is about.';
 
 REVOKE EXECUTE ON FUNCTION guard_delivery() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION guard_delivery() RETURNS trigger
@@ -12571,6 +17563,8 @@ BEGIN
         PERFORM guard_kept_file(NEW);
         PERFORM guard_rows(NEW);
     END IF;
+    -- Recording a file as failed makes all its rows owed again, and publishing a replacement sends them all again.
+    -- Neither may happen if the partner has accepted some of them.
     IF (NEW.status = 'Failed' AND OLD.status IN ('Completed', 'OutcomeUnknown'))
        OR (NEW.replaces_job_id IS NOT NULL AND OLD.publish_intended_at IS NULL AND NEW.publish_intended_at IS NOT NULL)
     THEN
@@ -12582,8 +17576,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION guard_delivery FROM PUBLIC;
 COMMENT ON FUNCTION guard_delivery IS
-    'Refuses cutoff 2 for a file that must not leave, and skips a change by which the partner would get accepted rows '
-    'again.';
+    'Raises an error at cutoff 2 for a file that must not be sent. It also skips, without an error, an update through '
+    'which the partner would get accepted rows again.';
 
 CREATE OR REPLACE FUNCTION after_job_change() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -12622,7 +17616,10 @@ BEGIN
     RETURN NULL;
 END $$;
 REVOKE ALL ON FUNCTION after_job_change FROM PUBLIC;
-COMMENT ON FUNCTION after_job_change IS 'Does what follows from a job''s new status, or from an edit.';
+COMMENT ON FUNCTION after_job_change IS
+    'Reacts to a job''s new status or to an edit. It announces the status, wakes the jobs that wait for this one, '
+    'discards an outdated kept file, indexes the identifiers that answers can quote, and reviews the rows after a '
+    'correction.';
 
 REVOKE EXECUTE ON FUNCTION open_problem() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION open_problem() RETURNS trigger
@@ -12630,15 +17627,18 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = NEW.job_id);
 BEGIN
+    -- A cancellation is not a problem, unless it is an approver's refusal of the file, which leaves the delivery owed.
     IF NEW.type = 'job.ended' AND NEW.detail ->> 'status' = 'Canceled' AND NOT is_refused(own) THEN
         RETURN NULL;
     END IF;
-    -- Neither a deadline that passes nor the end of the rest of a set brings back what a person has dismissed.
+    -- A delivery that was dismissed or has arrived gets no new problem merely because its deadline passes, or because
+    -- the remaining files of its set are rejected.
     IF (NEW.type = 'job.deadline_missed' OR own.rejection ->> 'code' = 'set_incomplete')
        AND state_of_file(file_facts(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
         RETURN NULL;
     END IF;
-    -- The update locks the row, so that the problem is not closed for the state that the delivery had before.
+    -- If a problem is already open, the update locks it and sets `raised_at`. That keeps `close_problems` from closing
+    -- it because of the state that the delivery had before this event.
     INSERT INTO problems (tenant_id, destination_id, delivery_key)
     VALUES (NEW.tenant_id, NEW.destination_id, owed_key(own))
     ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
@@ -12648,35 +17648,87 @@ END $$;
 REVOKE ALL ON FUNCTION open_problem FROM PUBLIC;
 COMMENT ON FUNCTION open_problem IS 'Opens a problem for the delivery that an event is about, unless one is open.';
 
+CREATE OR REPLACE FUNCTION answer_with_differences(of_job uuid) RETURNS uuid
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN (
+        SELECT answer_id
+        FROM (SELECT DISTINCT answer_id FROM answer_differences WHERE job_id = of_job OFFSET 0) AS differing
+        WHERE (SELECT needs_person FROM answers WHERE id = answer_id)
+        LIMIT 1
+    );
+END $$;
+REVOKE ALL ON FUNCTION answer_with_differences FROM PUBLIC;
+COMMENT ON FUNCTION answer_with_differences IS
+    'Returns an answer to this job that a changed reader has read differently, and that nobody has dismissed since.';
+GRANT EXECUTE ON FUNCTION answer_with_differences TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION was_read_differently(of_job uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM answer_differences WHERE job_id = of_job)
+       AND NOT EXISTS (SELECT FROM export_jobs AS job JOIN destinations ON destinations.id = destination_id
+                       WHERE job.id = of_job AND jsonb_typeof(contract -> 'acknowledgment') = 'object');
+END $$;
+REVOKE ALL ON FUNCTION was_read_differently FROM PUBLIC;
+COMMENT ON FUNCTION was_read_differently IS
+    'True if the answers in a job''s history may come from a reading that has been replaced. Always false if the '
+    'contract has acknowledgments, because those entries of the history may then be acknowledgments instead.';
+GRANT EXECUTE ON FUNCTION was_read_differently TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION was_misread(of_job uuid, contradiction jsonb) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN contradiction @> '{"is_refusal": true}' AND was_read_differently(of_job)
+       AND NOT EXISTS (SELECT FROM job_answers WHERE job_id = of_job AND (result = 'refused' OR is_disputed));
+END $$;
+REVOKE ALL ON FUNCTION was_misread FROM PUBLIC;
+COMMENT ON FUNCTION was_misread IS
+    'True if a job.contradicted event, whose detail is `contradiction`, is about a refusal that a second reading has '
+    'taken back.';
+GRANT EXECUTE ON FUNCTION was_misread TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION labeled_file(job export_jobs) RETURNS bigint LANGUAGE sql IMMUTABLE
+    RETURN ('x' || encode(substr((job).expected_file_sha256, 1, 8), 'hex'))::bit(64)::bigint;
+REVOKE ALL ON FUNCTION labeled_file FROM PUBLIC;
+COMMENT ON FUNCTION labeled_file IS
+    'Returns the value of `row_labels.file` for a job that has passed cutoff 2: the first eight bytes of its file''s '
+    'SHA-256.';
+
 CREATE OR REPLACE FUNCTION has_unlabeled_rows(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     own_file bigint := labeled_file(job);
 BEGIN
+    -- `row_batches.held` has the positions of the batch's rows that have arrived or still may.
     RETURN EXISTS (
-        SELECT FROM rows_in_file_of(job) AS carried,
-               LATERAL (SELECT carried.positions * held FROM row_batches WHERE id = carried.batch_id) AS sent (places),
+        SELECT FROM rows_in_file_of(job) AS in_file,
+               LATERAL (SELECT in_file.positions * held FROM row_batches WHERE id = in_file.batch_id) AS sent (places),
                LATERAL (
                    SELECT count(DISTINCT position)
                    FROM row_labels
-                   WHERE batch_id = carried.batch_id AND file = own_file AND position <@ sent.places
+                   WHERE batch_id = in_file.batch_id AND file = own_file AND position <@ sent.places
                ) AS labeled
         WHERE labeled.count > 0
           AND labeled.count < (
-              SELECT count(*) FROM row_entries WHERE batch_id = carried.batch_id AND position <@ sent.places
+              SELECT count(*) FROM row_entries WHERE batch_id = in_file.batch_id AND position <@ sent.places
           )
     );
 END $$;
 REVOKE ALL ON FUNCTION has_unlabeled_rows FROM PUBLIC;
 COMMENT ON FUNCTION has_unlabeled_rows IS
-    'True if some rows of a query have labels in a job''s file, and others have none. The builder may then have given '
-    'the labels of those to other rows.';
+    'True if a job''s file has labels for some rows of a query, but not for all. The builder may then have attached '
+    'the missing labels to the wrong rows.';
 
 CREATE OR REPLACE FUNCTION doubt_about_labels(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
     built timestamptz := (SELECT min((SELECT began_at FROM row_batches WHERE id = batch_id)) FROM rows_in_file_of(job));
     numbering record;
 BEGIN
+    -- `row_key` is set only for a refused row that the partner named by a label.
     IF NOT EXISTS (
         SELECT FROM answer_parts AS part
         JOIN answer_rows ON part_id = part.id
@@ -12692,14 +17744,35 @@ BEGIN
     WHERE destination_id = job.destination_id;
     RETURN CASE
         WHEN numbering.of_file <> numbering.in_force THEN 'NumberedDifferently'
-        -- With row_numbers, the numbers end on purpose at a value that has several lines.
+        -- Missing labels are normal with `row_numbers`, where the numbering deliberately stops at a multiline value.
         WHEN numbering.of_file IS NULL AND has_unlabeled_rows(job) THEN 'PartlyLabeled'
     END;
 END $$;
 REVOKE ALL ON FUNCTION doubt_about_labels FROM PUBLIC;
 COMMENT ON FUNCTION doubt_about_labels IS
-    'Why the labels by which the partner has refused rows of a job may point to other rows. NumberedDifferently: the '
-    'setting row_numbers was changed after the file was built. PartlyLabeled: see has_unlabeled_rows.';
+    'Returns why the labels by which the partner refused rows of a job may point to the wrong rows, or null if there '
+    'is no doubt. NumberedDifferently: the setting row_numbers was changed after the file was built. PartlyLabeled: '
+    'see has_unlabeled_rows.';
+
+CREATE OR REPLACE FUNCTION severity(result text) RETURNS integer LANGUAGE sql IMMUTABLE
+    RETURN coalesce(array_position('{received,accepted,partly_accepted,refused}'::text[], result), 0);
+REVOKE ALL ON FUNCTION severity FROM PUBLIC;
+COMMENT ON FUNCTION severity IS
+    'Ranks the results of answers, so that a higher one overrides a lower one. A null result ranks lowest, as 0.';
+GRANT EXECUTE ON FUNCTION severity TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION parts_of_job(job uuid)
+RETURNS TABLE (part answer_parts, answer_id uuid, listed_at timestamptz, accepts_unnamed_rows boolean)
+LANGUAGE sql STABLE
+BEGIN ATOMIC
+    SELECT one, answer.id, answer.listed_at, (answer.rules ->> 'accepts_unnamed_rows')::boolean
+    FROM public.answer_parts AS one JOIN public.answers AS answer ON answer.id = one.answer_id
+    WHERE one.job_id = job AND answer.outcome = 'read';
+END;
+REVOKE ALL ON FUNCTION parts_of_job FROM PUBLIC;
+COMMENT ON FUNCTION parts_of_job IS
+    'Returns the parts that count for a job: those that are matched to it, in answers that were read to their end.';
+GRANT EXECUTE ON FUNCTION parts_of_job TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION was_accepted_by_hand(job uuid) RETURNS boolean LANGUAGE sql STABLE
 BEGIN ATOMIC
@@ -12709,31 +17782,79 @@ BEGIN ATOMIC
 END;
 REVOKE ALL ON FUNCTION was_accepted_by_hand FROM PUBLIC;
 COMMENT ON FUNCTION was_accepted_by_hand IS
-    'True if a person has recorded that the partner accepts a job''s file. Unlike a later answer, that also decides '
-    'the rows of which a reader may have missed a refusal.';
+    'True if a person has recorded that the partner accepts a job''s file. Unlike an acceptance in a later answer, '
+    'this also decides the rows that an answer mentions without a result, whose refusal the reader may have missed.';
 GRANT EXECUTE ON FUNCTION was_accepted_by_hand TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION findings_about(digest uuid) RETURNS SETOF answer_rows LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT * FROM public.answer_rows WHERE row_digest = digest OFFSET 0;
+END;
+REVOKE ALL ON FUNCTION findings_about FROM PUBLIC;
+COMMENT ON FUNCTION findings_about IS
+    'Returns all findings about one row. OFFSET 0 keeps the planner from scanning a whole part for each row, as it '
+    'would before the table has statistics.';
+GRANT EXECUTE ON FUNCTION findings_about TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION verdict_of_row(
+    of_job uuid, digest uuid, OUT result text, OUT code text, OUT reason text, OUT is_disputed boolean
+)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    of_file job_answers := (SELECT one FROM job_answers AS one WHERE job_id = of_job);
+    named record;
+BEGIN
+    SELECT reported.result, reported.code, reported.reason,
+           min(its_answer.listed_at) FILTER (WHERE reported.result = 'refused') OVER () AS refused_at,
+           max(its_answer.listed_at) FILTER (WHERE reported.result = 'accepted') OVER () AS accepted_at
+    INTO named
+    FROM findings_about(digest) AS reported,
+         LATERAL (SELECT job_id, answer_id FROM answer_parts WHERE id = reported.part_id OFFSET 0) AS part,
+         LATERAL (SELECT outcome, listed_at FROM answers WHERE id = part.answer_id OFFSET 0) AS its_answer
+    WHERE NOT reported.is_group AND part.job_id = of_job AND its_answer.outcome = 'read'
+    ORDER BY severity(reported.result) DESC, reported.result = 'accepted' AND reported.reason IS NULL,
+             its_answer.listed_at DESC
+    LIMIT 1;
+    is_disputed := coalesce(
+        of_file.is_disputed OR (named.result = 'refused' AND named.accepted_at >= named.refused_at), false
+    );
+    IF named.result IS DISTINCT FROM 'refused' AND (of_file.result = 'refused' OR of_file.is_disputed) THEN
+        result := 'refused';
+        SELECT (part).file_code, (part).file_reason INTO code, reason
+        FROM parts_of_job(of_job) WHERE (part).file_result = 'refused' ORDER BY listed_at DESC LIMIT 1;
+    ELSIF named.result IN ('refused', 'accepted') OR (named.result = 'received' AND of_file.pending_rows > 0) THEN
+        SELECT named.result, named.code, named.reason INTO result, code, reason;
+    ELSIF of_file.job_id IS NOT NULL THEN
+        result := CASE WHEN of_file.accepts_the_rest THEN 'accepted' ELSE 'received' END;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION verdict_of_row FROM PUBLIC;
+COMMENT ON FUNCTION verdict_of_row IS
+    'Returns the partner''s result for one row of a job''s file. It comes from a finding about the row, or else from '
+    'the verdict on the whole file. A refusal of the whole file overrides an acceptance of the row. The result is null '
+    'if the partner has not answered.';
+GRANT EXECUTE ON FUNCTION verdict_of_row TO waybill_api;
 
 CREATE OR REPLACE FUNCTION parts_with_returns(job uuid) RETURNS SETOF bigint LANGUAGE sql STABLE AS $$
     SELECT id FROM public.answer_parts WHERE job_id = job AND returned_at IS NOT NULL
 $$;
 REVOKE ALL ON FUNCTION parts_with_returns FROM PUBLIC;
-COMMENT ON FUNCTION parts_with_returns IS 'The parts of answers that return rows of a job.';
+COMMENT ON FUNCTION parts_with_returns IS 'Returns the ids of the parts that report returned payments of a job.';
 
 CREATE OR REPLACE FUNCTION was_returned(digest uuid, batch bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
-        SELECT FROM findings_about(digest) AS said,
+        SELECT FROM findings_about(digest) AS reported,
                LATERAL (
-                   SELECT job_id FROM answer_parts WHERE id = said.part_id AND returned_at IS NOT NULL LIMIT 1
+                   SELECT job_id FROM answer_parts WHERE id = reported.part_id AND returned_at IS NOT NULL LIMIT 1
                ) AS part,
                rows_in_file_of((SELECT job FROM export_jobs AS job WHERE id = part.job_id))
-        WHERE said.result = 'refused' AND batch_id = batch
+        WHERE reported.result = 'refused' AND batch_id = batch
     );
 END $$;
 REVOKE ALL ON FUNCTION was_returned FROM PUBLIC;
 COMMENT ON FUNCTION was_returned IS
-    'True if the partner has returned a row as it left with this batch. A change of its values does not make such a '
-    'row due.';
+    'True if the bank has returned a row that was sent with this batch. Such a row does not become due again when its '
+    'values change.';
 
 CREATE OR REPLACE FUNCTION refusals_written_off_at(of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -12748,7 +17869,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION refusals_written_off_at FROM PUBLIC;
 COMMENT ON FUNCTION refusals_written_off_at IS
-    'A person has written off the rows of a job that were refused by this time.';
+    'Returns the time up to which a person has written off a job''s refused rows, or null if there was no such '
+    'write-off.';
 
 CREATE OR REPLACE FUNCTION refusals_are_written_off(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -12780,23 +17902,24 @@ GRANT EXECUTE ON FUNCTION refusals_are_written_off TO waybill_api;
 
 CREATE OR REPLACE FUNCTION written_off_parts(of_job uuid) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    given_up timestamptz := refusals_written_off_at(of_job);
+    written_off_until timestamptz := refusals_written_off_at(of_job);
 BEGIN
     RETURN (
         SELECT array_agg(id) FILTER (
-            WHERE coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id)) <= given_up
+            WHERE coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id)) <= written_off_until
         )
         FROM answer_parts
-        WHERE given_up IS NOT NULL AND job_id = of_job AND refusals > 0
-        HAVING bool_or(returned_at IS NOT NULL OR refused_at > given_up OR grouped_by LIKE 'written off %')
+        WHERE written_off_until IS NOT NULL AND job_id = of_job AND refusals > 0
+        HAVING bool_or(returned_at IS NOT NULL OR refused_at > written_off_until OR grouped_by LIKE 'written off %')
             OR EXISTS (SELECT FROM job_answers WHERE job_id = of_job AND result = 'refused')
             OR latest_contradiction(of_job) IS NOT NULL
     );
 END $$;
 REVOKE ALL ON FUNCTION written_off_parts FROM PUBLIC;
 COMMENT ON FUNCTION written_off_parts IS
-    'The parts whose refusals a person has given up, if the job has a return, a later refusal or a second reading. A '
-    'decision about that is not about these.';
+    'Returns the parts of a job whose refusals a person has written off, so that a later decision leaves those rows '
+    'alone. Null unless there may be something else to decide: a return, a later refusal, a second reading, a refusal '
+    'of the whole file, or a contradiction.';
 
 CREATE OR REPLACE FUNCTION has_undecided_returns(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
@@ -12805,18 +17928,18 @@ BEGIN
         SELECT FROM parts_with_returns(job.id) AS part,
                LATERAL (
                    SELECT row_digest FROM answer_rows WHERE part_id = part AND result = 'refused' OFFSET 0
-               ) AS said,
-               LATERAL (SELECT * FROM entries_of_row(said.row_digest) OFFSET 0) AS entry
+               ) AS reported,
+               LATERAL (SELECT * FROM entries_of_row(reported.row_digest) OFFSET 0) AS entry
         WHERE entry.released_by IS NULL
           AND entry.batch_id = ANY (ARRAY(SELECT batch_id FROM rows_in_file_of(job)))
-          AND (entry.is_current OR (delivery_of_sent_row(entry.key)).kind IS DISTINCT FROM 'skip')
-          AND is_refused_in((SELECT written_off_parts(job.id)), said.row_digest) IS NOT TRUE
+          AND (entry.is_current OR (batch_of_sent_row(entry.key)).kind IS DISTINCT FROM 'skip')
+          AND is_refused_in((SELECT written_off_parts(job.id)), reported.row_digest) IS NOT TRUE
     );
 END $$;
 REVOKE ALL ON FUNCTION has_undecided_returns FROM PUBLIC;
 COMMENT ON FUNCTION has_undecided_returns IS
-    'True if no person has released or written off a returned row, even if a newer version of it had left before the '
-    'return came.';
+    'True if a job has a returned row that no person has marked to be sent again or written off. The row needs that '
+    'decision even if a newer version of it was sent before the return arrived.';
 
 CREATE OR REPLACE FUNCTION refused_rows_in_ledger(of_job uuid)
 RETURNS TABLE (row_digest uuid, record_id integer, is_disputed boolean, is_current boolean)
@@ -12824,7 +17947,7 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
     RETURN QUERY
-    WITH carried AS MATERIALIZED (
+    WITH in_file AS MATERIALIZED (
         SELECT batch.id, batch.record_id, one.positions,
                ARRAY(
                    SELECT (other.job).id
@@ -12835,7 +17958,8 @@ BEGIN
         WHERE job.id = of_job AND batch.id = one.batch_id
     )
     SELECT verdict.row_digest, entry.record_id,
-           -- A partner may refuse the rows of a resend just because they have accepted them before.
+           -- A row is also disputed if the partner accepted it in another file with the same rows. A partner may refuse
+           -- the rows of a resend only because it already has them.
            verdict.is_disputed
                OR EXISTS (
                    SELECT FROM unnest(entry.others) AS other
@@ -12844,41 +17968,43 @@ BEGIN
            entry.is_current
     FROM row_verdicts(of_job) AS verdict
     LEFT JOIN LATERAL (
-        SELECT carried.record_id, carried.others, one.is_current, one.released_by
+        SELECT in_file.record_id, in_file.others, one.is_current, one.released_by
         FROM entries_of_row(verdict.row_digest) AS one
-        JOIN carried ON carried.id = one.batch_id AND one.position <@ carried.positions
+        JOIN in_file ON in_file.id = one.batch_id AND one.position <@ in_file.positions
         LIMIT 1
     ) AS entry ON true
     WHERE verdict.result = 'refused'
       AND NOT verdict.is_group
       AND CASE
           WHEN entry.is_current IS FALSE
-              THEN entry.released_by IS NOT NULL OR (delivery_of_sent_row(verdict.row_digest)).kind IS DISTINCT
-              FROM 'skip'
+              THEN entry.released_by IS NOT NULL
+                  OR (batch_of_sent_row(verdict.row_digest)).kind IS DISTINCT FROM 'skip'
           ELSE is_refused_in((SELECT written_off_parts(of_job)), verdict.row_digest) IS NOT TRUE
       END;
 END $$;
 REVOKE ALL ON FUNCTION refused_rows_in_ledger FROM PUBLIC;
 COMMENT ON FUNCTION refused_rows_in_ledger IS
-    'The refused rows of a job, without returns that are written off. A row has no record if the job''s file has no '
-    'such key, and is not current once it was released or has left again.';
+    'Returns the refused rows of a job with their status in the ledger. It leaves out rows that were written off '
+    'singly or in written_off_parts. `record_id` is null if the job''s file had no such key. `is_current` is false '
+    'once the row was marked to be sent again, or was sent again.';
 GRANT EXECUTE ON FUNCTION refused_rows_in_ledger TO waybill_api;
 
 CREATE OR REPLACE FUNCTION has_open_refusals(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN EXISTS (
-        SELECT FROM job_answers AS standing
-        JOIN export_jobs AS job ON job.id = standing.job_id
-        WHERE standing.job_id = of_job
-          AND standing.result = 'partly_accepted'
-          AND NOT refusals_are_written_off(standing.job_id)
+        SELECT FROM job_answers AS verdict
+        JOIN export_jobs AS job ON job.id = verdict.job_id
+        WHERE verdict.job_id = of_job
+          AND verdict.result = 'partly_accepted'
+          AND NOT refusals_are_written_off(verdict.job_id)
           AND (
-              standing.is_disputed
-              OR standing.disputed_rows > 0
-              -- Any row may be among those that the partner has not named.
+              verdict.is_disputed
+              OR verdict.disputed_rows > 0
+              -- If the partner has refused rows without naming them, any row may be meant. The refusal then stays open
+              -- while any row of the file still counts as sent.
               OR (
-                  (standing.refused_groups > 0 OR standing.refused_rows = 0 OR standing.counts_disagree)
+                  (verdict.refused_groups > 0 OR verdict.refused_rows = 0 OR verdict.counts_disagree)
                   AND (
                       SELECT bool_or(is_current OR NOT filters_sent_rows(batch.record_id))
                       FROM rows_in_file_of(job) AS one
@@ -12893,8 +18019,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION has_open_refusals FROM PUBLIC;
 COMMENT ON FUNCTION has_open_refusals IS
-    'True of a partly accepted job until a person has dismissed the problem, or nothing is disputed and each refused '
-    'row was released or has left again.';
+    'True if a partly accepted job still needs a decision. That ends when a person dismisses its problem, or when '
+    'nothing is disputed and each refused row was marked to be sent again or was sent again.';
 GRANT EXECUTE ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -12904,7 +18030,10 @@ DECLARE
         SELECT max(recorded_at) FROM events WHERE job_id = of_job AND type = 'job.contradicted'
     );
 BEGIN
-    -- An entry that is neither current nor released has a newer version, which has taken over.
+    -- No row may still count as sent by this file, unless it is written off. If a person marked rows to be sent again,
+    -- that must have happened after the last contradiction, in a batch that tracks owed rows (`counts_debts`). An entry
+    -- that is neither current nor marked is superseded by a newer version of its row. `was_passed` says that a later
+    -- batch has taken or marked one of the batch's rows.
     RETURN (
         SELECT coalesce(
             NOT bool_or(is_current AND is_refused_in((SELECT written_off_parts(of_job)), entry.key) IS NOT TRUE)
@@ -12917,13 +18046,13 @@ BEGIN
                 ),
             false
         )
-        FROM export_jobs AS job, rows_in_file_of(job) AS carried, row_batches AS batch,
+        FROM export_jobs AS job, rows_in_file_of(job) AS in_file, row_batches AS batch,
              LATERAL (
-                 SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ carried.positions OFFSET 0
+                 SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ in_file.positions OFFSET 0
              ) AS entry
         WHERE job.id = of_job
           AND job.status = 'Completed'
-          AND batch.id = carried.batch_id
+          AND batch.id = in_file.batch_id
           AND batch.send <> 'all'
           AND EXISTS (
               SELECT FROM rows_in_file_of(job) AS own
@@ -12934,8 +18063,16 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION is_wholly_sent_again FROM PUBLIC;
 COMMENT ON FUNCTION is_wholly_sent_again IS
-    'True if a person has released all rows of a delivered file since the partner last spoke against it, or if '
-    'the partner has refused it and each row has a newer version.';
+    'True if a person has marked all rows of a delivered file to be sent again since the partner last contradicted the '
+    'delivery, or if the partner has refused the file and each of its rows has a newer version.';
+
+CREATE OR REPLACE FUNCTION is_same_person(one text, other text) RETURNS boolean LANGUAGE sql STABLE
+RETURN (SELECT first.person = second.person AND coalesce(first.domain = second.domain, true)
+        FROM plain_name(one) AS first, plain_name(other) AS second);
+REVOKE ALL ON FUNCTION is_same_person FROM PUBLIC;
+COMMENT ON FUNCTION is_same_person IS
+    'True if two names are spellings of the same one, such as Ada.Byron and ada_byron@example.com.';
+GRANT EXECUTE ON FUNCTION is_same_person TO PUBLIC;
 
 COMMENT ON TRIGGER quote_earlier_jobs ON destinations IS NULL;
 CREATE OR REPLACE TRIGGER quote_earlier_jobs AFTER UPDATE OF rules, contract ON destinations
@@ -12965,8 +18102,9 @@ FROM destinations AS awaiting, LATERAL (
 ) AS overdue
 WHERE rules ? 'answers' AND (SELECT status FROM export_jobs WHERE id = job_id) = 'Completed';
 COMMENT ON VIEW answer_concerns IS
-    'Answers that need a person, folders whose answers cannot be fetched, and for a week the delivered files on which '
-    'the partner has not decided within a reader''s period.';
+    'What needs attention about answers: single answers that need a person, destinations whose answers cannot be '
+    'fetched, and delivered files on which the partner has not decided within a reader''s period. Such an overdue file '
+    'is listed for a week.';
 GRANT SELECT ON answer_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
@@ -12999,8 +18137,9 @@ RETURN installation_in_recovery_mode()
     );
 REVOKE ALL ON FUNCTION may_have_lost_rules FROM PUBLIC;
 COMMENT ON FUNCTION may_have_lost_rules IS
-    'True during a hold, and after it until a host has served the destination. A schedule or counter that appears '
-    'then may have run in the time that was lost.';
+    'True if a restore may have lost changes to a destination''s rules. That holds in recovery mode, and afterwards '
+    'until a host has served the destination again. A schedule or counter that appears during this time looks new, but '
+    'may already have been in use after the backup.';
 
 COMMENT ON TRIGGER hold_update ON export_jobs IS NULL;
 CREATE OR REPLACE TRIGGER hold_update BEFORE UPDATE OF status, version, stop_request_id, publish_intended_at ON export_jobs
@@ -13021,16 +18160,50 @@ BEGIN ATOMIC
     WHERE released_by IS NULL AND entry.position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id);
 END;
 REVOKE ALL ON FUNCTION active_entries_of_row FROM PUBLIC;
-COMMENT ON FUNCTION active_entries_of_row IS 'The entries of one row that are neither returned nor released.';
+COMMENT ON FUNCTION active_entries_of_row IS
+    'Returns the entries because of which a row counts as sent. It leaves out those that did not arrive, and those '
+    'that a person has decided to send again.';
 GRANT EXECUTE ON FUNCTION active_entries_of_row TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION former_ledger(known row_records, source text) RETURNS integer LANGUAGE sql STABLE
     RETURN (SELECT max(id) FROM row_records
             WHERE destination_id = (known).destination_id AND former_query = (known).query AND row_key = (known).row_key
-              AND receiver = receiver_in_force(destination_id) AND (source IS NULL OR source = ANY (sources)));
+              AND receiver = active_receiver(destination_id) AND (source IS NULL OR source = ANY (sources)));
 REVOKE ALL ON FUNCTION former_ledger FROM PUBLIC;
 COMMENT ON FUNCTION former_ledger IS
-    'The ledger that a query had when it last delivered to the present receiver, from this source if one is named.';
+    'Returns the retired ledger that the query of this ledger had when it last delivered to the present receiver. If '
+    'source is not null, that ledger must also have read from that source.';
+
+CREATE OR REPLACE VIEW counters_running_out AS
+SELECT id AS destination_id, most, remaining
+FROM destinations
+JOIN serial_numbers ON destination_id = id, serial_limit(rules, manifest) AS most,
+    next_serial(id, serial_day(rules, clock_timestamp())) AS next, greatest(most - next.number + 1, 0) AS remaining,
+    ceil((most - (rules #>> '{serial,first}')::bigint + 1) / 10.0) AS tenth
+WHERE enabled
+  AND rules ? 'serial'
+  AND most IS NOT NULL
+  AND CASE
+      WHEN rules -> 'counting' ? 'reset' THEN remaining <= tenth
+      WHEN rules ? 'counting' THEN false
+      ELSE remaining <= greatest(least(tenth, 100), 0)
+          -- The last 30 days have used as many numbers as are left.
+          OR time_in_names(
+              (
+                  SELECT original_job_id
+                  FROM turns
+                  WHERE destination_id = destinations.id
+                    AND day IS NULL
+                    AND round = next.in_round
+                    AND serial = next.number - remaining
+              )
+          ) > clock_timestamp() - interval '30 days'
+  END;
+COMMENT ON VIEW counters_running_out IS
+    'Counters that have few numbers left, overall or in the current period. most is the highest allowed number. A '
+    'counter that wraps around and has no `reset` is never listed.';
+GRANT SELECT ON counters_running_out TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 COMMENT ON TRIGGER follow_counting ON destinations IS NULL;
 CREATE OR REPLACE TRIGGER follow_counting AFTER INSERT OR UPDATE OF rules ON destinations
@@ -13038,22 +18211,26 @@ FOR EACH ROW
 EXECUTE FUNCTION sync_counter_reset();
 
 CREATE OR REPLACE VIEW waiting_for_people AS
+-- An export that is empty or unusually small waits for an approval.
 SELECT 'small_export'::text AS kind, job.destination_id, job.id AS job_id, job.delivery_key AS subject
 FROM small_exports AS small
 JOIN export_jobs AS job ON job.id = small.job_id AND job.version = small.version
 WHERE job.status = 'Queued' AND NOT small.skip AND small.approved_by IS NULL
 UNION ALL
+-- The job at the head of the delivery order (`job_blocking_order`) has ended undelivered, and blocks the later ones.
 SELECT 'order_blocked', ordered.id, job.id, job.delivery_key
 FROM destinations AS ordered,
-     turn_holder(ordered.id) AS holder,
+     job_blocking_order(ordered.id) AS holder,
      LATERAL (SELECT id, delivery_key, status FROM export_jobs WHERE id = holder OFFSET 0) AS job
 WHERE ordered.rules ? 'in_order'
   AND job.status NOT IN ('Queued', 'Running', 'Delivering')
 UNION ALL
+-- After a restore, a person must confirm the last serial number that was used.
 SELECT 'serial_held', destination_id, NULL, 'serial numbers'
 FROM serial_numbers
 WHERE serial_needs_confirmation(destination_id)
 UNION ALL
+-- A schedule has recorded a problem, or a person must confirm its last run after a restore.
 SELECT 'schedule_stuck', destination_id, NULL, name
 FROM schedules, database_history() AS here
 WHERE problem IS NOT NULL
@@ -13066,7 +18243,9 @@ SELECT 'approval', job.destination_id, job.id, job.delivery_key
 FROM export_jobs AS job
 JOIN kept_files AS kept ON kept.job_id = job.id
 WHERE job.status = 'Queued' AND (job.member_of IS NULL OR job.replaces_job_id IS NOT NULL) AND awaits_approval(kept);
-COMMENT ON VIEW waiting_for_people IS 'What does not go on until a person acts.';
+COMMENT ON VIEW waiting_for_people IS
+    'The jobs, serial number counters and schedules that cannot continue until a person acts. `kind` says why, and '
+    '`subject` is a delivery key or the name of what waits.';
 GRANT SELECT ON waiting_for_people TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -13094,8 +18273,8 @@ BEGIN ATOMIC
                     AND event.kind = 'Finished'
                     AND event.detail @> '{"proof": {"code": "refused_and_unchanged"}}'
               )
-              -- It is also over if it has sent that publish, and the partner has refused the file afterwards, or their
-              -- API has finished the request with a reply that a person has since settled as a refusal.
+              -- It is also over if it sent the publish and the partner then refused the file. The same goes for an API
+              -- that completed the request (200, 201 or 204), if a person has since settled that reply as a refusal.
               AND NOT EXISTS (
                   SELECT FROM export_attempt_events AS event
                   WHERE event.job_id = job.id
@@ -13135,6 +18314,8 @@ SELECT 'standing_order_held'::text AS kind, id AS destination_id, NULL::uuid AS 
 FROM destinations
 WHERE id IN (SELECT destination_id FROM standing_orders) AND automatic_retry_in_recovery_mode(id)
 UNION ALL
+-- A file that Waybill did not send occupies a reused name. `overtaken` means that a later job has been delivered under
+-- that name since.
 SELECT 'unknown_file', job.destination_id, job.id, file.name
 FROM destinations AS destination
 JOIN export_jobs AS job
@@ -13147,7 +18328,8 @@ FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL) 
      why_rows_wait(destination_id) AS why
 WHERE why IN ('restored', 'earlier_files')
   AND (why = 'restored' OR (SELECT enabled FROM destinations WHERE id = destination_id))
-  -- After a recovery, the hosts end this wait by themselves, once they have read the partner's answers.
+  -- After a recovery from journals, the hosts end this wait by themselves once they have read the partner's answers. So
+  -- it is not reported during the first hour.
   AND NOT (
       why = 'restored'
       AND NOT installation_in_recovery_mode()
@@ -13158,7 +18340,7 @@ WHERE why IN ('restored', 'earlier_files')
       )
   );
 COMMENT ON VIEW awaited_confirmations IS
-    'Automatic retries that must be ordered again after a restore, files that block a destination until they are '
+    'Automatic retries that must be set up again after a restore, files that block a destination until they are '
     'adopted or removed, and ledgers that a person must confirm. Its columns are those of the view waiting_for_people.';
 GRANT SELECT ON awaited_confirmations TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
@@ -13167,7 +18349,7 @@ COMMENT ON TRIGGER tell_open_incidents ON webhooks IS NULL;
 CREATE OR REPLACE TRIGGER tell_open_incidents AFTER INSERT OR UPDATE ON webhooks FOR EACH ROW
 WHEN (NEW.kind = 'notify' AND NEW.types <> '{}') EXECUTE FUNCTION announce_open_incidents();
 
-CREATE OR REPLACE VIEW snoozes_in_force AS
+CREATE OR REPLACE VIEW active_snoozes AS
 SELECT check_name, subject, until, acknowledged_by, reason
 FROM acknowledged_findings AS snooze
 -- The identity of a finding about a destination begins with that destination's id.
@@ -13175,6 +18357,7 @@ LEFT JOIN destinations AS destination ON destination.id::text = left(subject, 36
 WHERE until > statement_timestamp()
   AND NOT CASE
       WHEN check_name = 'needs_attention' AND attention_since > acknowledged_at THEN true
+      -- These findings block jobs, so the snooze ends when another job becomes due and has to wait.
       WHEN check_name IN (
           'needs_attention', 'disabled_owes', 'retired_owes', 'order_blocked', 'serial_held', 'rows_held',
           'rows_question', 'unknown_file', 'name_taken', 'unserved', 'oldest_queued', 'swept_often', 'query_changed'
@@ -13186,7 +18369,7 @@ WHERE until > statement_timestamp()
             AND greatest(created_at, not_before) <= statement_timestamp()
                 - CASE WHEN check_name = 'oldest_queued' THEN interval '1 hour' ELSE interval '0' END
       )
-      -- These block no job, but each new one has rows that the finding affects.
+      -- These findings block no job, but they affect the rows of every new one.
       WHEN check_name IN ('query_fails', 'source_behind', 'rows_limited', 'answers_not_fetched') THEN EXISTS (
           SELECT FROM export_jobs WHERE destination_id = destination.id AND created_at > acknowledged_at
       )
@@ -13196,6 +18379,8 @@ WHERE until > statement_timestamp()
             AND status = 'OutcomeUnknown'
             AND greatest(created_at, publish_intended_at) > acknowledged_at
       )
+      -- The snooze ends when a batch that is unsettled or has owed rows began after it, or when rows of such a batch
+      -- became owed again (`returned_at`).
       WHEN check_name IN ('rows_without_job', 'rows_backlog') THEN EXISTS (
           SELECT FROM row_records AS ledger
           JOIN row_batches AS batch ON record_id = ledger.id
@@ -13208,9 +18393,27 @@ WHERE until > statement_timestamp()
           THEN coalesce(rows_changed_at(destination.id) > acknowledged_at, false)
       ELSE false
   END;
-COMMENT ON VIEW snoozes_in_force IS
-    'The snoozes that have not run out, without those whose findings have since affected another job or other rows.';
-GRANT SELECT ON snoozes_in_force TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
+COMMENT ON VIEW active_snoozes IS
+    'The active snoozes: those that have not expired, and whose findings have not affected another job or other rows '
+    'since.';
+GRANT SELECT ON active_snoozes TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE VIEW long_name_waits AS
+SELECT 'name_taken' AS kind, job.destination_id, job.id AS job_id, owed_key(job) AS subject, file ->> 'why' AS why
+FROM name_waits AS wait
+JOIN export_jobs AS job ON job.id = wait.job_id
+JOIN destinations ON destinations.id = job.destination_id
+WHERE job.status = 'Queued'
+  AND enabled
+  AND file IS NOT NULL
+  AND wait.attempt_count = job.attempt_count
+  AND since < clock_timestamp() - interval '1 hour'
+  AND job_ahead_for_name(job, wait.name) IS NULL;
+COMMENT ON VIEW long_name_waits IS
+    'The jobs that have waited for over an hour for the partner to collect our previous file, which has the name that '
+    'they need. Where several jobs wait for one name, only the first is listed.';
+GRANT SELECT ON long_name_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
 
 COMMENT ON TRIGGER wake_released ON accepted_losses IS NULL;
 DROP TRIGGER IF EXISTS wake_released ON accepted_losses;
@@ -13251,20 +18454,40 @@ EXECUTE FUNCTION sync_rules();
 CREATE OR REPLACE VIEW open_problems AS
 SELECT problem.id, problem.tenant_id, coalesce(job.destination_id, problem.destination_id) AS destination_id,
        problem.delivery_key, job.id AS job_id, job.expected_file_name AS file, problem.due_at, problem.opened_at,
-       problem.raised_at, coalesce(now.state, 'missing') AS state, coalesce(now.is_late, false) AS is_late,
-       state_needs_person(coalesce(now.state, 'missing')) AS needs_person,
+       problem.raised_at, coalesce(present.state, 'missing') AS state, coalesce(present.is_late, false) AS is_late,
+       state_needs_person(coalesce(present.state, 'missing')) AS needs_person,
        coalesce(
-           problem.state = coalesce(now.state, 'missing') AND problem.job_id IS NOT DISTINCT FROM job.id, false
+           problem.state = coalesce(present.state, 'missing') AND problem.job_id IS NOT DISTINCT FROM job.id, false
        ) AS is_announced
 FROM problems AS problem
-CROSS JOIN LATERAL delivery_state(problem.tenant_id, problem.delivery_key) AS now
-LEFT JOIN export_jobs AS job ON job.id = now.job
+CROSS JOIN LATERAL delivery_state(problem.tenant_id, problem.delivery_key) AS present
+LEFT JOIN export_jobs AS job ON job.id = present.job
 WHERE problem.closed_at IS NULL;
 COMMENT ON VIEW open_problems IS
-    'The open problems, with the present state of each. One that does not need a person is about to be closed, or '
-    'awaits a standing order.';
+    'The open problems, each with the present state of its delivery. One that does not need a person is about to be '
+    'closed, or waits for an automatic retry or a later file. `is_announced` means that it was announced with this '
+    'state and job.';
 GRANT SELECT ON open_problems TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
+
+CREATE OR REPLACE FUNCTION unsent_deliveries(destination uuid)
+    RETURNS TABLE (original uuid, delivery_key text, latest uuid, failure_reason text) LANGUAGE sql STABLE
+BEGIN ATOMIC
+    SELECT coalesce(failed.replaces_job_id, failed.id), failed.delivery_key, failed.id, failed.failure_reason
+    FROM export_jobs AS failed
+    WHERE failed.destination_id = destination
+      AND failed.status = 'Failed'
+      AND is_unsent(failed)
+      AND (delivery_state(failed.tenant_id, owed_key(failed))).state NOT IN (
+          'dismissed', 'rows_settled', 'rows_to_follow', 'rows_owed'
+      );
+END;
+REVOKE ALL ON FUNCTION unsent_deliveries FROM PUBLIC;
+COMMENT ON FUNCTION unsent_deliveries IS
+    'Returns the deliveries of a destination whose latest job failed, of which no file can have arrived, and about '
+    'which the partner has said nothing. It leaves out those that were dismissed, and those for which only their rows '
+    'still matter.';
+GRANT EXECUTE ON FUNCTION unsent_deliveries TO PUBLIC;
 
 COMMENT ON TRIGGER review_contradicted ON events IS NULL;
 CREATE OR REPLACE TRIGGER review_contradicted AFTER INSERT ON events
@@ -13286,47 +18509,51 @@ CREATE OR REPLACE FUNCTION row_verdicts(job uuid)
 RETURNS TABLE (row_digest uuid, is_group boolean, result text, is_disputed boolean, part_id bigint, number integer)
 LANGUAGE sql STABLE
 BEGIN ATOMIC
-    WITH doubted AS (
-        SELECT DISTINCT ON (said.row_digest) said.row_digest, said.is_group, said.result, said.part_id, said.number,
-               tied.listed_at,
-               min(tied.listed_at) FILTER (
-                   WHERE said.result = 'refused'
-               ) OVER (PARTITION BY said.row_digest) AS refused_at,
-               bool_or(said.code = 'mentioned without a result') OVER (PARTITION BY said.row_digest) AS is_mentioned
-        FROM public.parts_of_job(job) AS tied
-        JOIN public.answer_rows AS said ON said.part_id = (tied.part).id AND said.result <> 'accepted'
-        ORDER BY said.row_digest, said.result = 'refused' DESC, tied.listed_at DESC, said.number
+    WITH not_accepted AS (
+        SELECT DISTINCT ON (reported.row_digest) reported.row_digest, reported.is_group, reported.result,
+               reported.part_id, reported.number, matched.listed_at,
+               min(matched.listed_at) FILTER (
+                   WHERE reported.result = 'refused'
+               ) OVER (PARTITION BY reported.row_digest) AS refused_at,
+               bool_or(reported.code = 'mentioned without a result')
+                   OVER (PARTITION BY reported.row_digest) AS is_mentioned
+        FROM public.parts_of_job(job) AS matched
+        JOIN public.answer_rows AS reported ON reported.part_id = (matched.part).id AND reported.result <> 'accepted'
+        ORDER BY reported.row_digest, reported.result = 'refused' DESC, matched.listed_at DESC, reported.number
     ),
-    weighed AS (
-        SELECT doubted.*,
+    with_acceptance AS (
+        SELECT not_accepted.*,
                (
-                   SELECT max(tied.listed_at)
-                   FROM public.findings_about(doubted.row_digest) AS said
-                   JOIN public.parts_of_job(job) AS tied ON said.part_id = (tied.part).id
-                   WHERE said.result = 'accepted'
+                   SELECT max(matched.listed_at)
+                   FROM public.findings_about(not_accepted.row_digest) AS reported
+                   JOIN public.parts_of_job(job) AS matched ON reported.part_id = (matched.part).id
+                   WHERE reported.result = 'accepted'
                ) AS accepted_at
-        FROM doubted
+        FROM not_accepted
     )
-    SELECT weighed.row_digest, weighed.is_group, weighed.result,
-           coalesce(weighed.accepted_at >= weighed.refused_at, false), weighed.part_id, weighed.number
-    FROM weighed
-    -- A row that was only received is decided by its acceptance, or by a later one of the whole file.
-    WHERE weighed.result = 'refused'
+    SELECT with_acceptance.row_digest, with_acceptance.is_group, with_acceptance.result,
+           coalesce(with_acceptance.accepted_at >= with_acceptance.refused_at, false),
+           with_acceptance.part_id, with_acceptance.number
+    FROM with_acceptance
+    -- A row that was only received is decided once an answer accepts it, or a later answer accepts the whole file. If
+    -- it was only mentioned (see sql/answers/mentions.sql), the acceptance of the whole file must come from a person.
+    WHERE with_acceptance.result = 'refused'
        OR (
-           weighed.accepted_at IS NULL
+           with_acceptance.accepted_at IS NULL
            AND NOT CASE
-               WHEN weighed.is_mentioned THEN (SELECT public.was_accepted_by_hand(job))
+               WHEN with_acceptance.is_mentioned THEN (SELECT public.was_accepted_by_hand(job))
                ELSE EXISTS (
                    SELECT FROM public.parts_of_job(job) AS later
-                   WHERE later.listed_at > weighed.listed_at AND (later.part).file_result = 'accepted'
+                   WHERE later.listed_at > with_acceptance.listed_at AND (later.part).file_result = 'accepted'
                )
            END
        );
 END;
 REVOKE ALL ON FUNCTION row_verdicts FROM PUBLIC;
 COMMENT ON FUNCTION row_verdicts IS
-    'The rows and groups of a job that are refused or not decided yet, each with the finding that says so. A refusal '
-    'always counts; it is disputed if the row was also accepted, in the answer that first refused it or a later one.';
+    'Returns the rows and groups of a job that are refused or still undecided, each with the finding that says so '
+    '(`part_id`, `number`). A refusal always counts. It is disputed if the row was also accepted, either in the answer '
+    'that first refused it or in a later one.';
 GRANT EXECUTE ON FUNCTION row_verdicts TO PUBLIC;
 
 CREATE OR REPLACE VIEW open_concerns AS
@@ -13338,7 +18565,7 @@ SELECT kind, destination_id, job_id, subject,
        END AS why,
        NULL::uuid AS answer_id
 FROM (TABLE waiting_for_people UNION ALL TABLE awaited_confirmations UNION ALL TABLE unclear_answers) AS concern
--- What an automatic retry is about to replace needs no person.
+-- A failed job that blocks the delivery order needs no person if an automatic retry is about to replace it.
 WHERE (
     kind <> 'order_blocked'
     OR NOT EXISTS (
@@ -13346,7 +18573,7 @@ WHERE (
         WHERE job.id = job_id AND outlook.verdict = 'due'
     )
 )
-  -- These only hold up later jobs, and a retired destination gets none.
+  -- These kinds only block later jobs, and a retired destination gets no more jobs.
   AND NOT (
       kind IN ('order_blocked', 'serial_held', 'standing_order_held', 'rows_held', 'unknown_file')
       AND is_retired(destination_id)
@@ -13391,18 +18618,21 @@ SELECT kind, destination_id, job_id, subject,
 FROM answer_concerns
 WHERE kind <> 'answers_not_fetched' OR NOT is_retired(destination_id) OR (awaited_answers(destination_id)).files > 0
 UNION ALL
+-- A ledger has an open question, such as whether a new source has the same rows. `awaited_confirmations` lists the two
+-- reasons that are left out here.
 SELECT 'rows_question', destination_id, NULL, 'ledger', NULL, NULL
 FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all') AS keyed,
      why_rows_wait(destination_id) AS why
 WHERE why NOT IN ('restored', 'earlier_files') AND (SELECT enabled FROM destinations WHERE id = destination_id)
 UNION ALL
+-- A batch without a job, such as a balance, has found owed rows (`row_debts`) that need a decision.
 SELECT 'rows_missed', destination_id, NULL, query, NULL, NULL
-FROM row_records AS known
+FROM row_records AS ledger
 WHERE retired_at IS NULL
   AND (
       SELECT true
       FROM row_batches AS origin
-      WHERE record_id = known.id
+      WHERE record_id = ledger.id
         AND has_debts
         AND job_id IS NULL
         AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1)
@@ -13416,7 +18646,7 @@ UNION ALL
 SELECT kind, destination_id, NULL, 'last_build', note, NULL
 FROM source_notes
 WHERE kind <> 'source_in_doubt' AND NOT is_retired(destination_id);
-COMMENT ON VIEW open_concerns IS 'Everything that needs a person, apart from the problems of single files.';
+COMMENT ON VIEW open_concerns IS 'Everything that needs a person, apart from the problems of single deliveries.';
 GRANT SELECT ON open_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
@@ -13437,6 +18667,7 @@ DROP FUNCTION add_debts(row_batches,uuid[],bigint[],text,boolean),
     close_held_job(uuid,uuid),
     confirm_answered_records(),
     confirm_rows(uuid),
+    corrected_queries(uuid),
     debts_in(integer),
     debts_of_piece(row_batches),
     delivery_quoted_by(uuid,text[],uuid[]),
@@ -13450,6 +18681,7 @@ DROP FUNCTION add_debts(row_batches,uuid[],bigint[],text,boolean),
     fate_of_rows(export_jobs),
     file_state(uuid,text),
     files_that_left(uuid,timestamp with time zone,timestamp with time zone),
+    files_within(row_batches),
     finish_handover(uuid,text,text,boolean),
     follow_contradiction(),
     follow_counting(),
@@ -13461,12 +18693,14 @@ DROP FUNCTION add_debts(row_batches,uuid[],bigint[],text,boolean),
     follow_row_rules(),
     follow_rules(),
     follow_schedules(uuid,jsonb),
+    follows_resend(export_jobs,export_jobs),
     forget_clashes(),
     forget_findings(uuid),
     forget_refused_login(),
     forgotten_attempts(uuid[],uuid[],timestamp with time zone[]),
     forgotten_write_offs(uuid),
     former_record(row_records,text),
+    give_back_serial(turns),
     hand_in_answer(answers),
     hand_in_lines(uuid,text[]),
     has_come_back(uuid,bigint),
@@ -13477,6 +18711,8 @@ DROP FUNCTION add_debts(row_batches,uuid[],bigint[],text,boolean),
     holder_of_row(uuid),
     holders_of_row(uuid),
     installation_is_held(),
+    is_answered(destinations),
+    is_left_to_its_run(uuid),
     is_made_up_for(row_batches),
     is_of_piece(row_batches),
     is_overtaken(export_jobs),
@@ -13493,10 +18729,12 @@ DROP FUNCTION add_debts(row_batches,uuid[],bigint[],text,boolean),
     notices_in_words(uuid),
     open_rows(bigint,text,text,timestamp with time zone,boolean),
     owed_among(uuid[],boolean),
+    owed_at(uuid),
     part_for(answers,text,text[],uuid[]),
     pass_over_old_answers(uuid,text[],bigint[],bigint[]),
     paying_batches(integer),
     place_look(),
+    places_of_label(uuid),
     present_journal(uuid,text,text),
     present_witness(uuid,uuid,timestamp with time zone),
     put_version_in_force(text,text,text,jsonb),
@@ -13507,6 +18745,9 @@ DROP FUNCTION add_debts(row_batches,uuid[],bigint[],text,boolean),
     raise_refusals(row_batches),
     reach_back_to(row_batches),
     reaches_behind_purge(row_records,bytea),
+    readers_in_force(uuid),
+    readers_of_source(uuid,text),
+    receiver_in_force(uuid),
     record_changed_rows(uuid,boolean,bigint,boolean),
     record_returned_to(row_records),
     refusals_given_up_at(uuid),
@@ -13542,6 +18783,7 @@ DROP FUNCTION add_debts(row_batches,uuid[],bigint[],text,boolean),
     settle_answer(uuid),
     settle_record(integer),
     share_question(uuid,uuid),
+    size_of_turn(uuid),
     span_of(row_batches),
     standing_of_batch(row_batches),
     standing_of_piece(export_jobs),
@@ -13550,11 +18792,13 @@ DROP FUNCTION add_debts(row_batches,uuid[],bigint[],text,boolean),
     state_last_serial(uuid,bigint,uuid[],uuid[],date,boolean),
     state_with_rows(uuid,text,text,uuid),
     take_over_record(row_records),
+    take_turn(export_jobs),
     tell_open_incidents(),
     tie_answer(uuid,uuid,integer,uuid,text,text),
     time_of_leaving(export_jobs),
     troubled_pieces(export_jobs,integer),
     trust_records(uuid[]),
+    turn_holder(uuid),
     verdicts_on_offer(row_batches,uuid[],bigint[]),
     wait_of_record(row_records),
     wake_released(),

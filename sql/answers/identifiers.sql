@@ -4,12 +4,12 @@
 -- The table `quotes` has one row for each such identifier. The rows are written at cutoff 2 (the authorization to
 -- send), so they exist before the file is sent and before any answer to it can arrive.
 
-CREATE FUNCTION is_answered(destination destinations) RETURNS boolean
+CREATE FUNCTION expects_answers(destination destinations) RETURNS boolean
 LANGUAGE sql IMMUTABLE
 RETURN (destination).rules ? 'answers'
     OR coalesce(jsonb_typeof((destination).contract -> 'acknowledgment') = 'object', false);
-COMMENT ON FUNCTION is_answered IS 'True if the destination expects answers or acknowledgments from its partner.';
-GRANT EXECUTE ON FUNCTION is_answered TO PUBLIC;
+COMMENT ON FUNCTION expects_answers IS 'True if the destination expects answers or acknowledgments from its partner.';
+GRANT EXECUTE ON FUNCTION expects_answers TO PUBLIC;
 
 CREATE FUNCTION reference_of(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -106,7 +106,7 @@ CREATE FUNCTION index_identifiers_at_cutoff(changed export_jobs) RETURNS void LA
 BEGIN
     PERFORM index_job_identifiers(changed)
     FROM destinations
-    WHERE id = changed.destination_id AND is_answered(destinations);
+    WHERE id = changed.destination_id AND expects_answers(destinations);
 END $$;
 COMMENT ON FUNCTION index_identifiers_at_cutoff IS
     'Stores a job''s identifiers at cutoff 2, if its destination expects answers or acknowledgments.';
@@ -114,7 +114,7 @@ COMMENT ON FUNCTION index_identifiers_at_cutoff IS
 CREATE FUNCTION index_identifiers_for_new_reader() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    IF is_answered(NEW) AND NOT is_answered(OLD) THEN
+    IF expects_answers(NEW) AND NOT expects_answers(OLD) THEN
         PERFORM index_earlier_identifiers(NEW.id);
     END IF;
     RETURN NULL;

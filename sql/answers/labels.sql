@@ -6,10 +6,10 @@
 -- until its part (the findings about one delivery) is matched to a job, and then gets the digest of the row's key. If
 -- the file has no such label, the finding keeps the label's digest, and counts as a row that the file did not have.
 
-CREATE FUNCTION places_of_label(wanted uuid) RETURNS SETOF row_labels LANGUAGE sql STABLE AS $$
+CREATE FUNCTION uses_of_label(wanted uuid) RETURNS SETOF row_labels LANGUAGE sql STABLE AS $$
     SELECT * FROM public.row_labels WHERE label = wanted ORDER BY batch_id + 0 DESC OFFSET 0
 $$;
-COMMENT ON FUNCTION places_of_label IS 'Returns every use of a label (batch, file and position), latest batch first.';
+COMMENT ON FUNCTION uses_of_label IS 'Returns every use of a label (batch, file and position), latest batch first.';
 
 CREATE FUNCTION jobs_with_labels(digests uuid[]) RETURNS TABLE (digest uuid, jobs uuid[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
@@ -20,7 +20,7 @@ BEGIN
         FROM (SELECT DISTINCT unnest(digests) AS wanted) AS asked,
              LATERAL (
                  SELECT DISTINCT batch_id, file
-                 FROM places_of_label(wanted)
+                 FROM uses_of_label(wanted)
                  ORDER BY batch_id DESC, file DESC LIMIT 1000
              ) AS one
     ),
@@ -186,7 +186,7 @@ CREATE FUNCTION rows_with_label(wanted uuid) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
         SELECT DISTINCT key
-        FROM (SELECT * FROM places_of_label(wanted) LIMIT 100) AS place,
+        FROM (SELECT * FROM uses_of_label(wanted) LIMIT 100) AS place,
              LATERAL (
                  SELECT key
                  FROM row_entries

@@ -57,7 +57,7 @@ BEGIN
                  FROM entries_of_row(asked.key) AS one
                  UNION ALL
                  SELECT batch_id, position, file, NULL
-                 FROM places_of_label(asked.label)
+                 FROM uses_of_label(asked.label)
              ) AS found
     ),
     candidate AS MATERIALIZED (

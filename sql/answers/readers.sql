@@ -22,7 +22,7 @@ COMMENT ON FUNCTION reader_key IS
     'recorded.';
 GRANT EXECUTE ON FUNCTION reader_key TO PUBLIC;
 
-CREATE FUNCTION readers_in_force(destination uuid)
+CREATE FUNCTION active_readers(destination uuid)
 RETURNS TABLE (keys text[], period interval, every interval, is_silent boolean, is_alone boolean, must_decide boolean,
                added_at timestamptz, began_at timestamptz, silent_for tstzmultirange)
 LANGUAGE plpgsql STABLE ROWS 1 AS $$
@@ -45,12 +45,12 @@ BEGIN
     LEFT JOIN public.answer_readers AS known
         ON known.destination_id = destination AND known.key = public.reader_key(reader);
 END $$;
-COMMENT ON FUNCTION readers_in_force IS
+COMMENT ON FUNCTION active_readers IS
     'Returns the readers of a destination''s active version. `keys` has the reader''s current key, followed by its '
     'former ones. `every` is its polling interval. `is_silent`: it treats silence as acceptance. `must_decide` is true '
     'for the one reader whose answer must accept or refuse the file: the one with the longest period, preferring those '
     'that expect an answer. For the others, "received" is enough.';
-GRANT EXECUTE ON FUNCTION readers_in_force TO PUBLIC;
+GRANT EXECUTE ON FUNCTION active_readers TO PUBLIC;
 
 CREATE FUNCTION sync_readers() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -163,7 +163,7 @@ BEGIN
                        OFFSET 0
                    )
            END
-    FROM readers_in_force(destination) AS reader
+    FROM active_readers(destination) AS reader
     CROSS JOIN LATERAL (
         SELECT id, delivery_authorized_at
         FROM export_jobs

@@ -55,7 +55,7 @@ BEGIN
                       OR NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued')
               -- Otherwise poll at each reader's interval while a recent file may be answered, or else hourly.
               ELSE EXISTS (
-                  SELECT FROM readers_in_force(own.id) AS reader
+                  SELECT FROM active_readers(own.id) AS reader
                   WHERE tried_at < clock_timestamp() - reader.every
                     AND (
                         tried_at < clock_timestamp() - interval '1 hour'

@@ -21,7 +21,7 @@ BEGIN
                  FROM entries_of_row(asked.digest) AS one
                  UNION
                  SELECT true, batch_id, position, file, NULL
-                 FROM places_of_label(asked.digest)
+                 FROM uses_of_label(asked.digest)
                  UNION
                  SELECT false, batch_id, position, NULL, one.key
                  FROM entries_of_row(asked.key) AS one

@@ -24,7 +24,7 @@ BEGIN
     PERFORM FROM destinations WHERE id = destination FOR SHARE;
     INSERT INTO answer_readers AS known (destination_id, key, silent_for)
     SELECT destination, keys[1], tstzmultirange(tstzrange(since, round_began - period))
-    FROM readers_in_force(destination), greatest(began_at - period, last_loss) AS since
+    FROM active_readers(destination), greatest(began_at - period, last_loss) AS since
     WHERE is_silent
       AND since < round_began - period
       AND NOT installation_in_recovery_mode()

@@ -79,7 +79,7 @@ BEGIN
                count(*) FILTER (WHERE NOT is_current AND filters_sent_rows(record_id)) AS retried,
                count(*) FILTER (WHERE is_disputed) AS contradicted, count(*) AS total
         FROM refused_rows_in_ledger(of_job)
-        WHERE is_current IS NOT FALSE OR (delivery_of_sent_row(row_digest)).kind IS DISTINCT FROM 'skip'
+        WHERE is_current IS NOT FALSE OR (batch_of_sent_row(row_digest)).kind IS DISTINCT FROM 'skip'
     ),
     refused AS (
         SELECT count(*) AS total, count(*) FILTER (WHERE is_disputed) AS contradicted
@@ -92,7 +92,7 @@ BEGIN
            one.contradicted + CASE WHEN refused.contradicted = 0 THEN 0 ELSE (
                SELECT count(*)
                FROM row_verdicts(of_job)
-               WHERE is_disputed AND (delivery_of_sent_row(row_digest)).kind = 'skip'
+               WHERE is_disputed AND (batch_of_sent_row(row_digest)).kind = 'skip'
            ) END,
            refused.total - one.total
     INTO releasable, released, disputed, written_off

@@ -14,7 +14,7 @@ COMMENT ON FUNCTION note_sources IS
     'Replaces the warnings about a destination''s sources. notes maps the name of a doctor''s check to its text.';
 GRANT EXECUTE ON FUNCTION note_sources TO waybill_worker;
 
-CREATE FUNCTION readers_of_source(of_destination uuid, of_query text)
+CREATE FUNCTION queries_sharing_source(of_destination uuid, of_query text)
 RETURNS TABLE (destination uuid, query text, address text)
 LANGUAGE sql STABLE AS $$
     WITH reader AS MATERIALIZED (
@@ -34,7 +34,7 @@ LANGUAGE sql STABLE AS $$
     FROM reader
     WHERE address = (SELECT address FROM reader WHERE destination_id = of_destination AND query = of_query)
 $$;
-COMMENT ON FUNCTION readers_of_source IS
+COMMENT ON FUNCTION queries_sharing_source IS
     'Returns the queries of all active versions that have the same url_file or url_env as this query, including '
     'itself. A literal url never matches another destination''s, because it is stored as a digest that differs for '
     'each destination.';
@@ -43,7 +43,7 @@ CREATE FUNCTION note_refused_source(of_destination uuid, of_query text, version 
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     WITH reader AS MATERIALIZED (
         SELECT DISTINCT ON (destination) destination, query, address
-        FROM readers_of_source(of_destination, of_query)
+        FROM queries_sharing_source(of_destination, of_query)
         WHERE version = (
             SELECT digest FROM destination_versions WHERE destination_id = of_destination AND in_force_since IS NOT NULL
         )
@@ -82,7 +82,7 @@ CREATE FUNCTION note_unusable_source(of_destination uuid, of_query text) RETURNS
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     INSERT INTO logins (destination_id, cause)
     SELECT destination, 'source ' || address
-    FROM readers_of_source(of_destination, of_query)
+    FROM queries_sharing_source(of_destination, of_query)
     WHERE destination = of_destination AND query = of_query
     ON CONFLICT (destination_id) DO UPDATE
     SET cause = excluded.cause

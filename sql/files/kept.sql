@@ -209,7 +209,7 @@ COMMENT ON FUNCTION describe_kept_file IS
     'Returns a job''s kept file as JSON, with its stored content and its approval status.';
 GRANT EXECUTE ON FUNCTION describe_kept_file TO PUBLIC;
 
-CREATE FUNCTION follows_resend(later export_jobs, earlier export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION supersedes_resend(later export_jobs, earlier export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN later.resends = earlier.resends
         AND later.delivery_key <> earlier.delivery_key
@@ -217,6 +217,6 @@ BEGIN
         -- Resending only the last file of a set does not supersede a resend of the whole set.
         AND (public.set_of(later) IS NOT NULL OR public.set_of(earlier) IS NULL OR earlier.member_of IS NOT NULL);
 END $$;
-COMMENT ON FUNCTION follows_resend IS
+COMMENT ON FUNCTION supersedes_resend IS
     'True if both jobs resend the same delivery, and the later one supersedes the earlier.';
-GRANT EXECUTE ON FUNCTION follows_resend TO PUBLIC;
+GRANT EXECUTE ON FUNCTION supersedes_resend TO PUBLIC;

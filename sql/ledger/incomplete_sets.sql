@@ -72,7 +72,7 @@ BEGIN
                ) AS entry
         -- `released_by` is set if a person has decided to send the row again.
         WHERE (entry.released_by IS NOT NULL AND was_given_up)
-           OR (batch.send <> 'all' AND (delivery_of_sent_row(entry.key)).kind = 'file')
+           OR (batch.send <> 'all' AND (batch_of_sent_row(entry.key)).kind = 'file')
     );
 END $$;
 COMMENT ON FUNCTION set_is_superseded IS

@@ -327,7 +327,7 @@ COMMENT ON FUNCTION filters_sent_rows IS
     'of the query, so marking a row to be sent again would change nothing.';
 GRANT EXECUTE ON FUNCTION filters_sent_rows TO PUBLIC;
 
-CREATE FUNCTION delivery_of_sent_row(of_key uuid) RETURNS row_batches
+CREATE FUNCTION batch_of_sent_row(of_key uuid) RETURNS row_batches
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 BEGIN
     RETURN (
@@ -336,6 +336,6 @@ BEGIN
         WHERE id = (SELECT batch_id FROM row_entries WHERE key = of_key AND is_current)
     );
 END $$;
-COMMENT ON FUNCTION delivery_of_sent_row IS
+COMMENT ON FUNCTION batch_of_sent_row IS
     'Returns the batch, a file or a skip, because of which the row with this key counts as sent. Null if there is '
     'none.';

@@ -19,7 +19,7 @@ GRANT EXECUTE ON FUNCTION why_rows_wait TO waybill_api, waybill_corrector, waybi
 CREATE FUNCTION why_ledger_waits(known row_records) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN CASE WHEN NOT history_is_known(NULL, known.known_system, known.known_timeline, true) THEN 'restored'
-                WHEN known.receiver <> receiver_in_force(known.destination_id) THEN 'other_receiver'
+                WHEN known.receiver <> active_receiver(known.destination_id) THEN 'other_receiver'
                 WHEN known.question IS NOT NULL THEN known.question
                 WHEN known.lacks_earlier_files THEN 'earlier_files' END;
 END $$;
@@ -29,12 +29,12 @@ COMMENT ON FUNCTION why_ledger_waits IS
     'earlier_files: the ledger may lack rows that were sent or written off. Any other code is the open question in '
     'row_records.question.';
 
-CREATE FUNCTION receiver_in_force(destination uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION active_receiver(destination uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         SELECT receiver FROM public.destination_versions
         WHERE destination_id = destination AND in_force_since IS NOT NULL
     );
 END $$;
-COMMENT ON FUNCTION receiver_in_force IS
+COMMENT ON FUNCTION active_receiver IS
     'Returns the account and folder to which a destination''s active version delivers.';

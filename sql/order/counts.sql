@@ -4,7 +4,7 @@
 -- Both are stored in the delivery's row of `turns`, and are computed from the previous row that has a serial number. So
 -- when a serial number is freed, the counts are freed with it.
 
-CREATE FUNCTION size_of_turn(original uuid, OUT files bigint, OUT row_total bigint) LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION size_of_delivery(original uuid, OUT files bigint, OUT row_total bigint) LANGUAGE plpgsql STABLE AS $$
 BEGIN
     SELECT greatest(count(most), 1), coalesce(sum(most), 0)
     INTO files, row_total
@@ -24,9 +24,9 @@ BEGIN
              WHERE (job.tenant_id, job.delivery_key) = (file.tenant_id, file.delivery_key)
          ) AS sent;
 END $$;
-COMMENT ON FUNCTION size_of_turn IS
+COMMENT ON FUNCTION size_of_delivery IS
     'Returns the number of data files and of rows in the delivery of this original job, which may be a set.';
-GRANT EXECUTE ON FUNCTION size_of_turn TO PUBLIC;
+GRANT EXECUTE ON FUNCTION size_of_delivery TO PUBLIC;
 
 CREATE FUNCTION next_counts(
     destination uuid, moment timestamptz, number bigint, OUT of_date date, OUT first_file bigint,
@@ -41,7 +41,7 @@ DECLARE
         WHERE destination_id = destination AND serial IS NOT NULL
         ORDER BY position DESC LIMIT 1
     );
-    size record := size_of_turn(previous.original_job_id);
+    size record := size_of_delivery(previous.original_job_id);
     skipped_serials bigint := greatest(number - coalesce(previous.serial, 0) - 1, 0);
 BEGIN
     BEGIN
@@ -54,7 +54,7 @@ BEGIN
     earlier_rows := coalesce(previous.rows_before, 0) + size.row_total;
     first_file := coalesce(
         (
-            SELECT day_serial + (size_of_turn(original_job_id)).files
+            SELECT day_serial + (size_of_delivery(original_job_id)).files
             FROM (
                 SELECT *
                 FROM turns

@@ -34,7 +34,7 @@ BEGIN
         FROM public.destinations,
              unnest(
                  ARRAY[
-                     public.time_in_names(public.turn_holder(destination)),
+                     public.time_in_names(public.job_blocking_order(destination)),
                      public.time_in_names(
                          (
                              SELECT id

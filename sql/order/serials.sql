@@ -116,7 +116,7 @@ COMMENT ON FUNCTION next_serial IS
     'is null if the period has no numbers left. of_day is the result of serial_day for the job.';
 GRANT EXECUTE ON FUNCTION next_serial TO PUBLIC;
 
-CREATE FUNCTION give_back_serial(turn turns) RETURNS boolean LANGUAGE plpgsql AS $$
+CREATE FUNCTION free_serial(turn turns) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     days date[] := (SELECT serial_period(rules, turn.day) FROM destinations WHERE id = turn.destination_id);
 BEGIN
@@ -155,7 +155,7 @@ BEGIN
       AND coalesce(spent_through < last, true);
     RETURN FOUND OR days IS NOT NULL;
 END $$;
-COMMENT ON FUNCTION give_back_serial IS
+COMMENT ON FUNCTION free_serial IS
     'Frees a delivery''s serial number for the next job, and returns whether it did. Only the latest number can be '
     'freed, and only if no file with it may have arrived and it is not recorded as spent.';
 

@@ -5,7 +5,7 @@
 -- order and its serial number. The delivery with the highest position blocks later ones until it is delivered, or until
 -- a person lets them pass, which is recorded in `released_by`.
 
-CREATE FUNCTION turn_holder(destination uuid) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION job_blocking_order(destination uuid) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         SELECT (array_agg(job.id ORDER BY job.created_at DESC))[1]
@@ -18,10 +18,10 @@ BEGIN
         HAVING NOT bool_or(job.status = 'Completed')
     );
 END $$;
-COMMENT ON FUNCTION turn_holder IS
+COMMENT ON FUNCTION job_blocking_order IS
     'Returns the newest job of the delivery that blocks the destination''s order. Null if the delivery with the '
     'highest position is delivered, or a person has let later ones pass it.';
-GRANT EXECUTE ON FUNCTION turn_holder TO PUBLIC;
+GRANT EXECUTE ON FUNCTION job_blocking_order TO PUBLIC;
 
 CREATE FUNCTION job_ahead(job export_jobs) RETURNS uuid
 LANGUAGE plpgsql STABLE AS $$
@@ -47,7 +47,7 @@ BEGIN
               AND (created_at, id) < (job.created_at, job.id)
             ORDER BY created_at DESC, id DESC LIMIT 1
         ),
-        working, public.turn_holder(job.destination_id)
+        working, public.job_blocking_order(job.destination_id)
     );
 END $$;
 COMMENT ON FUNCTION job_ahead IS
@@ -65,7 +65,7 @@ COMMENT ON FUNCTION admit_in_order IS
     'Other claims at its destination wait until the caller commits.';
 GRANT EXECUTE ON FUNCTION admit_in_order TO PUBLIC;
 
-CREATE FUNCTION take_turn(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION assign_order_position(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     original uuid := coalesce(job.replaces_job_id, job.id);
     destination destinations := (SELECT one FROM destinations AS one WHERE id = job.destination_id);
@@ -113,7 +113,7 @@ BEGIN
     SET serial = excluded.serial, round = excluded.round, day = excluded.day, counted_on = excluded.counted_on,
         day_serial = excluded.day_serial, rows_before = excluded.rows_before;
 END $$;
-COMMENT ON FUNCTION take_turn IS
+COMMENT ON FUNCTION assign_order_position IS
     'Gives the delivery of a claimed job its position in the delivery order and its serial number, unless it already '
     'has them.';
 
@@ -141,7 +141,7 @@ BEGIN
     IF gives_up_position THEN
         DELETE FROM turns WHERE original_job_id = original RETURNING * INTO turn;
         IF FOUND THEN
-            PERFORM give_back_serial(turn);
+            PERFORM free_serial(turn);
         END IF;
     END IF;
     IF NOT EXISTS (SELECT FROM destinations WHERE id = former.destination_id AND rules ? 'in_order') THEN
@@ -149,7 +149,7 @@ BEGIN
     ELSIF changed.status <> 'Running' THEN
         PERFORM wake_next(former.destination_id);
     ELSIF changed.member_of IS NULL AND changed.resends IS NULL THEN
-        PERFORM take_turn(changed);
+        PERFORM assign_order_position(changed);
     END IF;
 END $$;
 COMMENT ON FUNCTION keep_order IS
@@ -163,7 +163,7 @@ BEGIN
     FROM export_jobs
     WHERE status = 'Queued'
       AND id IN (
-          turn_holder(destination),
+          job_blocking_order(destination),
           (
               SELECT id
               FROM export_jobs
@@ -193,13 +193,13 @@ BEGIN
     FOR UPDATE;
     released := EXISTS (
         SELECT FROM export_jobs AS holder
-        WHERE id = turn_holder(turn.destination_id)
+        WHERE id = job_blocking_order(turn.destination_id)
           AND coalesce(replaces_job_id, id) = turn.original_job_id
           AND status NOT IN ('Queued', 'Running', 'Delivering')
           AND NOT job_in_recovery_mode(holder)
     );
     number := turn.serial;
-    given_back := CASE WHEN released THEN give_back_serial(turn) ELSE false END;
+    given_back := CASE WHEN released THEN free_serial(turn) ELSE false END;
     IF released THEN
         UPDATE turns
         SET released_by = who, serial = CASE WHEN NOT given_back THEN serial END

@@ -316,7 +316,7 @@ BEGIN
                 ),
                 (
                     SELECT jsonb_build_object('acknowledged', count(*))
-                    FROM snoozes_in_force
+                    FROM active_snoozes
                     WHERE check_name = incident.cause
                       AND subject IN (SELECT jsonb_array_elements_text(incident.announced -> 'subjects'))
                     HAVING count(*) > 0

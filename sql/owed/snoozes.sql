@@ -4,7 +4,7 @@
 -- when the person saw it. It ends early once the finding affects another job or other rows, so that it cannot hide new
 -- harm.
 
-CREATE VIEW snoozes_in_force AS
+CREATE VIEW active_snoozes AS
 SELECT check_name, subject, until, acknowledged_by, reason
 FROM acknowledged_findings AS snooze
 -- The identity of a finding about a destination begins with that destination's id.
@@ -48,10 +48,10 @@ WHERE until > statement_timestamp()
           THEN coalesce(rows_changed_at(destination.id) > acknowledged_at, false)
       ELSE false
   END;
-COMMENT ON VIEW snoozes_in_force IS
+COMMENT ON VIEW active_snoozes IS
     'The active snoozes: those that have not expired, and whose findings have not affected another job or other rows '
     'since.';
-GRANT SELECT ON snoozes_in_force TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
+GRANT SELECT ON active_snoozes TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION store_snoozes_by_identity(snoozed jsonb) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -210,7 +210,7 @@ BEGIN
         -- A resend that a later resend has superseded does not count.
         AND NOT EXISTS (
             SELECT FROM public.export_jobs AS later
-            WHERE resends = failed.resends AND public.follows_resend(later, failed)
+            WHERE resends = failed.resends AND public.supersedes_resend(later, failed)
         )
         AND NOT EXISTS (
             SELECT FROM public.export_jobs

@@ -152,7 +152,9 @@ DECLARE
     behind_approval uuid[] := ARRAY(
         SELECT destination_id
         FROM export_jobs
-        WHERE id = ANY (ARRAY(SELECT turn_holder(id) FROM destinations WHERE rules ? 'in_order' AND unapproved <> '{}'))
+        WHERE id = ANY (ARRAY(
+            SELECT job_blocking_order(id) FROM destinations WHERE rules ? 'in_order' AND unapproved <> '{}'
+        ))
           AND coalesce(member_of, replaces_job_id, id) = ANY (unapproved)
     );
 BEGIN

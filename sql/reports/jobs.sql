@@ -2,9 +2,9 @@
 -- this file decides nothing.
 --
 -- `turns` has each delivery's position in the delivery order and its serial number. Its `released_by` names the person
--- who let later jobs pass, and `turn_holder` returns the job at the head of that order. `standing_order_id` marks a
--- replacement that an automatic retry has created. A kept file is a built file that is stored, for example for an
--- approval or a resend.
+-- who let later jobs pass, and `job_blocking_order` returns the job at the head of that order. `standing_order_id`
+-- marks a replacement that an automatic retry has created. A kept file is a built file that is stored, for example
+-- for an approval or a resend.
 
 CREATE FUNCTION job_conditions(job export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
@@ -47,7 +47,7 @@ BEGIN
                         -- ones.
                         'holds_up', EXISTS (
                             SELECT FROM public.export_jobs
-                            WHERE id = public.turn_holder(destination.id)
+                            WHERE id = public.job_blocking_order(destination.id)
                               AND delivery_key = CASE job.status
                                   WHEN 'Failed' THEN public.owed_key(job)
                                   ELSE job.delivery_key
@@ -160,7 +160,7 @@ BEGIN
                  LATERAL (SELECT job FROM public.jobs_of_set(resend.id) ORDER BY place DESC LIMIT 1) AS now
             WHERE resend.resends = coalesce(own.resends, own.replaces_job_id, own.id)
               AND resend.replaces_job_id IS NULL
-              AND (own.resends IS NULL OR public.follows_resend(resend, own))
+              AND (own.resends IS NULL OR public.supersedes_resend(resend, own))
             ORDER BY resend.created_at
         ),
         'set', CASE

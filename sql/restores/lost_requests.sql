@@ -196,7 +196,7 @@ LANGUAGE sql STABLE AS $$
             END
             FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted,
                  journaled_rows(content -> 'write_off') AS one,
-                 coalesce((delivery_of_sent_row(one.key)).began_at < noted.recorded_at, false) AS still_sent
+                 coalesce((batch_of_sent_row(one.key)).began_at < noted.recorded_at, false) AS still_sent
             WHERE part = 'request'
               AND noted.action = 'resend_rows'
               AND noted.target = destination::text

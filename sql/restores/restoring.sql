@@ -192,7 +192,8 @@ BEGIN
     WHERE taken.held_since < used.used_at;
     INSERT INTO file_references SELECT job.destination_id, job.expected_file_sha256, written ->> 'reference'
     WHERE written ->> 'reference' IS NOT NULL ON CONFLICT DO NOTHING;
-    PERFORM index_job_identifiers(job) FROM destinations WHERE id = job.destination_id AND is_answered(destinations);
+    PERFORM index_job_identifiers(job)
+    FROM destinations WHERE id = job.destination_id AND expects_answers(destinations);
 END $$;
 COMMENT ON FUNCTION restore_files IS
     'Restores what is known about a job''s file: its final name, its kept files and their approval, and the '

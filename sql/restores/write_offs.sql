@@ -51,7 +51,7 @@ BEGIN
         -- This is repeated only for rows that were skipped or written off. A row that was delivered is sent again only
         -- if a person repeats the request, because the partner may have accepted it since.
         PERFORM mark_rows_to_send_again(known.id, array_agg(key), entry.actor, entry.detail ->> 'reason')
-        FROM journaled_rows(written), delivery_of_sent_row(key) AS sent_in
+        FROM journaled_rows(written), batch_of_sent_row(key) AS sent_in
         WHERE sent_in.kind = 'skip' AND sent_in.began_at < entry.recorded_at
         HAVING count(*) > 0;
         RETURN;
@@ -82,7 +82,7 @@ BEGIN
                    bool_and(still_sent) OVER (PARTITION BY entry.target, reason.given) AS can_be_repeated
             FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry,
                  jsonb_extract_path_text(entry.detail, 'reason') AS reason (given),
-                 journaled_rows(content -> 'write_off') AS one, delivery_of_sent_row(one.key) AS sent_in,
+                 journaled_rows(content -> 'write_off') AS one, batch_of_sent_row(one.key) AS sent_in,
                  coalesce(sent_in.began_at < entry.recorded_at, false) AS still_sent
             WHERE part = 'request' AND entry.action = 'resend_rows' AND entry.recorded_at > last_acceptance())
         SELECT record_id, actor, given, array_agg(DISTINCT key) AS keys FROM requested

@@ -130,7 +130,7 @@ CREATE FUNCTION former_write_offs(destination uuid) RETURNS bigint LANGUAGE sql 
     FROM row_records
     WHERE destination_id = destination
       AND retired_at IS NOT NULL
-      AND coalesce(receiver = receiver_in_force(destination), true)
+      AND coalesce(receiver = active_receiver(destination), true)
 $$;
 COMMENT ON FUNCTION former_write_offs IS
     'How many rows people have skipped or written off in the retired ledgers that a destination had for its present '

@@ -31,7 +31,7 @@ COMMENT ON FUNCTION has_sent_rows IS
 CREATE FUNCTION former_ledger(known row_records, source text) RETURNS integer LANGUAGE sql STABLE
     RETURN (SELECT max(id) FROM row_records
             WHERE destination_id = (known).destination_id AND former_query = (known).query AND row_key = (known).row_key
-              AND receiver = receiver_in_force(destination_id) AND (source IS NULL OR source = ANY (sources)));
+              AND receiver = active_receiver(destination_id) AND (source IS NULL OR source = ANY (sources)));
 COMMENT ON FUNCTION former_ledger IS
     'Returns the retired ledger that the query of this ledger had when it last delivered to the present receiver. If '
     'source is not null, that ledger must also have read from that source.';
@@ -208,7 +208,7 @@ BEGIN
         destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline, receiver, sources
     )
     SELECT known.destination_id, known.query, known.row_key, known.send, why = 'other_key_type' OR may_have_sent,
-           known.known_system, known.known_timeline, receiver_in_force(known.destination_id),
+           known.known_system, known.known_timeline, active_receiver(known.destination_id),
            CASE why WHEN 'other_source' THEN ARRAY[known.question_about] ELSE '{}' END
     WHERE NOT FOUND;
 END $$;
@@ -281,7 +281,7 @@ BEGIN
             WHERE id = ledger.id;
         ELSIF is_yes AND ledger_to_resume(ledger) IS NULL THEN
             UPDATE row_records
-            SET receiver = receiver_in_force(destination),
+            SET receiver = active_receiver(destination),
                 sources = CASE asked WHEN 'other_source' THEN sources || question_about ELSE sources END,
                 key_type = CASE asked WHEN 'other_key_type' THEN question_about ELSE key_type END
             WHERE id = ledger.id;
@@ -319,7 +319,7 @@ GRANT EXECUTE ON FUNCTION last_ledger_decision TO waybill_api;
 CREATE FUNCTION describe_ledger_question(destination uuid) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT CASE why_ledger_waits(ledger)
-        WHEN 'other_receiver' THEN jsonb_build_object('was', receiver, 'now', receiver_in_force(destination))
+        WHEN 'other_receiver' THEN jsonb_build_object('was', receiver, 'now', active_receiver(destination))
         WHEN 'other_source' THEN jsonb_build_object('was', sources[cardinality(sources)], 'now', question_about)
         WHEN 'other_key_type' THEN jsonb_build_object('was', key_type, 'now', question_about)
         WHEN 'earlier_files' THEN jsonb_build_object(

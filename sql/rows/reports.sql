@@ -226,7 +226,8 @@ COMMENT ON FUNCTION sums_of IS
     'Returns the exact sums of the amounts in these jobs'' files, by query and currency: sent, accepted and refused. A '
     'file about which the partner''s answers disagree counts only as sent.';
 
-CREATE FUNCTION owed_at(destination uuid) RETURNS TABLE (query text, batch bigint, why text, words text[], cause text)
+CREATE FUNCTION owed_rows_at(destination uuid)
+RETURNS TABLE (query text, batch bigint, why text, words text[], cause text)
 LANGUAGE sql STABLE AS $$
     SELECT ledger.query, owed.*
     FROM public.row_records AS ledger,
@@ -260,7 +261,7 @@ LANGUAGE sql STABLE AS $$
          ) AS owed
     WHERE destination_id = destination AND retired_at IS NULL
 $$;
-COMMENT ON FUNCTION owed_at IS
+COMMENT ON FUNCTION owed_rows_at IS
     'Returns the rows that a destination owes, each with the batch that found it. `words` has the values of the key if '
     'they are stored, and `cause` the builder''s error for an invalid row.';
 
@@ -284,7 +285,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     )
     FROM (
         SELECT query, batch, why, words, cause, count(*)
-        FROM owed_at(destination)
+        FROM owed_rows_at(destination)
         GROUP BY query, batch, why, words, cause
         ORDER BY why IN ('due', 'on_its_way'), batch, length(words::text), words LIMIT most
     ) AS listed
@@ -299,7 +300,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     SELECT jsonb_build_object(
         'owed', (
             SELECT coalesce(jsonb_object_agg(why, count), '{}')
-            FROM (SELECT why, count(*) FROM owed_at(destination) GROUP BY why) AS counted
+            FROM (SELECT why, count(*) FROM owed_rows_at(destination) GROUP BY why) AS counted
         ),
         'delivered_until', (
             SELECT coalesce(jsonb_object_agg(query, delivered_until(ledger.id, scope_digest)), '{}')

@@ -14,7 +14,7 @@ BEGIN
                WHERE id = (SELECT record_id FROM row_batches WHERE id = entry.batch_id)
            ),
            sent.amount, sent.currency,
-           CASE WHEN NOT entry.is_current THEN (delivery_of_sent_row(wanted)).kind = 'skip' END
+           CASE WHEN NOT entry.is_current THEN (batch_of_sent_row(wanted)).kind = 'skip' END
     INTO query, amount, currency, is_skipped
     FROM (SELECT * FROM entries_of_row(wanted) OFFSET 0) AS entry
     JOIN rows_in_file_of((SELECT job FROM export_jobs AS job WHERE id = of_job)) AS carried

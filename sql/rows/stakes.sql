@@ -75,7 +75,7 @@ BEGIN
              ) AS entry
         WHERE NOT is_current
           AND filters_sent_rows((SELECT record_id FROM row_batches WHERE id = carried.batch_id))
-          AND (released_by IS NOT NULL OR (delivery_of_sent_row(key)).kind = 'skip')
+          AND (released_by IS NOT NULL OR (batch_of_sent_row(key)).kind = 'skip')
     );
 END $$;
 COMMENT ON FUNCTION has_decided_rows IS

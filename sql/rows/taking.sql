@@ -233,7 +233,7 @@ COMMENT ON FUNCTION classify_offered_rows IS
     'the file with its older version), hold (an owed row is blocked until a person decides), or null if the row is not '
     'due. `place` counts from 1, and `holder` is the batch that has the row''s current entry.';
 
-CREATE FUNCTION files_within(own row_batches) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION unsettled_batches_covered_by(own row_batches) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN ARRAY(
         SELECT id
@@ -246,13 +246,13 @@ BEGIN
           AND covers_batch(own, other)
     );
 END $$;
-COMMENT ON FUNCTION files_within IS
+COMMENT ON FUNCTION unsettled_batches_covered_by IS
     'Returns the batches of earlier files that are not settled, and whose rows the query of the batch `own` should '
     'also return.';
 
 CREATE FUNCTION compare_with_earlier_files(own row_batches, keys uuid[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    waiting bigint[] := files_within(own);
+    waiting bigint[] := unsettled_batches_covered_by(own);
     restored bigint := (SELECT restored_after FROM row_records WHERE id = own.record_id AND send = 'changes');
 BEGIN
     IF waiting <> '{}' THEN
@@ -441,7 +441,8 @@ BEGIN
     WHERE id = named AND rows_read = read AND NOT isempty(held)
     RETURNING * INTO own;
     IF own.is_whole THEN
-        UPDATE row_batches SET rows_gone = greatest(0, rows_taken - rows_seen) WHERE id = ANY (files_within(own));
+        UPDATE row_batches SET rows_gone = greatest(0, rows_taken - rows_seen)
+        WHERE id = ANY (unsettled_batches_covered_by(own));
         PERFORM withdraw_unseen_rows(own);
         -- The batch has read its whole query, so an owed row that it was not offered is missing from the source. The
         -- limit keeps this statement short, and the next build marks further rows.

@@ -54,7 +54,7 @@ BEGIN
             RETURN 'Held';
         END IF;
         IF NOT create_period_job(left_open.destination_id, left_open.chain,
-                                 coalesce(corrected_queries(left_open.chain), left_open.query_digest),
+                                 coalesce(queries_for_earlier_period(left_open.chain), left_open.query_digest),
                                  left_open.period_end, person, job, key, parameters, NULL, NULL) THEN
             RETURN 'KeyTaken';
         END IF;

@@ -19,7 +19,7 @@ COMMENT ON FUNCTION awaits_query_approval IS
     'True if a scheduled job is queued, and was created for other queries than those of the active version.';
 GRANT EXECUTE ON FUNCTION awaits_query_approval TO PUBLIC;
 
-CREATE FUNCTION corrected_queries(of_chain uuid) RETURNS text
+CREATE FUNCTION queries_for_earlier_period(of_chain uuid) RETURNS text
 LANGUAGE sql STABLE
 RETURN (
     SELECT active.query_digest
@@ -29,11 +29,11 @@ RETURN (
         ON active.destination_id = destination.id AND active.in_force_since IS NOT NULL
     WHERE schedule.chain = of_chain AND active.revision = destination.revision
 );
-COMMENT ON FUNCTION corrected_queries IS
+COMMENT ON FUNCTION queries_for_earlier_period IS
     'Returns the query digest for a job that a person creates for an earlier period of a schedule, which is that of '
     'the active version. Null if the schedule was removed or the revision was rolled back. The caller then uses the '
     'period''s original queries.';
-GRANT EXECUTE ON FUNCTION corrected_queries TO PUBLIC;
+GRANT EXECUTE ON FUNCTION queries_for_earlier_period TO PUBLIC;
 
 CREATE FUNCTION approve_queries(jobs uuid[]) RETURNS SETOF uuid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -62,7 +62,8 @@ BEGIN
     INSERT INTO scheduled_jobs (job_id, destination_id, chain, scope_keys, query_digest)
     SELECT NEW.id, earlier.destination_id, earlier.chain, earlier.scope_keys,
            coalesce(
-               CASE WHEN NEW.standing_order_id IS NULL THEN corrected_queries(earlier.chain) END, earlier.query_digest
+               CASE WHEN NEW.standing_order_id IS NULL THEN queries_for_earlier_period(earlier.chain) END,
+               earlier.query_digest
            )
     FROM export_jobs AS job
     JOIN scheduled_jobs AS earlier ON earlier.job_id = job.id
@@ -71,8 +72,8 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION bind_replacement_to_queries IS
-    'Binds the replacement of a scheduled job to its queries. A person''s retry gets those of corrected_queries, if '
-    'any. An automatic retry keeps those of the previous job.';
+    'Binds the replacement of a scheduled job to its queries. A person''s retry gets those of '
+    'queries_for_earlier_period, if any. An automatic retry keeps those of the previous job.';
 
 CREATE TRIGGER bind_replacement_to_queries AFTER INSERT ON export_jobs
     FOR EACH ROW WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION bind_replacement_to_queries();

@@ -54,14 +54,14 @@ COMMENT ON FUNCTION status_of_piece IS
     'decides), postponed (its rows go into a later piece, as when an API was busy) or unsent (given up, replaced or '
     'too late).';
 
-CREATE FUNCTION is_left_to_its_run(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION is_retried_by_its_run(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
     piece export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
 BEGIN
     RETURN piece.piece_of IS NOT NULL AND status_of_piece(piece) = 'postponed'
        AND EXISTS (SELECT FROM jobs_of_set(piece.piece_of) WHERE (job).status IN ('Queued', 'Running'));
 END $$;
-COMMENT ON FUNCTION is_left_to_its_run IS
+COMMENT ON FUNCTION is_retried_by_its_run IS
     'True for a postponed piece that needs no attention, because its run is still active and will send its rows again.';
 
 CREATE FUNCTION run_of(job export_jobs) RETURNS uuid LANGUAGE plpgsql STABLE AS $$

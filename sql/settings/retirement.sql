@@ -45,7 +45,7 @@ BEGIN
                 FROM open_problems
                 WHERE destination_id = destination AND needs_person AND state <> 'unknown'
             ),
-            'rows', (SELECT count(*) FROM owed_at(destination)),
+            'rows', (SELECT count(*) FROM owed_rows_at(destination)),
             'open_periods', (
                 SELECT count(*) FROM open_periods WHERE destination_id = destination AND closed_at IS NULL
             ),
@@ -141,7 +141,7 @@ BEGIN
                 'queued_jobs', NULL,
                 EXISTS (SELECT FROM export_jobs WHERE destination_id = retired.id AND status = 'Queued')
             ),
-                   ('owed_rows', NULL, EXISTS (SELECT FROM owed_at(retired.id))),
+                   ('owed_rows', NULL, EXISTS (SELECT FROM owed_rows_at(retired.id))),
                    (
                        'open_periods', NULL,
                        EXISTS (SELECT FROM open_periods WHERE destination_id = retired.id AND closed_at IS NULL)

@@ -122,7 +122,7 @@ BEGIN
                        LATERAL (SELECT one FROM export_jobs AS one WHERE id = delivery.original_job_id) AS original
                 WHERE later.resends = (original.one).resends
                   AND later.status = 'Completed'
-                  AND follows_resend(later, original.one)
+                  AND supersedes_resend(later, original.one)
             )
     );
 END $$;
@@ -222,7 +222,7 @@ BEGIN
     END IF;
     -- The file has failed and owes no rows, but later files may still not make up for it. The partner may wait for the
     -- file itself: for its serial number, for the rest of its set, or for an empty file. The outcome 'returned' means
-    -- that a job's rows did not arrive, and `turn_holder` is the job at the head of the delivery order.
+    -- that a job's rows did not arrive, and `job_blocking_order` is the job at the head of the delivery order.
     RETURN CASE
         WHEN (
             SELECT bool_and(is_accounted_for(one)) AND bool_or(rows_taken > 0 OR built_at IS NULL)
@@ -232,7 +232,7 @@ BEGIN
             SELECT FROM export_jobs AS job
             WHERE tenant_id = tenant
               AND delivery_key = of_key
-              AND (outcome_of_rows(job) <> 'returned' OR set_has_begun(id) OR id = turn_holder(destination_id))
+              AND (outcome_of_rows(job) <> 'returned' OR set_has_begun(id) OR id = job_blocking_order(destination_id))
         ) THEN 'made_up_for'
         ELSE 'none_owed'
     END;
@@ -262,7 +262,7 @@ BEGIN
     END IF;
     facts := facts || jsonb_build_object('rows', row_facts(tenant, key, of_file IN ('failed', 'rejected')));
     IF of_file = 'failed' THEN
-        RETURN facts || jsonb_build_object('run_sends_rows', coalesce(is_left_to_its_run(shown), false));
+        RETURN facts || jsonb_build_object('run_sends_rows', coalesce(is_retried_by_its_run(shown), false));
     ELSIF of_file IN ('dismissed', 'canceled') THEN
         RETURN facts || jsonb_build_object(
             'pieces_owe_rows', EXISTS (

@@ -29,10 +29,10 @@ FROM small_exports AS small
 JOIN export_jobs AS job ON job.id = small.job_id AND job.version = small.version
 WHERE job.status = 'Queued' AND NOT small.skip AND small.approved_by IS NULL
 UNION ALL
--- The job at the head of the delivery order (`turn_holder`) has ended undelivered, and blocks the later ones.
+-- The job at the head of the delivery order (`job_blocking_order`) has ended undelivered, and blocks the later ones.
 SELECT 'order_blocked', ordered.id, job.id, job.delivery_key
 FROM destinations AS ordered,
-     turn_holder(ordered.id) AS holder,
+     job_blocking_order(ordered.id) AS holder,
      LATERAL (SELECT id, delivery_key, status FROM export_jobs WHERE id = holder OFFSET 0) AS job
 WHERE ordered.rules ? 'in_order'
   AND job.status NOT IN ('Queued', 'Running', 'Delivering')

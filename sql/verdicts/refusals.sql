@@ -116,7 +116,7 @@ BEGIN
                LATERAL (SELECT * FROM entries_of_row(reported.row_digest) OFFSET 0) AS entry
         WHERE entry.released_by IS NULL
           AND entry.batch_id = ANY (ARRAY(SELECT batch_id FROM rows_in_file_of(job)))
-          AND (entry.is_current OR (delivery_of_sent_row(entry.key)).kind IS DISTINCT FROM 'skip')
+          AND (entry.is_current OR (batch_of_sent_row(entry.key)).kind IS DISTINCT FROM 'skip')
           AND is_refused_in((SELECT written_off_parts(job.id)), reported.row_digest) IS NOT TRUE
     );
 END $$;
@@ -161,7 +161,7 @@ BEGIN
       AND CASE
           WHEN entry.is_current IS FALSE
               THEN entry.released_by IS NOT NULL
-                  OR (delivery_of_sent_row(verdict.row_digest)).kind IS DISTINCT FROM 'skip'
+                  OR (batch_of_sent_row(verdict.row_digest)).kind IS DISTINCT FROM 'skip'
           ELSE is_refused_in((SELECT written_off_parts(of_job)), verdict.row_digest) IS NOT TRUE
       END;
 END $$;

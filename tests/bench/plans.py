@@ -51,7 +51,7 @@ EXEMPT = {
     "They are about unreadable, packed or ambiguous answers as a whole.": """delivery_with_identifier dismiss_replaced_answers
         end_report has_unknown_age replace_unreadable_answer retire_incomplete_answer""",
     "They mask the names of some jobs, and read no rows.": "piece_masks without_value",
-    "It looks one row up by its key.": "delivery_of_sent_row",
+    "It looks one row up by its key.": "batch_of_sent_row",
     "It reads the last entry of an index.": "rows_changed_at",
     "It lists the rows of a wholly refused file once.": "record_differences",
     "They are about jobs and batches, and not their rows.": """abandon_skip claim_balance guard_partly_accepted

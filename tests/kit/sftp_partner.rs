@@ -134,7 +134,7 @@ impl SftpPartner {
     }
 
     /// From now on, the host makes later checks of the partner's server only when a person asks.
-    pub fn no_looks(&self) {
+    pub fn no_later_checks(&self) {
         self.edit("waybill.toml", "wait_seconds = 1", "wait_seconds = 3600");
     }
 

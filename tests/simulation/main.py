@@ -1,4 +1,4 @@
-"""Lives through one installation for each seed. "Simulation" in docs/reference/guarantees.md has the method."""
+"""Lives through one installation for each seed. "How the guarantees are tested" in CONTRIBUTING.md has the method."""
 
 import argparse
 import os

@@ -64,7 +64,7 @@ async fn fetch_all(
             }
         }
         if began.elapsed() > LONGEST_ROUND {
-            fetching::go_on_after(visit.pool, visit.round, Duration::ZERO).await?;
+            fetching::schedule_next_round(visit.pool, visit.round, Duration::ZERO).await?;
             break;
         }
     }

@@ -46,7 +46,7 @@ impl AnswerFetcher {
             loop {
                 let served = self.served();
                 if !served.is_empty() && !self.stop.is_cancelled() {
-                    fetching::request_looks(&self.pool).await?;
+                    fetching::request_checks(&self.pool).await?;
                     while under_way.len() < AT_ONCE
                         && let Some(round) = fetching::claim(&self.pool, &served, LEASE).await?
                     {

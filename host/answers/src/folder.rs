@@ -96,7 +96,7 @@ async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMem
     for (file, order) in new_files.into_iter().zip(0..) {
         let wait = unchanged_for(visit, file).saturating_sub(memory.unchanged_since(file).elapsed());
         if wait > UNCHANGED_FOR || (has_fetched && began.elapsed() > LONGEST_ROUND) {
-            fetching::go_on_after(visit.pool, visit.round, wait).await?;
+            fetching::schedule_next_round(visit.pool, visit.round, wait).await?;
             has_all = false;
             break;
         }

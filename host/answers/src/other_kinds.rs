@@ -19,7 +19,7 @@ const SEPARATORS: &str = "<>*~|,;:+'\"";
 
 /// Returns why the file needs attention, if it does. With `only`, just the reports of an archive with those indexes are
 /// searched.
-pub(crate) async fn why_it_matters(
+pub(crate) async fn why_it_needs_attention(
     visit: &Visit<'_>,
     fetched: SpoolFile,
     secret: &RowSecret,

@@ -39,7 +39,7 @@ pub(crate) async fn read_stored(
         } else if began.elapsed() < LONGEST_ROUND {
             result = result.and(read_again(visit, &answer).await);
         } else {
-            fetching::go_on_after(visit.pool, visit.round, Duration::ZERO).await?;
+            fetching::schedule_next_round(visit.pool, visit.round, Duration::ZERO).await?;
             break;
         }
     }
@@ -179,7 +179,7 @@ async fn try_readers(
     }
     let Some((visit, other_kind)) = last else { return Ok(None) };
     let why = match choice.why_unreadable() {
-        None => other_kinds::why_it_matters(visit, file.clone(), &row_secret(visit).await?, None).await?,
+        None => other_kinds::why_it_needs_attention(visit, file.clone(), &row_secret(visit).await?, None).await?,
         why => why,
     };
     Ok(Some(why.map_or(other_kind, |why| ReadingEnd::Unreadable { why })))
@@ -213,7 +213,7 @@ async fn read_file(
             if is_answer
                 && !others.is_empty()
                 && let Some(why) =
-                    other_kinds::why_it_matters(visit, file.clone(), &recorder.secret, Some(&others)).await?
+                    other_kinds::why_it_needs_attention(visit, file.clone(), &recorder.secret, Some(&others)).await?
             {
                 return Ok((ReadingEnd::Unreadable { why }, true));
             }

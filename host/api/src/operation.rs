@@ -17,7 +17,7 @@ use waybill_rules::access::{AccessRole, Grants};
 use waybill_store::Pool;
 use waybill_uploads::{Content, Uploads};
 
-use crate::requests::fields::check_length_of_words;
+use crate::requests::fields::check_length_of_free_text;
 use crate::route::{Limiting, Route};
 
 pub(crate) type Result<T> = std::result::Result<T, OperationError>;
@@ -180,6 +180,6 @@ fn for_worker<O: Operation>(context: &Context, input: Value) -> BoxFuture<'_, Re
 }
 
 fn read<O: Operation>(input: Value) -> Result<O> {
-    check_length_of_words(&input)?;
+    check_length_of_free_text(&input)?;
     serde_path_to_error::deserialize(input).map_err(|error| OperationError::invalid(error.to_string()))
 }

@@ -45,7 +45,7 @@ pub(super) async fn take(
     let mut seen = check().await;
     // The job can no longer return to the queue, so the attempt itself waits for a server that asks for that.
     for _ in 0..MOST_ASKED_WAITS {
-        if seen.decision != SendDecision::CannotTell || !context.destination.account().sit_out_asked_wait().await {
+        if seen.decision != SendDecision::CannotTell || !context.destination.account().honor_retry_after().await {
             break;
         }
         seen = check().await;

@@ -25,7 +25,7 @@ impl DestinationHealth {
 
     /// Returns true if a login that was tried after `began` was refused while another of our sessions used the account.
     /// The credentials may then be correct.
-    pub async fn was_crowded_out(&self, destination: Uuid, job: Uuid, began: Instant, error: &ConnectError) -> bool {
+    pub async fn met_session_limit(&self, destination: Uuid, job: Uuid, began: Instant, error: &ConnectError) -> bool {
         if !matches!(error, ConnectError::Credential { .. }) {
             return false;
         }

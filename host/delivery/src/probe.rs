@@ -34,7 +34,7 @@ pub async fn probe(
         }
         Err(error) => {
             let needs_a_person =
-                error.needs_attention() && !health.was_crowded_out(destination.id, job, began, &error).await;
+                error.needs_attention() && !health.met_session_limit(destination.id, job, began, &error).await;
             let remedy = if needs_a_person { Remedy::Person } else { Remedy::Reachable };
             return Err((remedy, error.to_string()));
         }

@@ -58,7 +58,7 @@ impl Bundles {
             examine_preferring(&partners, &most, Some(&facts), policy.as_ref(), rank)
         })
         .await??;
-        crate::unserved::add_faults(&mut all, &in_database, &database, &directory, compiled).await?;
+        crate::unserved::add_plugin_errors(&mut all, &in_database, &database, &directory, compiled).await?;
         let here: HashSet<Uuid> =
             all.iter().flat_map(|bundle| &bundle.destinations).map(|destination| destination.id).collect();
         let (states, missing): (Vec<_>, _) = in_database.into_iter().partition(|state| here.contains(&state.id));
@@ -221,7 +221,7 @@ impl DestinationStatus {
     }
 
     /// True if the database has another version of it than the partners directory.
-    pub fn is_not_in_force(&self) -> bool {
+    pub fn differs_from_active_version(&self) -> bool {
         self.in_database.is_some()
             && ["refused", "not joined", "older version serves", "older than the database's"]
                 .contains(&self.how.as_str())

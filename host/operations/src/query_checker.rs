@@ -12,10 +12,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use waybill_plugin::{Destination, Registry};
 use waybill_source::{Described, Origin, SourceError};
-use waybill_store::query_checks::{self, QueryFault};
+use waybill_store::query_checks::{self, QueryCheckError};
 use waybill_store::{Pool, StoreError};
 
-use crate::server_check::key_fault;
+use crate::server_check::row_key_error;
 
 /// The time that a database has for one query.
 pub(crate) const WITHIN: Duration = Duration::from_secs(10);
@@ -62,7 +62,7 @@ impl QueryChecker {
             let Some(found) = examined.get(&queries) else { continue };
             let fault = fault_of(&destination, found);
             query_checks::note(&self.pool, destination.id, &open.digest, fault.as_ref()).await?;
-            if let Some(QueryFault { why, .. }) = fault.filter(|_| !open.has_failed) {
+            if let Some(QueryCheckError { why, .. }) = fault.filter(|_| !open.has_failed) {
                 tracing::warn!(destination = destination.name, why, "a query did not pass its check");
             }
         }
@@ -71,13 +71,13 @@ impl QueryChecker {
 }
 
 /// The first definite error in the destination's queries, or else the first reason why one could not be checked.
-pub(crate) fn fault_of(destination: &Destination, examined: &Examined) -> Option<QueryFault> {
+pub(crate) fn fault_of(destination: &Destination, examined: &Examined) -> Option<QueryCheckError> {
     let faults = examined.iter().filter_map(|(described, _)| match &described.columns {
-        Ok(_) => key_fault(described, &destination.version().rows).map(|fault| QueryFault {
+        Ok(_) => row_key_error(described, &destination.version().rows).map(|fault| QueryCheckError {
             why: format!("the query {:?} cannot be used: {fault}", described.query),
             is_certain: true,
         }),
-        Err(error) => Some(QueryFault {
+        Err(error) => Some(QueryCheckError {
             why: error.to_string(),
             is_certain: error.remedy().is_none_or(|remedy| remedy == waybill_rules::job::remedy::Remedy::Person),
         }),

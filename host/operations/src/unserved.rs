@@ -66,7 +66,7 @@ pub async fn connectable(
 }
 
 /// Adds those errors to the bundles that no host has accepted in their present form.
-pub(crate) async fn add_faults(
+pub(crate) async fn add_plugin_errors(
     all: &mut [ExaminedBundle],
     known: &[DestinationState],
     database: &Arc<DatabaseFacts>,

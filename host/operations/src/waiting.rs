@@ -161,7 +161,7 @@ async fn ahead_awaits_standing_order(pool: &Pool, conditions: &Conditions) -> Re
     let in_order = conditions.order.as_ref().and_then(|order| order.ahead.as_ref()).map(|job| (job.job, job.status));
     let failed = in_set.into_iter().chain(in_order).find(|(_, status)| *status == Status::Failed);
     let Some((job, _)) = failed else { return Ok(false) };
-    Ok(!store::awaiting_standing_order(pool, &[job]).await?.is_empty())
+    Ok(!store::awaiting_automatic_retry(pool, &[job]).await?.is_empty())
 }
 
 fn broker_is_away(hosts: &[store::hosts::Host]) -> bool {

@@ -57,12 +57,12 @@ pub fn parse_refused_with_status(text: &str) -> Option<(u32, &str)> {
 const WHICH_SAYS: &str = ", which says: ";
 
 /// Adds the partner's own text, if there is any, to a message that ends with an API's reply.
-pub fn with_partners_words(message: String, words: Option<&str>) -> String {
+pub fn with_partner_text(message: String, words: Option<&str>) -> String {
     words.into_iter().fold(message, |message, words| message + WHICH_SAYS + words)
 }
 
-/// Extracts the partner's text from a message made by [`with_partners_words`].
-pub fn parse_partners_words(message: &str) -> Option<&str> {
+/// Extracts the partner's text from a message made by [`with_partner_text`].
+pub fn parse_partner_text(message: &str) -> Option<&str> {
     Some(message.split_once(WHICH_SAYS)?.1)
 }
 

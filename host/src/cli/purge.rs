@@ -10,7 +10,7 @@ use serde_json::json;
 use uuid::Uuid;
 use waybill_operations::words::counted;
 use waybill_operations::{Action, Message, OperationError};
-use waybill_store::retention::{Expiring, OwnerSession, expiring_records, purge_expired, purge_history, purge_rows};
+use waybill_store::retention::{Expiring, OwnerSession, expiring_ledgers, purge_expired, purge_history, purge_rows};
 
 use crate::cli::arguments::duration;
 use crate::cli::backend::Backend;
@@ -62,7 +62,7 @@ impl Purge {
                  WAYBILL_ADMIN_URL, or use --embedded",
         )?)
         .await?;
-        let records = expiring_records(&mut session).await?;
+        let records = expiring_ledgers(&mut session).await?;
         if !has_policy && records.is_empty() {
             return nothing_to_do(output, "no destination has `keep_rows`");
         }

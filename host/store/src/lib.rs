@@ -88,7 +88,7 @@ pub use destinations::halted_destinations::halted_destinations;
 pub use destinations::keep_check::{CheckedServer, FinishedCheck, ServerFindings, keep_check};
 pub use destinations::latest_check::{RecordedCheck, latest_check};
 pub use destinations::list_tenants::{Tenant, list_tenants, tenant_with_namesakes, tenants_among};
-pub use destinations::login_turns::{LoginAdmission, LoginTurn};
+pub use destinations::login_locks::{LoginAdmission, LoginTurn};
 pub use destinations::mark_attention::mark_attention;
 pub use destinations::pause_destination::{PAUSE_CAP, PAUSE_FIRST, PauseOutcome, pause_as_asked, pause_destination};
 pub use destinations::resume_destination::{Resumed, resume_destination};
@@ -138,28 +138,31 @@ pub use outcomes::reconcile_by_hand::{ReconciliationByHand, reconcile_by_hand};
 pub use recovery::find_expired::{AttemptStage, ExpiredAfter, ExpiredAttempt, TakeOverKind, find_expired};
 pub use recovery::take_over;
 pub use replacements::accepted_meanwhile::accepted_meanwhile;
+pub use replacements::automatic_retries::{
+    StandingOrder, create_automatic_retries, give_standing_order, standing_order,
+};
 pub use replacements::create_replacement::{
     NewReplacement, OpenAttempt, ReplacementRefused, create_replacement, open_attempts,
 };
 pub use replacements::fence_earlier::{FenceRequest, fence_earlier, give_back_look};
 pub use replacements::open_earlier_attempts::open_earlier_attempts;
 pub use replacements::outlook::{
-    DeliveryOutlook, NewerDelivery, OrderOutlook, OrderVerdict, awaiting_standing_order, delivery_outlook,
+    AutomaticRetryOutlook, AutomaticRetryVerdict, DeliveryOutlook, NewerDelivery, awaiting_automatic_retry,
+    delivery_outlook,
 };
 pub use replacements::possible_arrivals::{Arrival, possible_arrivals};
-pub use replacements::standing_orders::{StandingOrder, create_automatic_retries, give_standing_order, standing_order};
 pub use replacements::unsent_deliveries::{UnsentDelivery, unsent_deliveries};
 pub use restores::accept_loss::{LossAcceptance, LossAcceptanceOutcome, LossOf, accept_loss};
 pub use restores::close_held::close_held;
 pub use restores::database_state::{DatabaseState, HeldBack, database_state, forgotten_deliveries, waits_for_standby};
 pub use restores::declare_restore::declare_restore;
 pub use restores::handover::{journal_gap, register_journal};
-pub use restores::hold::{
+pub use restores::journal_entries::{journal_rows, journal_witness};
+pub use restores::recover;
+pub use restores::recovery_mode::{
     CounterInHold, HeldJob, Hold, OrderInHold, RowsInHold, automatic_retry_in_recovery_mode, hold_after,
     installation_in_recovery_mode, read_hold,
 };
-pub use restores::journal_entries::{journal_rows, journal_witness};
-pub use restores::recover;
 pub use wakeups::defer::defer;
 pub use wakeups::hand_back_wakeup::hand_back_wakeup;
 pub use wakeups::publish_wakeup::{PublishedWakeup, publish_wakeups, queued_destinations};

@@ -23,7 +23,7 @@ pub use inspection::Inspector;
 pub use reconciler::{LookResult, Reconciler, ReconcilerSettings};
 pub use recovery::{Recovery, RecoverySettings, RecoverySummary};
 pub use registrar::environment::database_facts;
-pub use registrar::on_record::conflicts_on_record;
+pub use registrar::on_record::predict_conflicts;
 pub use registrar::proposal::Proposal;
 pub use registrar::rivals::{Distance, distance};
 pub use registrar::{BundleChange, Registrar, RegistrarError, registration_problem};

@@ -330,7 +330,7 @@ impl InProcessHost {
     }
 
     /// Waits until a worker has returned the job to the queue, and says why it did so the first time.
-    pub async fn until_released(&self, job: Uuid) -> anyhow::Result<String> {
+    pub async fn until_requeued(&self, job: Uuid) -> anyhow::Result<String> {
         wait::until("the job to be handed back", async || {
             let released = self.events(job).await?.into_iter().find(|event| event.kind == EventKind::ReleasedByWorker);
             Ok(released.and_then(|event| Some(event.detail?.get("why")?.as_str()?.to_owned())))

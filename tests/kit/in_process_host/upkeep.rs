@@ -48,7 +48,7 @@ impl InProcessHost {
 
     /// Reads the job's row in `looks`, the table of later checks of the partner's server. Returns whether those checks have
     /// ended, and who has claimed the current one.
-    pub async fn look_of(&self, job: Uuid) -> anyhow::Result<(bool, Option<String>)> {
+    pub async fn later_check_of(&self, job: Uuid) -> anyhow::Result<(bool, Option<String>)> {
         Ok(sqlx::query_as("SELECT ended_at IS NOT NULL, owner FROM looks WHERE job_id = $1")
             .bind(job)
             .fetch_one(&mut self.unguarded().await?)
@@ -56,7 +56,7 @@ impl InProcessHost {
     }
 
     /// Makes a job's next check of the partner's server due now.
-    pub async fn look_is_due(&self, job: Uuid) -> anyhow::Result<()> {
+    pub async fn make_later_check_due(&self, job: Uuid) -> anyhow::Result<()> {
         sqlx::query("UPDATE looks SET next_at = clock_timestamp() - interval '1 second' WHERE job_id = $1")
             .bind(job)
             .execute(&mut self.unguarded().await?)

@@ -46,7 +46,7 @@ async fn lse_08_a_tenants_database_that_is_down_fails_no_job_and_pauses_the_dest
     let host = InProcessHost::openssh(&server, plan(url, SQL)).await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let id = host.create().await?;
-    let why = host.until_released(id).await?;
+    let why = host.until_requeued(id).await?;
     assert_sentence(&why, &["rows", "cannot be reached", tenants.name(), "check that it is running"]);
     assert_eq!(server.operations()?, [], "the partner was asked for something");
     let job = host.job(id).await?;
@@ -86,7 +86,7 @@ async fn lse_08_an_interrupted_query_is_run_again_and_no_plugin_can_make_a_trunc
     let host = InProcessHost::openssh(&server, plan).await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let id = host.create().await?;
-    assert_sentence(&host.until_released(id).await?, &["rows", "was canceled", "40001"]);
+    assert_sentence(&host.until_requeued(id).await?, &["rows", "was canceled", "40001"]);
     assert_eq!(server.operations()?, [], "the partner was asked for something");
     let state = store::destination_state(&host.api, DESTINATION).await?;
     assert!(state.is_some_and(|state| state.pause.is_none() && state.attention.is_none()));
@@ -107,7 +107,7 @@ async fn lse_08_a_login_that_the_database_refuses_waits_for_a_person_and_no_othe
     let host = InProcessHost::openssh(&server, plan(url.clone(), SQL)).await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let id = host.create().await?;
-    assert_sentence(&host.until_released(id).await?, &["rows", "refuses the credentials", &role, "url"]);
+    assert_sentence(&host.until_requeued(id).await?, &["rows", "refuses the credentials", &role, "url"]);
     let state = store::destination_state(&host.api, DESTINATION).await?;
     let attention = state.and_then(|state| state.attention).map(|attention| attention.why);
     assert!(attention.as_deref().is_some_and(|why| why.contains("refuses the credentials")), "{attention:?}");

@@ -27,7 +27,7 @@ async fn bad_input_a_full_spool_is_named_and_keeps_nothing() -> anyhow::Result<(
     let id = host.create().await?;
     let spool = host.spool();
     assert_sentence(
-        &host.until_released(id).await?,
+        &host.until_requeued(id).await?,
         &["no space", &spool.display().to_string(), "free some", "[directories] data"],
     );
     assert_eq!(disk.names()?, ["filler"]);

@@ -124,7 +124,7 @@ async fn rec_02_a_bundle_that_is_removed_while_checks_are_due_ends_none_of_them(
         jobs.push(partner.deliver(key).await?);
     }
     for job in &jobs {
-        partner.host.look_is_due(job.id).await?;
+        partner.host.make_later_check_due(job.id).await?;
     }
     // This is like an operator removing the directory to put a newer one in its place.
     let served = partner.host.registry.bundles();
@@ -140,9 +140,9 @@ async fn rec_02_a_bundle_that_is_removed_while_checks_are_due_ends_none_of_them(
     partner.server.clear_hooks();
     partner.host.registry.replace(served);
     for job in &jobs {
-        assert!(!partner.host.look_of(job.id).await?.0, "{} is not looked at any more", job.delivery_key);
+        assert!(!partner.host.later_check_of(job.id).await?.0, "{} is not looked at any more", job.delivery_key);
         put(&partner.server, &format!("answers/{}.txt", job.delivery_key), &format!("ok {}\n", job.delivery_key));
-        partner.host.look_is_due(job.id).await?;
+        partner.host.make_later_check_due(job.id).await?;
     }
     let looked = partner.host.reconciler().await?.run_once().await?;
     assert_eq!(looked, vec![LookResult::Reconciled(Status::Completed); jobs.len()]);
@@ -160,7 +160,7 @@ async fn del_10_after_the_agreed_period_there_are_no_more_checks_for_an_acknowle
         .execute(&mut partner.host.unguarded().await?)
         .await?;
     assert_eq!(partner.looked(&job).await?, [LookResult::Quiet], "the last look, at the end of the period");
-    assert!(partner.host.look_of(job.id).await?.0);
+    assert!(partner.host.later_check_of(job.id).await?.0);
     let evidence = partner.evidence(&job).await?;
     put(&partner.server, "answers/spring.txt", "no spring\n");
     assert_eq!(partner.looked(&job).await?, []);

@@ -104,7 +104,7 @@ impl Partner {
 
     /// Makes the job's next check due, and runs the reconciler once.
     async fn looked(&self, job: &Job) -> anyhow::Result<Vec<LookResult>> {
-        self.host.look_is_due(job.id).await?;
+        self.host.make_later_check_due(job.id).await?;
         Ok(self.host.reconciler().await?.run_once().await?)
     }
 

@@ -20,7 +20,7 @@ async fn del_08_an_unknown_host_key_needs_attention_and_spends_one_attempt() -> 
     let host = InProcessHost::before(&reach, Plan::default()).await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let id = host.create().await?;
-    let why = host.until_released(id).await?;
+    let why = host.until_requeued(id).await?;
     assert!(why.contains("host_keys") && why.contains("SHA256:"), "the fix is not named: {why}");
     assert_one_attempt_then_deferred(&host, id).await
 }
@@ -37,7 +37,7 @@ async fn del_08_a_wrong_password_needs_attention_and_no_secret_is_revealed() -> 
     let host = InProcessHost::before(&reach, Plan::default()).await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let id = host.create().await?;
-    let why = host.until_released(id).await?;
+    let why = host.until_requeued(id).await?;
     assert!(why.contains("rejects the login") && why.contains("password"), "{why}");
     assert!(!why.contains("canary-5c1e"), "a secret was told: {why}");
     assert_one_attempt_then_deferred(&host, id).await
@@ -106,7 +106,7 @@ async fn del_08_an_unreachable_partner_pauses_and_the_job_is_delivered_when_it_i
     server.stop().await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let id = host.create().await?;
-    let why = host.until_released(id).await?;
+    let why = host.until_requeued(id).await?;
     assert!(why.contains("127.0.0.1") && why.contains("cannot be reached"), "{why}");
     let state =
         store::destination_state(&host.api, DESTINATION).await?.ok_or_else(|| anyhow::anyhow!("no destination"))?;
@@ -147,7 +147,7 @@ async fn lse_08_a_connection_cut_during_any_check_before_cutoff_two_requeues_the
         });
         let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
         let id = host.create().await?;
-        host.until_released(id).await.with_context(|| format!("look {nth}"))?;
+        host.until_requeued(id).await.with_context(|| format!("look {nth}"))?;
         let job = host.job(id).await?;
         assert_eq!((job.status, job.failure_reason, job.delivery_authorized_at), (Status::Queued, None, None), "{nth}");
     }
@@ -176,7 +176,7 @@ async fn lse_08_a_server_that_fails_the_plugins_request_before_cutoff_two_does_n
             let job = host.until_ended(id).await?;
             assert_eq!((job.status, job.attempt_count), (Status::Completed, 1), "{fault:?}");
         } else {
-            let why = host.until_released(id).await.with_context(|| format!("{fault:?}"))?;
+            let why = host.until_requeued(id).await.with_context(|| format!("{fault:?}"))?;
             assert!(why.contains("call_seconds"), "{why}");
             assert_eq!(host.job(id).await?.failure_reason, None);
         }

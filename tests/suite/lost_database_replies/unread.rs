@@ -73,7 +73,7 @@ async fn lst_05_del_03_the_reply_to_the_publish_is_recorded_again_before_any_lat
         // The partner has moved the file, although the contract says that it stays.
         on.server.clear_hooks();
         assert!(on.server.collect(&InProcessHost::final_name(job)));
-        on.host.look_is_due(job).await?;
+        on.host.make_later_check_due(job).await?;
         assert_eq!(on.host.reconciler().await?.run_once().await?, [LookResult::Open], "{moment:?}");
         let recorded = evidence(&on.host.events(job).await?)?;
         let answers =

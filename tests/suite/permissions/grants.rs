@@ -22,7 +22,7 @@ const VIEWS: [&str; 12] = [
     "long_name_waits",
     "open_concerns",
     "open_problems",
-    "snoozes_in_force",
+    "active_snoozes",
     "unclear_answers",
     "waiting_for_people",
 ];
@@ -57,7 +57,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("expected_files", &[Api, Worker, Recovery, Reader], ""),
     ("findings", &[Api, Reader], ""),
     ("acknowledged_findings", &[Api, Worker, Recovery, Reader], ""),
-    ("snoozes_in_force", &[Api, Worker, Recovery, Reader], ""),
+    ("active_snoozes", &[Api, Worker, Recovery, Reader], ""),
     ("event_data", &[Api, Dispatcher, Reader], ""),
     ("upload_chunks", &[Api, Worker], ""),
     ("upload_chunks", &[Corrector], "upload_id"),

@@ -110,11 +110,11 @@ async fn del_07_a_checked_server_that_stops_showing_files_leaves_an_unknown_outc
     let job = host.until_ended(id).await?;
     assert_eq!((job.status, job.failure_reason), UNKNOWN);
     assert_eq!(server.times_written(&InProcessHost::final_name(id)), 1, "the partner has it");
-    host.look_is_due(id).await?;
+    host.make_later_check_due(id).await?;
     assert_eq!(host.reconciler().await?.run_once().await?, [LookResult::Open]);
     // The server shows files again.
     server.set_behaviour(renames());
-    host.look_is_due(id).await?;
+    host.make_later_check_due(id).await?;
     assert_eq!(host.reconciler().await?.run_once().await?, [LookResult::Reconciled(Status::Completed)]);
     Ok(())
 }

@@ -250,7 +250,7 @@ async fn del_03_if_openssh_stops_after_the_publish_the_outcome_is_unknown_until_
     let (server, host, id) = openssh_gone(2).await?;
     let job = host.job(id).await?;
     assert_eq!((job.status, job.failure_reason), UNKNOWN);
-    host.look_is_due(id).await?;
+    host.make_later_check_due(id).await?;
     assert_eq!(host.reconciler().await?.run_once().await?, [LookResult::Reconciled(Status::Completed)]);
     assert_eq!(server.times_created(&InProcessHost::final_name(id))?, 1);
     assert!(server.files().join(InProcessHost::final_name(id)).exists());

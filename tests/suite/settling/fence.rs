@@ -194,7 +194,7 @@ async fn fen_07_between_the_link_and_the_removal_of_a_two_step_rename_nothing_is
 async fn fen_11_the_intent_to_remove_is_recorded_before_the_server_is_asked() -> anyhow::Result<()> {
     let scenario = cut_before(renames(), agreed(ONE_STEP)).await?;
     let gate = scenario.server.hold(When::Before, Action::Remove);
-    scenario.host.look_is_due(scenario.job).await?;
+    scenario.host.make_later_check_due(scenario.job).await?;
     let reconciler = scenario.host.reconciler().await?;
     let run = tokio::spawn(async move { reconciler.run_once().await });
     gate.reached().await?;
@@ -214,7 +214,7 @@ async fn fen_11_the_intent_to_remove_is_recorded_before_the_server_is_asked() ->
 async fn fen_11_if_a_reconciler_crashes_after_its_removal_the_missing_file_proves_nothing() -> anyhow::Result<()> {
     let scenario = cut_before(renames(), agreed(ONE_STEP)).await?;
     let gate = scenario.server.hold(When::After, Action::Remove);
-    scenario.host.look_is_due(scenario.job).await?;
+    scenario.host.make_later_check_due(scenario.job).await?;
     let reconciler = scenario.host.reconciler().await?;
     let run = tokio::spawn(async move { reconciler.run_once().await });
     gate.reached().await?;
@@ -233,7 +233,7 @@ async fn fen_11_if_a_reconciler_crashes_after_its_removal_the_missing_file_prove
 #[tokio::test]
 async fn fen_11_only_one_of_two_reconcilers_removes_the_temporary_file() -> anyhow::Result<()> {
     let scenario = cut_before(renames(), agreed(ONE_STEP)).await?;
-    scenario.host.look_is_due(scenario.job).await?;
+    scenario.host.make_later_check_due(scenario.job).await?;
     let (one, other) = (scenario.host.reconciler().await?, scenario.host.reconciler().await?);
     let (one, other) = tokio::join!(one.run_once(), other.run_once());
     let mut looked = one?;
@@ -247,7 +247,7 @@ async fn fen_11_only_one_of_two_reconcilers_removes_the_temporary_file() -> anyh
 async fn fen_11_no_removal_is_recorded_without_the_checks_lease_or_after_the_job_is_settled() -> anyhow::Result<()> {
     let scenario = cut_before(renames(), agreed(ONE_STEP)).await?;
     let pool = scenario.host.database.store(Role::Reconciler).await?;
-    scenario.host.look_is_due(scenario.job).await?;
+    scenario.host.make_later_check_due(scenario.job).await?;
     let destinations = [waybill_tests::in_process_host::DESTINATION];
     let lease = Duration::from_secs(60);
     let look = store::claim_look(&pool, "one", &destinations, lease).await?.unwrap();
@@ -275,7 +275,7 @@ async fn fen_11_the_temporary_file_stays_if_a_person_settles_the_outcome_during_
         let look = event.when == When::Before && event.action == Action::Stat && event.path.ends_with(&name);
         look.then(|| Fault::Wait(held.clone()))
     });
-    scenario.host.look_is_due(scenario.job).await?;
+    scenario.host.make_later_check_due(scenario.job).await?;
     let reconciler = scenario.host.reconciler().await?;
     let run = tokio::spawn(async move { reconciler.run_once().await });
     gate.reached().await?;

@@ -234,7 +234,7 @@ async fn rec_02_an_unresponsive_partner_does_not_delay_checks_at_another_partner
         })
     });
     for job in &jobs {
-        scenario.host.look_is_due(*job).await?;
+        scenario.host.make_later_check_due(*job).await?;
     }
     let (reconciler, last) = (scenario.host.reconciler().await?, *jobs.last().context("the other partner's")?);
     tokio::select! {
@@ -269,7 +269,7 @@ async fn rec_02_a_requested_check_of_a_delivered_file_adds_evidence_and_leaves_t
         };
         assert_eq!(shown, job.expected.as_ref().filter(|_| !collected).map(|file| file.bytes), "{look:?}");
         assert_eq!(look.sha256, None, "a settled delivery is not read back: its length is what a look compares");
-        assert_eq!((scenario.outcome().await?, scenario.host.look_of(job.id).await?.0), (COMPLETED, true));
+        assert_eq!((scenario.outcome().await?, scenario.host.later_check_of(job.id).await?.0), (COMPLETED, true));
     }
     Ok(())
 }

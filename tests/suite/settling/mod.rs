@@ -158,7 +158,7 @@ impl Scenario {
     }
 
     pub async fn looked_at(&self, job: Uuid) -> anyhow::Result<Vec<LookResult>> {
-        self.host.look_is_due(job).await?;
+        self.host.make_later_check_due(job).await?;
         Ok(self.host.reconciler().await?.run_once().await?)
     }
 

@@ -347,7 +347,7 @@ async fn rec_02_a_plugin_that_takes_too_long_loses_its_own_report_but_the_hosts_
     })
     .await?;
     assert_eq!(scenario.outcome().await?, UNKNOWN);
-    scenario.host.look_is_due(scenario.job).await?;
+    scenario.host.make_later_check_due(scenario.job).await?;
     let reconciler = scenario.host.reconciler_with(Duration::from_secs(4)).await?;
     assert_eq!(reconciler.run_once().await?, [LookResult::Reconciled(Status::Completed)]);
     let seen = scenario.evidence().await?.into_iter().rev().find_map(|one| one.look().cloned()).unwrap_or_default();

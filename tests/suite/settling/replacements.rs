@@ -211,7 +211,7 @@ async fn rpl_09_a_replacement_removes_the_temporary_file_of_an_open_attempt_and_
         if settled_by_hand {
             reconciled(&scenario, false).await?;
         }
-        let (looked, held) = scenario.host.look_of(scenario.job).await?;
+        let (looked, held) = scenario.host.later_check_of(scenario.job).await?;
         assert_eq!((looked, held), (settled_by_hand, None));
         let job = ended(&scenario, replacement).await?;
         assert_eq!((job.status, job.failure_reason), (Status::Completed, None));
@@ -227,7 +227,11 @@ async fn rpl_09_a_replacement_removes_the_temporary_file_of_an_open_attempt_and_
             })
             .collect();
         assert_eq!(recorded, ["intended", "removed"], "on the original's record");
-        assert_eq!(scenario.host.look_of(scenario.job).await?, (settled_by_hand, None), "the look was given back");
+        assert_eq!(
+            scenario.host.later_check_of(scenario.job).await?,
+            (settled_by_hand, None),
+            "the look was given back"
+        );
         // The original's process, resumed, has nothing left that it could publish.
         let delivered = scenario.server.read(&scenario.name());
         scenario.gate.open();

@@ -4,7 +4,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_operations::recover::contradictions::against_release;
+use waybill_operations::recover::contradictions::objection_to_unblocking;
 use waybill_operations::{Message, OperationError, database, words};
 use waybill_rules::access::AccessRole;
 use waybill_rules::environment::Environment;
@@ -157,7 +157,8 @@ impl Operation for AcceptLoss {
         let unfenced =
             effect.keep_waiting.iter().filter(|held| self.fences_intact && job.is_none_or(|job| job == held.job));
         let unsent: Vec<_> = effect.will_be_sent.iter().chain(unfenced).collect();
-        if let Some(why) = against_release(pool, &unsent, before.installation && self.all && self.fences_intact).await?
+        if let Some(why) =
+            objection_to_unblocking(pool, &unsent, before.installation && self.all && self.fences_intact).await?
         {
             if !self.dry_run {
                 return Err(OperationError::conflict(

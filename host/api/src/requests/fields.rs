@@ -9,7 +9,7 @@ use waybill_rules::job::status::Status;
 pub(crate) const MOST_WORDS: usize = 2000;
 
 /// Refuses a request in which a free text is too long. All requests use the same names for such fields.
-pub(crate) fn check_length_of_words(input: &serde_json::Value) -> Result<(), OperationError> {
+pub(crate) fn check_length_of_free_text(input: &serde_json::Value) -> Result<(), OperationError> {
     for field in ["reason", "evidence", "lost", "cannot_upload", "overwrite_agreement"] {
         let length = input.get(field).and_then(|value| value.as_str()).map_or(0, |text| text.chars().count());
         if length > MOST_WORDS {

@@ -141,7 +141,7 @@ impl Operation for ReleaseTurn {
 /// Resolves the job, and refuses one that is in recovery mode or whose rows need a decision.
 async fn released(context: &Context, typed: &str) -> Result<JobRef> {
     let job = jobs::find(&context.pool, context.job(typed).await?).await?;
-    jobs::require_released(&context.pool, &job).await?;
+    jobs::require_not_in_recovery_mode(&context.pool, &job).await?;
     if let Some(why) = jobs::undecided_rows(&context.pool, &job).await? {
         return Err(OperationError::conflict("RowsOwed", why));
     }

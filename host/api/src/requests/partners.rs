@@ -274,7 +274,7 @@ impl Operation for SearchDestination {
         if destinations::existing(&context.pool, context.tenant, &self.destination).await? != job.destination {
             return Err(OperationError::invalid(format!("the job goes to the destination {}", job.destination)));
         }
-        let found = jobs::look_for_held(&context.pool, &context.bundles().await?, &job).await?;
+        let found = jobs::search_for_job_in_recovery_mode(&context.pool, &context.bundles().await?, &job).await?;
         let sentence = if !found.of_the_key.is_empty() {
             format!("These files at the partner match the job's key: {}.", found.of_the_key.join(", "))
         } else if found.names_show_the_key {

@@ -31,7 +31,7 @@ impl GiveUp {
             return Err(OperationError::invalid("selected rows can only be written off; leave out the other options"));
         }
         let pool = &context.pool;
-        jobs::require_released(pool, &record.job).await?;
+        jobs::require_not_in_recovery_mode(pool, &record.job).await?;
         let facts = record.facts_of_rows(pool, Reach::OpenPieces, Some(&selection.ids())).await?;
         let plan = verbs::write_off_rows(&facts);
         selection.require_covered(&plan, (&record.job).into(), LIMITS)?;

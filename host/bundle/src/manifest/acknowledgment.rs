@@ -1,7 +1,7 @@
 //! Checks how a partner acknowledges a delivery: each acknowledgment must have a meaning, and must be able to name one
 //! delivery.
 
-use waybill_rules::job::answers::name_ties_the_key;
+use waybill_rules::job::answers::name_identifies_the_key;
 use waybill_rules::job::expression::{compile, why_unusable};
 use waybill_rules::job::names::{NamePattern, Parts};
 
@@ -153,7 +153,7 @@ impl Manifest {
         let sample = Parts { key: "the-key", attempt: "the-attempt", ..Parts::default() };
         let final_name = self.names.final_name.example(sample);
         let parts = Parts { final_name: &final_name, ..sample };
-        name_ties_the_key(name, &name.example(parts), names_reused, parts)
+        name_identifies_the_key(name, &name.example(parts), names_reused, parts)
     }
 
     const fn naming_advice(&self) -> &'static str {

@@ -68,7 +68,7 @@ impl JobRecord {
                 (counts, backoff) = (false, Duration::ZERO);
             }
             ReleaseReason::Partner(error)
-                if self.health.was_crowded_out(self.destination, self.job, self.began, error).await =>
+                if self.health.met_session_limit(self.destination, self.job, self.began, error).await =>
             {
                 self.health.mark_unreachable(self.destination, self.job).await;
                 "the server refused the login while we had another session with that account".clone_into(&mut why);

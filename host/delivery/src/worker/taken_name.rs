@@ -67,7 +67,7 @@ impl WakeupHandler {
                 why
             }
             Err(error) => {
-                if error.needs_attention() && !self.health.was_crowded_out(destination.id, job, began, &error).await {
+                if error.needs_attention() && !self.health.met_session_limit(destination.id, job, began, &error).await {
                     self.health.mark_needs_attention(destination.id, &error.to_string()).await;
                     return None;
                 }

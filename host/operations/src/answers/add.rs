@@ -57,7 +57,7 @@ impl AnswerAddition<'_> {
         file_name: Option<&str>,
         content: Content,
     ) -> Result<AddedAnswer, OperationError> {
-        let readers = AnswerRules::from_stored(&adding::rules_in_force(self.pool, destination).await?)?;
+        let readers = AnswerRules::from_stored(&adding::active_rules(self.pool, destination).await?)?;
         let Some(most_bytes) = readers.iter().map(|reader| reader.most_bytes).max() else {
             let why = "No reader is configured for this partner's answers. Record what the file says with `waybill \
                  answer add --job`.";

@@ -3,7 +3,7 @@
 use waybill_rules::api::ApiRefusal;
 use waybill_rules::job::evidence::{Answer, Evidence};
 use waybill_rules::job::status::Status;
-use waybill_rules::stored_text::{parse_failed_import, parse_partners_words};
+use waybill_rules::stored_text::{parse_failed_import, parse_partner_text};
 
 use super::Record;
 use super::evidence::evidence;
@@ -28,13 +28,13 @@ impl ApiWords {
             }
             Status::Failed => newest_first.find_map(|found| match found {
                 Evidence::Publish { answer: Answer::Refused { text, .. }, .. } => {
-                    Some(Self::Refused(parse_partners_words(&text)?.to_owned()))
+                    Some(Self::Refused(parse_partner_text(&text)?.to_owned()))
                 }
                 _ => None,
             }),
             Status::OutcomeUnknown => newest_first.find_map(|found| {
                 if let Evidence::Publish { answer: Answer::Unanswered { why }, .. } = &found {
-                    return Some(Self::Failed(parse_partners_words(why)?.to_owned()));
+                    return Some(Self::Failed(parse_partner_text(why)?.to_owned()));
                 }
                 let refusal = ApiRefusal::seen_in(&found.look()?.look.as_ref()?.found)?;
                 refusal.words.map(if refusal.kept_nothing { Self::Refused } else { Self::Failed })

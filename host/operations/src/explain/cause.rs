@@ -11,7 +11,7 @@ use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_rules::job::verdict::{Conclusion, NotDeliveredProof, WhyUnknown};
 use waybill_rules::shown::literal;
 use waybill_rules::stored_text::{
-    FOLDER_IS_MISSING, NAME_IS_OURS, PLUGIN_ERROR, UPLOAD_FAILED, parse_partners_words, parse_refused_with_status,
+    FOLDER_IS_MISSING, NAME_IS_OURS, PLUGIN_ERROR, UPLOAD_FAILED, parse_partner_text, parse_refused_with_status,
     quotes_a_reply,
 };
 use waybill_store::AttemptEvent;
@@ -142,7 +142,7 @@ fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
     let told = documents.find_map(|document| match document {
         // Only HTTP has statuses that high. Unless the route names the API's reason, the plugin has it.
         Evidence::Publish { answer: Answer::Refused { code: Some(status @ 100..), text }, .. } => {
-            let words = parse_partners_words(&text).map(str::to_owned).or(call.as_deref().map(error_text::in_full));
+            let words = parse_partner_text(&text).map(str::to_owned).or(call.as_deref().map(error_text::in_full));
             Some(Cause::quoting(
                 &format!("The API refused the file with status {status}"),
                 Some(&words.unwrap_or(text)),

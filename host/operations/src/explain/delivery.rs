@@ -9,7 +9,7 @@ use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 pub use waybill_rules::status::state::DeliveryState;
-use waybill_store::{NewerDelivery, OrderOutlook, OrderVerdict};
+use waybill_store::{AutomaticRetryOutlook, AutomaticRetryVerdict, NewerDelivery};
 
 use super::family::Family;
 use super::partner_side::AnswerKind;
@@ -35,7 +35,7 @@ pub struct Delivery {
 
 impl Delivery {
     pub(crate) fn of(job: &Job, family: &Family) -> Self {
-        let order = family.pending_order();
+        let order = family.awaited_automatic_retry();
         let (facts, state) = (family.facts(), family.facts().recorded_state());
         let deciding = facts.deciding_job(job.id);
         let deciding = family.jobs().iter().find(|other| other.id == deciding).unwrap_or(job);
@@ -105,28 +105,30 @@ fn of_another_job(other: &Job, state: DeliveryState) -> Option<String> {
     Some(format!("{role} job {} {says}.", other.id))
 }
 
-fn of_the_order(OrderOutlook { verdict, .. }: OrderOutlook) -> String {
+fn of_the_order(AutomaticRetryOutlook { verdict, .. }: AutomaticRetryOutlook) -> String {
     let why_not = match verdict {
-        OrderVerdict::Due => return "It will be retried automatically.".to_owned(),
-        OrderVerdict::Held => {
+        AutomaticRetryVerdict::Due => return "It will be retried automatically.".to_owned(),
+        AutomaticRetryVerdict::Held => {
             return "Automatic retry is paused after a database restore or failover. `waybill \
                  database accept --dry-run` shows whether it would retry this delivery."
                 .to_owned();
         }
-        OrderVerdict::WaitsForNewer => {
+        AutomaticRetryVerdict::WaitsForNewer => {
             return "Automatic retry is waiting for a newer delivery, and retries this one only \
                  if that one sends nothing."
                 .to_owned();
         }
-        OrderVerdict::FailedBefore => "the job failed before it was turned on",
-        OrderVerdict::NotRenewed => "it has not been turned on again since the database was restored or failed over",
-        OrderVerdict::Canceled => "someone canceled the delivery",
-        OrderVerdict::BuildFailed => "its file could not be built",
-        OrderVerdict::UsedUp => "the retry limit was reached",
-        OrderVerdict::TooLate => "its `not_after` has passed",
-        OrderVerdict::NotReplaceable => "the job can no longer be retried",
-        OrderVerdict::MayHaveArrived => "the partner may already have the file",
-        OrderVerdict::Overtaken => "an older file must not follow a newer one",
+        AutomaticRetryVerdict::FailedBefore => "the job failed before it was turned on",
+        AutomaticRetryVerdict::NotRenewed => {
+            "it has not been turned on again since the database was restored or failed over"
+        }
+        AutomaticRetryVerdict::Canceled => "someone canceled the delivery",
+        AutomaticRetryVerdict::BuildFailed => "its file could not be built",
+        AutomaticRetryVerdict::UsedUp => "the retry limit was reached",
+        AutomaticRetryVerdict::TooLate => "its `not_after` has passed",
+        AutomaticRetryVerdict::NotReplaceable => "the job can no longer be retried",
+        AutomaticRetryVerdict::MayHaveArrived => "the partner may already have the file",
+        AutomaticRetryVerdict::Overtaken => "an older file must not follow a newer one",
     };
     format!("Automatic retry does not apply, because {why_not}.")
 }

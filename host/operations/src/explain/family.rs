@@ -16,7 +16,7 @@ use waybill_store::adopted_files::BlockingFile;
 use waybill_store::answers::summaries::Standing;
 use waybill_store::owed::facts::StoredFacts;
 use waybill_store::{
-    self as store, AttemptEvent, DeliveryOutlook, JobFilter, LARGEST_PAGE, NewerDelivery, OrderOutlook, Pool,
+    self as store, AttemptEvent, AutomaticRetryOutlook, DeliveryOutlook, JobFilter, LARGEST_PAGE, NewerDelivery, Pool,
     StoreError,
 };
 
@@ -123,7 +123,7 @@ impl Family {
             id: job.id,
             status: job.status,
             has_found_the_file: self.found_the_file(job),
-            awaits_automatic_retry: self.pending_order().is_some() && self.latest() == Some(job.id),
+            awaits_automatic_retry: self.awaited_automatic_retry().is_some() && self.latest() == Some(job.id),
             is_contradicted: stored.contradicted.contains(&job.id),
             may_have_lost_a_retry: could_be_retried && stored.before_loss.contains(&job.id),
         }
@@ -149,18 +149,18 @@ impl Family {
     }
 
     /// The latest job, if an automatic retry created it.
-    pub fn created_by_order(&self) -> Option<&Job> {
+    pub fn created_by_automatic_retry(&self) -> Option<&Job> {
         let outlook = self.outlook.as_ref().filter(|outlook| outlook.is_by_order)?;
         self.jobs.iter().find(|job| job.id == outlook.latest)
     }
 
     /// What the destination's automatic retry will do about the failure of the latest job.
-    pub fn order(&self) -> Option<OrderOutlook> {
+    pub fn order(&self) -> Option<AutomaticRetryOutlook> {
         self.outlook.as_ref()?.order
     }
 
     /// Like [`Self::order`], but only if the automatic retry will replace the job or may still do so.
-    pub fn pending_order(&self) -> Option<OrderOutlook> {
+    pub fn awaited_automatic_retry(&self) -> Option<AutomaticRetryOutlook> {
         self.order().filter(|order| order.verdict.is_pending())
     }
 
@@ -298,7 +298,7 @@ impl Family {
     pub(super) fn key(&self, job: &Job) -> Key {
         let others = || self.jobs.iter().filter(|other| other.id != job.id);
         let others_say = others().map(|other| if self.overtaken(other) { Beside::Nothing } else { beside(other) });
-        let others_say = others_say.chain(self.pending_order().map(|_| Beside::ToCome));
+        let others_say = others_say.chain(self.awaited_automatic_retry().map(|_| Beside::ToCome));
         Key {
             beside: others_say.max_by_key(|says| *says as u8).unwrap_or(Beside::Nothing),
             publishes: others().chain([job]).filter(|job| self.may_have_arrived(job)).count(),

@@ -5,7 +5,7 @@ use waybill_rules::policy::Conditions;
 use waybill_store::kept_files::{self, Approval};
 use waybill_store::{self as store, Pool};
 
-use super::held::require_released;
+use super::held::require_not_in_recovery_mode;
 use super::read::find;
 use crate::action::{Action, Input, JobRef};
 use crate::error::{OperationError, RefusalKind};
@@ -26,7 +26,7 @@ pub struct ApprovalRequest {
 /// Returns what follows from the approval, in sentences.
 pub async fn approve(pool: &Pool, job: JobRef, request: &ApprovalRequest) -> Result<String, OperationError> {
     let found = find(pool, job).await?;
-    require_released(pool, &found).await?;
+    require_not_in_recovery_mode(pool, &found).await?;
     let checksum = request.checksum.as_deref().map(checksum).transpose()?;
     let conditions = store::job_conditions(pool, job.id).await?;
     if conditions.file_to_approve().is_some() {

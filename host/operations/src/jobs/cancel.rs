@@ -147,8 +147,10 @@ async fn cancel_delivery(
         return Ok((answer, remarks));
     }
     let mut family = Family::read(pool, &job).await?;
-    let by_order =
-        family.created_by_order().filter(|other| other.id != job.id && can_be_stopped(other)).map(JobRef::from);
+    let by_order = family
+        .created_by_automatic_retry()
+        .filter(|other| other.id != job.id && can_be_stopped(other))
+        .map(JobRef::from);
     if let Some(replacement) = by_order {
         let request = CancelRequest { id: Uuid::new_v4(), ..request.clone() };
         audited(pool, replacement, &request, record(pool, replacement, &request), |recorded| recorded.outcome).await?;

@@ -100,7 +100,7 @@ pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(
     match store::edit_terms(pool, terms.clone()).await {
         Ok(Edit::Answered(Write::Written(version))) => Ok((terms, version)),
         Ok(Edit::Answered(Write::Refused(found))) => {
-            super::held::require_released(pool, &job).await?;
+            super::held::require_not_in_recovery_mode(pool, &job).await?;
             Err(not_changed(&job, &terms, found.status, found.version))
         }
         Ok(Edit::Answered(Write::Absent)) => Err(not_found(target)),

@@ -17,7 +17,7 @@ use waybill_store::{self as store, Pool};
 use super::cancel::{CancelRequest, cancel};
 use super::give_up_request::{GiveUpRequest, GivenUp, GivingUpAs, is_about_refusals};
 use super::give_up_text::{delivered_part, effect, question, serial_after, unexplained};
-use super::held::require_released;
+use super::held::require_not_in_recovery_mode;
 use super::read::{find, record};
 use crate::action::{Action, Input, JobRef};
 use crate::error::{OperationError, RefusalKind};
@@ -68,7 +68,7 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
         found = record(pool, JobRef { id: deciding, ..named }).await?;
     }
     let found = job_to_give_up(pool, found).await?;
-    require_released(pool, &found.job).await?;
+    require_not_in_recovery_mode(pool, &found.job).await?;
     if request.role.refuses(&found, request.rows) {
         return Box::pin(super::refuse::refuse(pool, &found, request)).await;
     } else if request.role == GivingUpAs::Approver {
@@ -135,7 +135,7 @@ async fn close(pool: &Pool, found: &Record, request: &GiveUpRequest) -> Result<(
     }
     ended?;
     // These rows stay on hold until all are marked to be sent again, so that no build takes only some of them.
-    while resends_rows && decisions::release_unconfirmed(pool, job.id, by, reason).await? {}
+    while resends_rows && decisions::send_unconfirmed_again(pool, job.id, by, reason).await? {}
     if let Some(decision) = if resends_rows { Some(RowsDecision::Owed) } else { decision } {
         let only_stuck = found.state_with_rows() == Some(FileState::RowsOwed);
         while decisions::decide_rows_of(pool, job.id, decision, only_stuck, by, reason).await? {}

@@ -33,7 +33,7 @@ pub struct NamesFound {
 }
 
 /// Refuses a change to a job in recovery mode with an explanation, before the database would refuse it without one.
-pub async fn require_released(pool: &Pool, job: &Job) -> Result<(), OperationError> {
+pub async fn require_not_in_recovery_mode(pool: &Pool, job: &Job) -> Result<(), OperationError> {
     if !explain::held::history_unknown(pool, job).await? {
         return Ok(());
     }
@@ -68,7 +68,11 @@ pub(super) async fn try_close(pool: &Pool, pending: &PendingDecision) -> Result<
 /// Lists the files and acknowledgments at the partner whose names fit the job's key. An ordinary check needs a recorded
 /// final name, which a job in recovery mode may lack, so this opens its own session. It writes nothing, either here or
 /// at the partner.
-pub async fn look_for_held(pool: &Pool, bundles: &Bundles, job: &Job) -> Result<NamesFound, OperationError> {
+pub async fn search_for_job_in_recovery_mode(
+    pool: &Pool,
+    bundles: &Bundles,
+    job: &Job,
+) -> Result<NamesFound, OperationError> {
     let served = bundles.all.iter().filter(|bundle| bundle.problems.is_empty()).find_map(|bundle| {
         bundle.manifest.as_ref().zip(bundle.destinations.iter().find(|one| one.id == job.destination))
     });

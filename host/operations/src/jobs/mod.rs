@@ -36,7 +36,7 @@ pub use edit::{EditRequest, StartTime, edit};
 pub use give_up::{give_up, job_to_give_up, undecided_rows};
 pub use give_up_request::{GiveUpRequest, GivenUp, GivingUpAs};
 pub use give_up_text::{serial_after, unexplained};
-pub use held::{NamesFound, look_for_held, require_released};
+pub use held::{NamesFound, require_not_in_recovery_mode, search_for_job_in_recovery_mode};
 pub use look::request_look;
 pub use naming::{Named, named, resolve};
 pub use read::{JobList, JobQuery, JobSummary, find, list, list_by_id, record, show, with_own_file};

@@ -140,7 +140,7 @@ async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, Operat
         |wanted: &dyn Fn(&Job) -> bool| found.iter().filter(|job| wanted(job)).map(|job| job.id).collect::<Vec<_>>();
     let (all, failed) = (ids(&|_| true), ids(&|job| job.status == Status::Failed));
     let noteworthy = store::noteworthy_jobs(pool, &all).await?;
-    let awaiting = if failed.is_empty() { failed } else { store::awaiting_standing_order(pool, &failed).await? };
+    let awaiting = if failed.is_empty() { failed } else { store::awaiting_automatic_retry(pool, &failed).await? };
     let concluded = ids(&|job| {
         matches!(job.status, Status::Completed | Status::Failed | Status::OutcomeUnknown)
             || noteworthy.contains(&job.id)

@@ -108,7 +108,7 @@ fn subject_id(stored: &StoredFacts, violation: &Violation) -> String {
         Violation::BalanceIncomplete { .. } => {
             format!("incomplete/{}", stored.query_digest.as_deref().unwrap_or_default())
         }
-        // `snoozes_in_force` ends this snooze when a balance finds a further change.
+        // `active_snoozes` ends this snooze when a balance finds a further change.
         Violation::RowsChanged(_) => "changed_rows".to_owned(),
         Violation::BalanceOverdue => "overdue".to_owned(),
         Violation::JobsLost(newest_first)

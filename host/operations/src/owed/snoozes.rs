@@ -1,6 +1,6 @@
 //! Which snooze covers which finding.
 //!
-//! A snooze is stored under the finding's identity, which does not change with its wording. The view `snoozes_in_force`
+//! A snooze is stored under the finding's identity, which does not change with its wording. The view `active_snoozes`
 //! leaves out a snooze once the finding affects a job or a row that the person has not seen.
 
 use std::collections::HashMap;

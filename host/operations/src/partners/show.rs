@@ -73,7 +73,7 @@ fn in_words(
     if is_refused {
         let part = if destinations.iter().all(|(stands, _)| stands.is_refused()) { "" } else { "all destinations in " };
         text = format!("REFUSED: hosts do not serve {part}this version of the bundle.\n{text}");
-    } else if destinations.iter().any(|(stands, _)| stands.is_not_in_force()) {
+    } else if destinations.iter().any(|(stands, _)| stands.differs_from_active_version()) {
         text = format!("This version of the bundle is not active.\n{text}");
     }
     for (stands, destination) in destinations {

@@ -9,7 +9,7 @@ use crate::error::OperationError;
 
 /// `unsent` are the jobs that would be unblocked as never published. With `denies_any_loss`, the person claims that no
 /// publish was lost at all.
-pub async fn against_release(
+pub async fn objection_to_unblocking(
     pool: &Pool,
     unsent: &[&HeldJob],
     denies_any_loss: bool,

@@ -15,7 +15,7 @@ use waybill_store::Pool;
 use waybill_store::rows::owed::{self, BalanceFigures, BalanceShare, RowStanding, WhyOwed};
 use waybill_store::rows::{balance as stored, records};
 
-use super::records::{records_in_force, unanswered};
+use super::records::{active_ledgers_of, unanswered};
 use crate::error::OperationError;
 use crate::message::Message;
 use crate::row_words::{self, money};
@@ -170,7 +170,7 @@ pub async fn balance(
     within: Duration,
 ) -> Result<BalancedRows, OperationError> {
     let (id, version) = (destination.id, destination.version());
-    let mut in_force = records_in_force(pool, destination.tenant, id, None).await?;
+    let mut in_force = active_ledgers_of(pool, destination.tenant, id, None).await?;
     in_force.retain(|record| record.send != SendRule::All);
     if in_force.is_empty() {
         return Err(OperationError::conflict(

@@ -10,7 +10,7 @@ use waybill_rules::answers::mentions::MENTIONED;
 use waybill_rules::rows::SendRule;
 use waybill_store::Timestamp;
 use waybill_store::answers::read::{UnmatchedRecord, VerdictOfRow};
-use waybill_store::rows::records::{Carrier, Fate, RowDecision, RowEntry};
+use waybill_store::rows::records::{Fate, JobWithRow, RowDecision, RowEntry};
 
 use crate::words::{self, counted};
 
@@ -188,7 +188,7 @@ pub(super) fn has_arrived_twice(entries: &[RowEntry]) -> bool {
     })
 }
 
-fn carried(carrier: &Carrier) -> RowEvent {
+fn carried(carrier: &JobWithRow) -> RowEvent {
     let file = match &carrier.file {
         Some(name) => format!("the file {name} of the delivery “{}”", carrier.delivery_key),
         None => format!("the file of the delivery “{}”", carrier.delivery_key),

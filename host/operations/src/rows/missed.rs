@@ -5,7 +5,7 @@ use waybill_rules::verbs::Rows;
 use waybill_store::Pool;
 use waybill_store::rows::{decisions, records};
 
-use super::records::{records_in_force, unanswered};
+use super::records::{active_ledgers_of, unanswered};
 use crate::error::OperationError;
 use crate::verbs::wording;
 
@@ -23,7 +23,7 @@ impl MissedRows {
         if let Some(wait) = records::wait_of(pool, destination).await? {
             return Err(unanswered(pool, destination, wait).await?);
         }
-        records_in_force(pool, tenant, destination, None).await?;
+        active_ledgers_of(pool, tenant, destination, None).await?;
         let [present, absent] = waybill_store::verbs::missed_rows(pool, destination, sends).await?;
         let is_retired = crate::destinations::is_retired(pool, destination).await?;
         Ok(Self { sends, is_retired, present, absent })
@@ -66,7 +66,7 @@ pub async fn decide_balanced(
     reason: &str,
 ) -> Result<u64, OperationError> {
     let mut all = 0;
-    for record in records_in_force(pool, tenant, destination, None).await? {
+    for record in active_ledgers_of(pool, tenant, destination, None).await? {
         while let some @ 1.. = decisions::decide_balanced_rows(pool, record.id, sends, by, reason).await? {
             all += u64::from(some.unsigned_abs());
         }

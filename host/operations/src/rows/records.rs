@@ -11,7 +11,7 @@ use crate::error::OperationError;
 use crate::message::Message;
 
 /// The destination's active ledgers, or only that of one query. There is at least one.
-pub(super) async fn records_in_force(
+pub(super) async fn active_ledgers_of(
     pool: &Pool,
     tenant: Uuid,
     destination: Uuid,
@@ -39,7 +39,7 @@ pub async fn record_in_force(
     destination: Uuid,
     query: Option<&str>,
 ) -> Result<Record, OperationError> {
-    match records_in_force(pool, tenant, destination, query).await?.as_slice() {
+    match active_ledgers_of(pool, tenant, destination, query).await?.as_slice() {
         [only] => Ok(only.clone()),
         several => Err(OperationError::invalid(format!(
             "several queries have a row_key; name one with `--query` (in the API, `query`): {}",
@@ -86,7 +86,7 @@ pub async fn confirm(
     destination: Uuid,
     request: &ConfirmRequest,
 ) -> Result<Option<String>, OperationError> {
-    let in_force = records_in_force(pool, tenant, destination, None).await?;
+    let in_force = active_ledgers_of(pool, tenant, destination, None).await?;
     let wait = records::wait_of(pool, destination).await?;
     let mut said = match (wait, request.is_yes) {
         (Some(question), Some(is_yes)) if question.is_question() => {

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_store::Pool;
 use waybill_store::rows::decisions;
-use waybill_store::rows::records::{self, Carrier, Fate, Record};
+use waybill_store::rows::records::{self, Fate, JobWithRow, Record};
 
 use super::keys::{self, Key, SPELLING, some_of};
-use super::records::{record_in_force, records_in_force};
+use super::records::{active_ledgers_of, record_in_force};
 use super::refused;
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
@@ -89,7 +89,7 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
                 "to resend refused rows, specify only the job, without keys or a query",
             ));
         };
-        records_in_force(pool, tenant, destination, None).await?;
+        active_ledgers_of(pool, tenant, destination, None).await?;
         let decision = request.decision.as_ref().map(|(by, reason)| (by.as_str(), reason.as_str()));
         (answer.released, answer.left_out) =
             refused::release(pool, JobRef { tenant, id }, request.only_own_file, request.selected, decision).await?;
@@ -110,7 +110,7 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
     }
     match (job, names_no_keys) {
         (Some(_), true) => {
-            for record in records_in_force(pool, tenant, destination, query).await? {
+            for record in active_ledgers_of(pool, tenant, destination, query).await? {
                 let mut digests = Vec::new();
                 for file in &files {
                     digests.extend(if is_refused_part {
@@ -129,7 +129,7 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
             let record = record_in_force(pool, tenant, destination, query).await?;
             let (named, digests) = named_keys(&record, &request)?;
             let mut withheld = withheld(pool, tenant, &[], &digests, &mut answer).await?;
-            withheld.extend(decisions::withheld_debts(pool, &digests).await?);
+            withheld.extend(decisions::rows_awaiting_decision(pool, &digests).await?);
             let others = named.into_iter().zip(digests).filter(|(_, digest)| !withheld.contains(digest));
             answer.not_withheld = others.map(|(key, _)| key).collect();
             plan.push((record.id, withheld));
@@ -208,7 +208,7 @@ async fn withheld(
     Ok(withheld)
 }
 
-fn not_left(tenant: Uuid, carrier: &Carrier) -> OperationError {
+fn not_left(tenant: Uuid, carrier: &JobWithRow) -> OperationError {
     let text = format!(
         "No rows were marked for resending, because one is in the delivery “{}”, which may still be sent. Wait for \
          that job to end, or cancel it so that its rows go into the next file.",

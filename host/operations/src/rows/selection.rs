@@ -8,7 +8,7 @@ use waybill_rules::verbs::Plan;
 use waybill_store::Pool;
 
 use super::keys::{self, Key};
-use super::records::records_in_force;
+use super::records::active_ledgers_of;
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::message::Message;
@@ -33,7 +33,7 @@ impl Selection {
         if typed.is_empty() && key_file.is_none() && ids.is_none() {
             return Ok(None);
         }
-        let records = records_in_force(pool, job.tenant, job.destination, None).await?;
+        let records = active_ledgers_of(pool, job.tenant, job.destination, None).await?;
         // With several queries, the keys are read as those of the first one that they fit.
         let mut readings = records.iter().map(|record| keys::named_rows(record, typed, key_file));
         let named = match (readings.next(), readings.find(Result::is_ok)) {

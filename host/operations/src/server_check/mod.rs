@@ -7,7 +7,7 @@ mod recorded;
 mod run;
 mod text;
 
-pub(crate) use queries::key_fault;
+pub(crate) use queries::row_key_error;
 pub use recorded::{CheckSummary, findings_text};
 pub(crate) use recorded::{agreeing_check, cannot_overwrite, limits_of, summarize};
 pub use run::{CheckReport, check, check_unrecorded, not_asked};

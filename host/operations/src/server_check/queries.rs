@@ -38,13 +38,13 @@ pub fn findings(examined: Vec<(Described, Option<Origin>)>, rows: &RowRules) -> 
 }
 
 /// Why a query's columns do not fit its `row_key` or its `amount`.
-pub(crate) fn key_fault(described: &Described, rows: &RowRules) -> Option<String> {
+pub(crate) fn row_key_error(described: &Described, rows: &RowRules) -> Option<String> {
     let (rule, columns) = (rows.queries.get(&described.query)?, described.columns.as_ref().ok()?);
-    waybill_plugin::column_fault(rule, columns)
+    waybill_plugin::column_error(rule, columns)
 }
 
 fn wrong_key(described: &Described, rows: &RowRules) -> Option<Finding> {
-    let fault = key_fault(described, rows)?;
+    let fault = row_key_error(described, rows)?;
     Some(Finding {
         about: format!("query {}", described.query),
         stands: FindingStatus::Contradicts,

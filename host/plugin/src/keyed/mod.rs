@@ -19,7 +19,7 @@ use waybill_rules::rows::DELIVERED_UNTIL;
 use waybill_source::{Rows, SourceError};
 use waybill_spool::Spool;
 
-pub use self::offer::{Amounts, BadRow, FilteredQuery, RowOffer, RowTaker, column_fault};
+pub use self::offer::{Amounts, BadRow, FilteredQuery, RowOffer, RowTaker, column_error};
 pub use self::progress::QueryProgress;
 use self::stream::Filtering;
 use crate::destination::Destination;

@@ -161,7 +161,7 @@ impl Layout {
 }
 
 /// Says why a query's columns do not fit the names in its `row_key`, `amount`, `currency`, `created` or `find_by`.
-pub fn column_fault(rule: &KeyedQuery, columns: &[Column]) -> Option<String> {
+pub fn column_error(rule: &KeyedQuery, columns: &[Column]) -> Option<String> {
     Layout::of(rule, columns).err()
 }
 

@@ -64,7 +64,7 @@ impl Account {
 
     /// Waits for as long as the server has asked, and returns true. Returns false if it has not asked, or if the wait
     /// is too long for an attempt.
-    pub async fn sit_out_asked_wait(&self) -> bool {
+    pub async fn honor_retry_after(&self) -> bool {
         match self.connector.asked_wait() {
             Some(wait) if wait.left().is_some() => wait.obey(LONGEST_WAIT_IN_ATTEMPT).await.is_ok(),
             _ => false,

@@ -12,7 +12,7 @@ use tracing::{Instrument as _, info};
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::api::{ApiTerms, COMMIT, Meaning, PartnerRoute};
 use waybill_rules::job::evidence::{Acknowledged, Answer, Receipt};
-use waybill_rules::stored_text::{GOT, with_partners_words};
+use waybill_rules::stored_text::{GOT, with_partner_text};
 
 use super::chunks::commit_route;
 use super::{Inner, SentFile, Writer};
@@ -317,7 +317,7 @@ fn judge_stage(route: &PartnerRoute, reply: ApiReply) -> Result<ApiReply, Remote
         return Ok(reply);
     }
     let got = format!("{} {GOT} {} without a confirmation", route.request, reply.status_in_words());
-    Err(RemoteError::Refused { code: None, text: with_partners_words(got, route.words_in(reply.parts()).as_deref()) })
+    Err(RemoteError::Refused { code: None, text: with_partner_text(got, route.words_in(reply.parts()).as_deref()) })
 }
 
 fn answer(terms: &ApiTerms, route: &PartnerRoute, reply: &ApiReply) -> Answer {
@@ -329,10 +329,10 @@ fn answer(terms: &ApiTerms, route: &PartnerRoute, reply: &ApiReply) -> Answer {
         (Meaning::Refused | Meaning::Absent, _) => {
             let refusal = terms.refusal(route, reply.parts());
             if refusal.kept_nothing {
-                let text = with_partners_words(format!("{status} to {request}"), refusal.words.as_deref());
+                let text = with_partner_text(format!("{status} to {request}"), refusal.words.as_deref());
                 return Answer::Refused { code: Some(reply.status.into()), text };
             }
-            with_partners_words(format!("{got}, a refusal with some rows kept"), refusal.words.as_deref())
+            with_partner_text(format!("{got}, a refusal with some rows kept"), refusal.words.as_deref())
         }
         (Meaning::Waiting, _) => format!("{got}, which means that the partner has not decided yet"),
         (Meaning::Unlisted, Some(field)) if route.delivered.contains(&reply.status) => {

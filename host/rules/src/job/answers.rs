@@ -13,7 +13,7 @@ const READ_BY_PLUGIN: &str = super::evidence_codes::READ_BY_PLUGIN.text;
 
 /// True if the file `name`, which fits `pattern`, can only be about this delivery key. If final names are reused, the
 /// final name alone is not enough. This is checked for a bundle when it is loaded, and for each answer when it is read.
-pub fn name_ties_the_key(pattern: &NamePattern, name: &str, names_reused: bool, parts: Parts<'_>) -> bool {
+pub fn name_identifies_the_key(pattern: &NamePattern, name: &str, names_reused: bool, parts: Parts<'_>) -> bool {
     // Substitute a key that no name can contain. The name then stops matching only if the pattern has the key in it.
     pattern.ties_the_key(parts) && !(names_reused && pattern.matches(name, Parts { key: "\u{1}", ..parts }))
 }

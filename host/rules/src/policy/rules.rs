@@ -82,7 +82,7 @@ pub enum Weekday {
     Sunday,
 }
 
-/// `HH:MM` in UTC, to the minute; `24:00` is the end of the day.
+/// `HH:MM`, to the minute; `24:00` is the end of the day.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct TimeOfDay {

@@ -66,7 +66,7 @@ pub(super) async fn read(client: &Client) -> Result<Origin, Error> {
 }
 
 /// A warning if a prepared query seems to compare one of the host's times with a column that has no zone.
-pub(super) async fn doubt_about_zone(client: &Client, bound: &BoundQuery) -> Result<Option<String>, Error> {
+pub(super) async fn warning_about_zone(client: &Client, bound: &BoundQuery) -> Result<Option<String>, Error> {
     let sql = bound.sql.to_lowercase();
     if !bound.names.iter().any(|name| is_time(name)) || sql.contains("at time zone") {
         return Ok(None);

@@ -9,7 +9,7 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Row, Statement};
 
 use super::failure::{broken_off, unprepared};
-use super::origin::{doubt_about_zone, row_security, spelling};
+use super::origin::{row_security, spelling, warning_about_zone};
 use super::snapshot::Transaction;
 use super::value::{Decoder, Raw};
 use crate::query::BoundQuery;
@@ -64,7 +64,7 @@ async fn prepare(
         Origin { spellings: statement.columns().iter().map(spelling).collect(), ..transaction.origin.clone() };
     origin
         .doubts
-        .extend(doubt_about_zone(transaction.client(), bound).await.map_err(|error| broken_off(query, 0, &error))?);
+        .extend(warning_about_zone(transaction.client(), bound).await.map_err(|error| broken_off(query, 0, &error))?);
     Ok((statement, origin))
 }
 

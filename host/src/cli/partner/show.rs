@@ -83,7 +83,7 @@ fn summary(details: &PartnerDetails) -> String {
 
 /// Says why the bundle's version of a destination is not the active version.
 fn change(status: &DestinationStatus) -> Option<String> {
-    let why = status.why.as_ref().filter(|_| status.is_not_in_force())?;
+    let why = status.why.as_ref().filter(|_| status.differs_from_active_version())?;
     Some(format!(
         "A change to {} is {}: {why}",
         status.name,

@@ -96,7 +96,7 @@ pub async fn answered_query(pool: &Pool, job: Uuid) -> Result<Option<String>, St
 }
 
 /// Returns the rules of the destination's active version.
-pub async fn rules_in_force(pool: &Pool, destination: Uuid) -> Result<Value, StoreError> {
+pub async fn active_rules(pool: &Pool, destination: Uuid) -> Result<Value, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::rules_for_added_answer
          SELECT rules FROM destinations WHERE id = $1",

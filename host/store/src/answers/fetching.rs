@@ -66,7 +66,7 @@ pub async fn finish(pool: &Pool, round: Round, problem: Option<&str>) -> Result<
 }
 
 /// Schedules another round after `wait`, for the work that this one has left.
-pub async fn go_on_after(pool: &Pool, round: Round, wait: Duration) -> Result<(), StoreError> {
+pub async fn schedule_next_round(pool: &Pool, round: Round, wait: Duration) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::go_on_with_answers
          UPDATE answer_folders SET due_at = clock_timestamp() + make_interval(secs => $2) WHERE destination_id = $1",
@@ -179,7 +179,7 @@ pub async fn add_answer(
 }
 
 /// Schedules a check of the partner's server for each job whose answers have a new result.
-pub async fn request_looks(pool: &Pool) -> Result<(), StoreError> {
+pub async fn request_checks(pool: &Pool) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::request_checks_after_answer
          SELECT FROM request_checks_after_answer()"

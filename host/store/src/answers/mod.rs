@@ -16,4 +16,4 @@ pub mod summaries;
 pub mod verdicts;
 
 pub use references::record_reference;
-pub use standing::{JobStanding, standing_of_job};
+pub use standing::{JobAnswerResult, standing_of_job};

@@ -9,14 +9,14 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JobStanding {
+pub struct JobAnswerResult {
     pub result: AnswerResult,
     /// The name of the latest answer that changed the verdict, and who added it if a person did.
     pub answer_name: String,
 }
 
 /// Returns `None` while no answer is matched to the job.
-pub async fn standing_of_job(pool: &Pool, job: Uuid) -> Result<Option<JobStanding>, StoreError> {
+pub async fn standing_of_job(pool: &Pool, job: Uuid) -> Result<Option<JobAnswerResult>, StoreError> {
     const ACT: &str = "standing_of_job";
     let query = sqlx::query!(
         r#"-- store::standing_of_job
@@ -26,5 +26,5 @@ pub async fn standing_of_job(pool: &Pool, job: Uuid) -> Result<Option<JobStandin
     );
     let Some(row) = run!(pool, ACT, query.fetch_optional)? else { return Ok(None) };
     let result = serde_json::from_value(row.result.into()).map_err(|error| StoreError::unreadable(ACT, error))?;
-    Ok(Some(JobStanding { result, answer_name: row.name }))
+    Ok(Some(JobAnswerResult { result, answer_name: row.name }))
 }

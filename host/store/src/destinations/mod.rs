@@ -13,7 +13,7 @@ pub mod in_force;
 pub mod keep_check;
 pub mod latest_check;
 pub mod list_tenants;
-pub mod login_turns;
+pub mod login_locks;
 pub mod mark_attention;
 pub mod obstacles;
 pub mod pause_destination;

@@ -9,7 +9,7 @@ use crate::database::storable;
 
 /// Why a destination's queries did not pass their check.
 #[derive(Debug, Clone)]
-pub struct QueryFault {
+pub struct QueryCheckError {
     pub why: String,
     /// False if a database could not be asked, so that the queries may be right.
     pub is_certain: bool,
@@ -38,7 +38,12 @@ pub async fn open(pool: &Pool) -> Result<Vec<OpenCheck>, StoreError> {
 
 /// Records the result for the version with this digest. Once a version has passed, later errors are reported only by
 /// the jobs that run into them.
-pub async fn note(pool: &Pool, destination: Uuid, digest: &str, fault: Option<&QueryFault>) -> Result<(), StoreError> {
+pub async fn note(
+    pool: &Pool,
+    destination: Uuid,
+    digest: &str,
+    fault: Option<&QueryCheckError>,
+) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::note_query_check
          SELECT FROM note_query_check($1, $2, $3, $4)",

@@ -45,7 +45,7 @@ pub async fn recorded(pool: &Pool) -> Result<Vec<RecordedFinding>, StoreError> {
         RecordedFinding,
         r#"-- store::recorded_findings
            SELECT check_name AS "check", subject, finding, advice, destinations FROM findings
-           WHERE (check_name, subject) NOT IN (SELECT check_name, subject FROM snoozes_in_force)
+           WHERE (check_name, subject) NOT IN (SELECT check_name, subject FROM active_snoozes)
              AND (check_name <> 'restore' OR installation_in_recovery_mode())
            ORDER BY check_name, finding"#
     );
@@ -68,7 +68,7 @@ pub async fn acknowledgments(pool: &Pool) -> Result<Vec<Acknowledgment>, StoreEr
         Acknowledgment,
         r#"-- store::acknowledged_findings
            SELECT check_name AS "check!", subject AS "subject!", until AS "until!: _", acknowledged_by AS "by!", reason AS "reason!"
-           FROM snoozes_in_force"#
+           FROM active_snoozes"#
     );
     run!(pool, "acknowledged_findings", query.fetch_all)
 }

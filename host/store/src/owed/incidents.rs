@@ -129,9 +129,9 @@ pub async fn progress(pool: &Pool, message: Uuid) -> Result<Progress, StoreError
 }
 
 /// True if this message's channel has yet to send the `incident.opened` message of an incident.
-pub async fn has_unsent_beginning(pool: &Pool, message: Uuid, incident: i64) -> Result<bool, StoreError> {
+pub async fn has_unsent_opening_message(pool: &Pool, message: Uuid, incident: i64) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
-        r#"-- store::has_unsent_beginning
+        r#"-- store::has_unsent_opening_message
            SELECT EXISTS (SELECT FROM outbox_claims JOIN outbox USING (message_id) JOIN events ON events.id = outbox.event_id
                           WHERE channel = (SELECT channel FROM outbox_claims WHERE message_id = $1)
                             AND finished_at IS NULL AND dead_lettered_at IS NULL
@@ -139,7 +139,7 @@ pub async fn has_unsent_beginning(pool: &Pool, message: Uuid, incident: i64) -> 
         message,
         incident
     );
-    run!(pool, "has_unsent_beginning", query.fetch_one)
+    run!(pool, "has_unsent_opening_message", query.fetch_one)
 }
 
 /// Records the recipients for whom a channel's mail server refused the latest message, each with the server's reply.

@@ -2,10 +2,10 @@
 //! its file.
 
 pub mod accepted_meanwhile;
+pub mod automatic_retries;
 pub mod create_replacement;
 pub mod fence_earlier;
 pub mod open_earlier_attempts;
 pub mod outlook;
 pub mod possible_arrivals;
-pub mod standing_orders;
 pub mod unsent_deliveries;

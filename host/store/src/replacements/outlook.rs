@@ -23,20 +23,20 @@ pub struct DeliveryOutlook {
     /// The latest job is a replacement that must not be published, because of `newer`.
     pub is_overtaken: bool,
     /// `None` unless the latest job has failed and the destination has automatic retries.
-    pub order: Option<OrderOutlook>,
+    pub order: Option<AutomaticRetryOutlook>,
     pub newer: Option<NewerDelivery>,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize)]
-pub struct OrderOutlook {
+pub struct AutomaticRetryOutlook {
     pub standing_order: i64,
-    pub verdict: OrderVerdict,
+    pub verdict: AutomaticRetryVerdict,
 }
 
 /// Whether a failed delivery is retried automatically, and if not, why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum OrderVerdict {
+pub enum AutomaticRetryVerdict {
     /// The next sweep creates a replacement.
     Due,
     /// The retry waits until recovery mode ends.
@@ -67,7 +67,7 @@ pub struct NewerDelivery {
     pub arrived: bool,
 }
 
-impl OrderVerdict {
+impl AutomaticRetryVerdict {
     /// True if the delivery will be retried automatically, or may still be.
     pub const fn is_pending(self) -> bool {
         matches!(self, Self::Due | Self::Held | Self::WaitsForNewer)
@@ -99,11 +99,11 @@ pub async fn delivery_outlook(pool: &Pool, job: Uuid) -> Result<DeliveryOutlook,
 }
 
 /// Returns those of these jobs that will be retried automatically, or may still be.
-pub async fn awaiting_standing_order(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
+pub async fn awaiting_automatic_retry(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
-        "-- store::awaiting_standing_order
+        "-- store::awaiting_automatic_retry
          SELECT id FROM export_jobs AS job WHERE id = ANY ($1) AND pending_automatic_retry(job) IS NOT NULL",
         jobs
     );
-    run!(pool, "awaiting_standing_order", query.fetch_all)
+    run!(pool, "awaiting_automatic_retry", query.fetch_all)
 }

@@ -16,7 +16,7 @@ pub(crate) enum Finding {
 }
 
 impl Finding {
-    pub(crate) fn into_words(self) -> String {
+    pub(crate) fn into_phrase(self) -> String {
         match self {
             Self::Job(id) => format!("the job {id}"),
             Self::KeyAndHost(key, host) => format!("{key} (by the host {host})"),
@@ -28,11 +28,11 @@ impl Finding {
 }
 
 pub(super) fn list<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<String>, D::Error> {
-    Ok(Vec::deserialize(json)?.into_iter().map(Finding::into_words).collect())
+    Ok(Vec::deserialize(json)?.into_iter().map(Finding::into_phrase).collect())
 }
 
 pub(super) fn optional<'de, D: Deserializer<'de>>(json: D) -> Result<Option<String>, D::Error> {
-    Ok(Option::deserialize(json)?.map(Finding::into_words))
+    Ok(Option::deserialize(json)?.map(Finding::into_phrase))
 }
 
 #[cfg(test)]

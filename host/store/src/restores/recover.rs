@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 use sqlx::types::Json;
 use uuid::Uuid;
 
-use super::hold::{self, Hold};
+use super::recovery_mode::{self, Hold};
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
@@ -146,7 +146,7 @@ pub async fn recover(
         request.reason
     );
     let Some(Json(evidence)) = query.fetch_one(&mut *connection).await.map_err(sort)? else { return Ok(None) };
-    let after = hold::read(&mut connection).await.map_err(sort)?;
+    let after = recovery_mode::read(&mut connection).await.map_err(sort)?;
     if request.confirm == Some(evidence.code()) { connection.commit().await } else { connection.rollback().await }
         .map_err(sort)?;
     Ok(Some((evidence, after)))

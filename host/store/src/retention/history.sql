@@ -21,7 +21,7 @@ WITH settled AS (
                  -- A kept file has its own retention time, and can be sent again until it is removed.
                  OR EXISTS (SELECT FROM kept_files JOIN uploads ON uploads.id = upload_id WHERE job_id = job.id AND removed_at IS NULL)
                  -- Later jobs wait behind this one in the delivery order.
-                 OR job.id = turn_holder(job.destination_id)
+                 OR job.id = job_blocking_order(job.destination_id)
                  OR (job.status = 'Failed' AND pending_automatic_retry(job) IS NOT NULL)
                  -- A purged job counts as one that may have arrived, which would make this delivery's rows unconfirmed.
                  OR (job.failure_reason = 'OriginalDelivered' AND EXISTS (SELECT FROM row_records WHERE destination_id = job.destination_id)

@@ -13,4 +13,4 @@ mod rows;
 pub use expired::{Expiring, purge_expired};
 pub use history::{HistoryBatch, HistoryCursor, purge_history, purged_at};
 pub use owner::OwnerSession;
-pub use rows::{PurgedRows, expiring_records, purge_rows};
+pub use rows::{PurgedRows, expiring_ledgers, purge_rows};

@@ -5,9 +5,9 @@ use super::owner::{OwnerSession, sort};
 use crate::database::error::StoreError;
 
 /// Returns the ids of the ledgers whose destinations set `keep_rows`.
-pub async fn expiring_records(session: &mut OwnerSession) -> Result<Vec<i32>, StoreError> {
+pub async fn expiring_ledgers(session: &mut OwnerSession) -> Result<Vec<i32>, StoreError> {
     let query = sqlx::query_scalar!(
-        "-- store::expiring_records
+        "-- store::expiring_ledgers
          SELECT known.id FROM row_records AS known JOIN destinations ON destinations.id = destination_id
          WHERE rules #>> '{rows,keep_seconds}' IS NOT NULL ORDER BY known.id"
     );

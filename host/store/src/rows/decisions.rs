@@ -151,7 +151,7 @@ pub async fn unrecorded_deliveries(pool: &Pool, destination: Uuid) -> Result<Vec
            SELECT to_jsonb(unrecorded_deliveries($1)) AS "answer!: Json<Vec<Finding>>""#,
         destination
     );
-    Ok(run!(pool, "unrecorded_deliveries", query.fetch_one)?.0.into_iter().map(Finding::into_words).collect())
+    Ok(run!(pool, "unrecorded_deliveries", query.fetch_one)?.0.into_iter().map(Finding::into_phrase).collect())
 }
 
 /// What becomes of the rows of a delivery that is given up.
@@ -256,7 +256,7 @@ pub async fn withdraw_missing_rows(pool: &Pool, job: Uuid) -> Result<bool, Store
 }
 
 /// For a set that was given up, marks some of its unconfirmed rows to be sent again. True if the call must be repeated.
-pub async fn release_unconfirmed(pool: &Pool, job: Uuid, by: &str, reason: &str) -> Result<bool, StoreError> {
+pub async fn send_unconfirmed_again(pool: &Pool, job: Uuid, by: &str, reason: &str) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::send_unconfirmed_rows_again
            SELECT send_unconfirmed_rows_again($1, $2, $3) > 0 AS "answer!""#,
@@ -287,13 +287,13 @@ pub async fn decide_balanced_rows(
 }
 
 /// Those of these rows that are owed, but wait for a person to send them because they are late, unsure or on hold.
-pub async fn withheld_debts(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
+pub async fn rows_awaiting_decision(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
-        r#"-- store::withheld_debts
+        r#"-- store::rows_awaiting_decision
            SELECT owed_rows_among($1, false) AS "answer!""#,
         keys
     );
-    run!(pool, "withheld_debts", query.fetch_one)
+    run!(pool, "rows_awaiting_decision", query.fetch_one)
 }
 
 /// Those of these rows that are neither in the ledger nor owed.

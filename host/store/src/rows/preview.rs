@@ -12,7 +12,7 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 
 /// A ledger as the next build would find it.
-pub struct PreviewedRecord {
+pub struct PreviewedLedger {
     pub id: i32,
     pub secret: Json<Sha256>,
     pub delivered_until: OffsetDateTime,
@@ -30,9 +30,9 @@ pub async fn record(
     name: &str,
     rule: &KeyedQuery,
     scope: &str,
-) -> Result<Option<PreviewedRecord>, StoreError> {
+) -> Result<Option<PreviewedLedger>, StoreError> {
     let query = sqlx::query_as!(
-        PreviewedRecord,
+        PreviewedLedger,
         r#"-- store::previewed_record
            SELECT id, to_jsonb(encode(secret, 'hex')) AS "secret!: _",
                   delivered_until(id, sha256(secret || convert_to($5, 'UTF8'))) AS "delivered_until!",

@@ -67,7 +67,7 @@ pub enum Fate {
 
 /// A job whose file contains a given row.
 #[derive(Debug, Clone, Deserialize)]
-pub struct Carrier {
+pub struct JobWithRow {
     pub job: Uuid,
     pub delivery_key: String,
     pub status: String,
@@ -97,7 +97,7 @@ pub struct RowEntry {
     pub digest: Option<i64>,
     pub send: SendRule,
     /// The jobs whose files contain this entry, the oldest first.
-    pub carriers: Vec<Carrier>,
+    pub carriers: Vec<JobWithRow>,
     pub skip: Option<RowDecision>,
     /// The decision to send the row again, if there is one.
     pub release: Option<RowDecision>,

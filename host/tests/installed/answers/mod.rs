@@ -8,6 +8,7 @@ mod doubts;
 mod fetching;
 mod judged;
 mod labels;
+mod matching;
 mod mentions;
 mod notices;
 mod opening;
@@ -19,7 +20,6 @@ mod sepa;
 mod several;
 mod shared_account;
 mod told;
-mod tying;
 
 use waybill_tests::SftpPartner;
 

@@ -1,8 +1,8 @@
 //! The database: its set-up, restores, retention, data from earlier releases, and the load that a delivery causes.
 
 mod costs;
-mod holds;
 pub mod recoveries;
+mod recovery_mode;
 mod released;
 mod released_host;
 mod released_plugins;

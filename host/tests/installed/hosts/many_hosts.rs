@@ -98,7 +98,7 @@ async fn a_slow_destination_leaves_room_for_another_of_its_bundle_and_its_backlo
 async fn a_host_without_the_bundle_leaves_recovery_to_one_that_has_it() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.short_leases();
-    acme.no_looks();
+    acme.no_later_checks();
     let stranger = acme.start("mkdir none; WAYBILL_PARTNERS=none exec waybill serve --roles upkeep")?;
     let knowing = acme.start(
         "sed '/^recovery/s/1/12/' waybill.toml >slow.toml; exec waybill serve --roles upkeep --config slow.toml",

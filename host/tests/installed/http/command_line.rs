@@ -8,7 +8,7 @@ use waybill_tests::{ApiHost, Installation, SftpPartner, is_current, repository};
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn cli_01_commands_print_the_same_over_the_api() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    acme.no_looks();
+    acme.no_later_checks();
     let api_host = ApiHost::of(acme, "corrections = true").await?;
     let ApiClient { url, token } = &api_host.admin;
     api_host.run(&format!("echo wrong | waybill login {url}")).says(1, &["no valid token"]);

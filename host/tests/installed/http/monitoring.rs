@@ -9,7 +9,7 @@ use waybill_tests::{ApiHost, Process, SftpPartner, repository};
 async fn with_webhooks() -> anyhow::Result<(ApiHost, Process)> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.frequent_checks();
-    acme.no_looks();
+    acme.no_later_checks();
     acme.ok("echo whsec_YSBzZWNyZXQgb2YgdGhlIHRlc3RzLCBsb25nIGVub3VnaA== >secret");
     let (receiver, url) = receiver(&acme).await?;
     let tables = format!(

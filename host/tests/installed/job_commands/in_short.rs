@@ -16,7 +16,7 @@ fn in_short(acme: &SftpPartner, job: &str, most_words: usize, says: &[&str]) -> 
 async fn a_delivery_has_a_receipt_that_claims_only_what_is_recorded() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("partners/acme/destinations.toml", "[[destination]]", "[[destination]]\ntime_zone = 'Asia/Tokyo'");
-    acme.no_looks();
+    acme.no_later_checks();
     let _host = acme.host().await?;
 
     let plain = acme.delivered("PO-1").await?;

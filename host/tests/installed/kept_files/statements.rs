@@ -34,7 +34,7 @@ async fn monthly_totals_stay_correct_through_replacements_resends_unknown_outcom
     );
     acme.edit("waybill.toml", "sweeper =", "retention.history = '1d'\nsweeper =");
     acme.edit("partners/acme/destinations.toml", "[[destination]]", "[[destination]]\ntime_zone = 'Asia/Tokyo'");
-    acme.no_looks();
+    acme.no_later_checks();
     // A new month has begun in Tokyo, and not yet in UTC.
     let until = "date_trunc('month', now(), 'UTC') + '2 months -4 hours' - now()";
     acme.database.pass(acme.ok(&format!("psql $DB -Atc \"SELECT {until}\"")).stdout.trim()).await?;

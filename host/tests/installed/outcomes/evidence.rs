@@ -8,7 +8,7 @@ use waybill_tests::{ObjectStore, PartnerServer, Product, SftpPartner, object_sto
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_publish_by_link_that_the_server_confirmed_never_ends_as_not_delivered() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    acme.no_looks();
+    acme.no_later_checks();
     let _host = acme.host().await?;
     acme.collects(".csv");
     let job = acme.create("a");
@@ -24,7 +24,7 @@ async fn a_publish_by_link_that_the_server_confirmed_never_ends_as_not_delivered
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_temporary_file_that_the_partner_took_leaves_the_outcome_unknown() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    acme.no_looks();
+    acme.no_later_checks();
     let _host = acme.host().await?;
     acme.collects(".part");
     let job = acme.create("a");

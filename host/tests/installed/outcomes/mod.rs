@@ -2,6 +2,7 @@
 
 mod acknowledgments;
 mod adoption;
+mod automatic_retries;
 mod counters;
 mod destination_rules;
 mod evidence;
@@ -9,5 +10,4 @@ mod names;
 mod order;
 mod quotes;
 mod replacements;
-mod standing_orders;
 mod taken_names;

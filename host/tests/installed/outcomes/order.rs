@@ -8,7 +8,7 @@ use waybill_tests::sftp_partner::{KEEPS, REUSED};
 async fn a_serial_number_stays_with_its_key_until_job_release_and_is_reused_only_if_its_file_cannot_have_arrived()
 -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    acme.no_looks();
+    acme.no_later_checks();
     acme.rule("acme", "serial = { first = 1 }");
     acme.edit("partners/acme/partner.toml", "name = \"{key}", "name = \"N{serial}");
     let _host = acme.host().await?;

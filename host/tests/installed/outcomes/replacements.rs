@@ -7,7 +7,7 @@ use waybill_tests::{Proxy, SftpPartner, proxy, wait};
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_replacement_prevents_a_late_publish_of_the_original_even_if_a_person_ruled_that_out() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    acme.no_looks();
+    acme.no_later_checks();
     let _host = acme.host().await?;
     let late = Gate::default();
     acme.server.once(When::Before, Action::Link, Fault::CutThen(late.clone()));

@@ -111,7 +111,7 @@ async fn del_13_a_file_that_vanishes_when_it_is_read_back_is_not_delivered_and_s
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn del_13_a_later_check_whose_read_removes_the_file_completes_nothing() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    acme.no_looks();
+    acme.no_later_checks();
     let _host = acme.host().await?;
     // The worker loses the reply to its link request, and cannot open the file either.
     acme.server.once(When::After, Action::Link, Fault::Cut);
@@ -234,7 +234,7 @@ fn in_seconds(acme: &SftpPartner, seconds: u32) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_file_that_is_published_by_its_close_is_not_closed_after_the_job_has_expired() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&["whole_at_close = 'their mail'"]).await?;
-    acme.no_looks();
+    acme.no_later_checks();
     let _host = acme.host().await?;
     acme.delivered(&format!("punctual --not-after {}", in_seconds(&acme, 600))).await?;
     let (write, soon) = (acme.server.hold(When::After, Action::Write), in_seconds(&acme, 6));

@@ -150,7 +150,7 @@ async fn checks_stop_at_a_refused_login_and_at_a_disabled_destination() -> anyho
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_check_begins_after_the_host_is_told_to_stop() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
-    acme.no_looks();
+    acme.no_later_checks();
     let host = acme.host().await?;
     let jobs: Vec<_> = (0..8).map(|key| acme.create(&key.to_string())).collect();
     for job in &jobs {

@@ -51,7 +51,7 @@ async fn dismissing_a_disputed_file_that_the_partner_acknowledged_does_not_make_
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_file_built_before_the_row_key_was_set_is_not_replaced_by_one_with_other_rows() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
-    acme.no_looks();
+    acme.no_later_checks();
     acme.ok(&format!("cp {DESTINATIONS} keyed; sed -i '/^row_key/d; /^send/d' {DESTINATIONS}"));
     let host = acme.host().await?;
     acme.server.once(When::Before, Action::Link, Fault::CutThen(Gate::default()));

@@ -12,7 +12,7 @@ use super::{DESTINATIONS, add, dump_while_stopped, ids, next_file, payments, sql
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn rows_can_be_found_skipped_and_sent_again_and_a_dry_run_changes_nothing() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
-    acme.no_looks();
+    acme.no_later_checks();
     let acme = ApiHost::of(acme, "").await?;
     let remote = |command: &str| acme.run(&format!("{} waybill row {command}", acme.admin.environment()));
     acme.run("waybill row skip acme --dry-run").says(0, &["DryRun", "2 rows"]);

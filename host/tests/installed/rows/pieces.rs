@@ -81,7 +81,7 @@ async fn each_order_gets_its_file_and_the_run_is_one_line_that_is_green_only_whe
 -> anyhow::Result<()> {
     let acme = warehouse().await?;
     acme.ok("sed -i '1i revision = 1' partners/acme/partner.toml");
-    acme.no_looks();
+    acme.no_later_checks();
     let _host = acme.host().await?;
     acme.server.once(When::Before, Action::Link, Fault::CutThen(Gate::default()));
     acme.create("mon");

@@ -49,7 +49,7 @@ async fn row_01_an_unknown_outcome_blocks_its_rows_and_their_newer_versions_unti
 {
     let acme = payments(&[KEEPS], "changes", "").await?;
     acme.edit(DESTINATIONS, "ORDER BY id", "WHERE at >= :delivered_until::timestamptz ORDER BY id");
-    acme.no_looks();
+    acme.no_later_checks();
     let _host = acme.host().await?;
     let first = unknown(&acme, "a").await?;
     sql(&acme, "UPDATE source.payments SET amount = 11, at = now() WHERE id = 1");
@@ -80,7 +80,7 @@ async fn row_01_an_unknown_outcome_blocks_its_rows_and_their_newer_versions_unti
 async fn a_waiting_file_reserves_its_rows_until_it_is_canceled_or_they_turn_out_to_have_arrived() -> anyhow::Result<()>
 {
     let acme = payments(&[KEEPS, "min_rows = 3"], "once", "keep_files = '1h'").await?;
-    acme.no_looks();
+    acme.no_later_checks();
     let _host = acme.host().await?;
     let small = acme.create("a");
     acme.tells(&small, "job approve").await?;

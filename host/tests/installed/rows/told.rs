@@ -9,7 +9,7 @@ use super::{DESTINATIONS, add, ids, payments, sql};
 async fn previews_and_explanations_say_which_rows_are_sent_and_which_arrived_twice() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     acme.edit(DESTINATIONS, "ORDER BY id", "WHERE at >= :delivered_until::timestamptz - interval '1 day' ORDER BY id");
-    acme.no_looks();
+    acme.no_later_checks();
     let host = acme.host().await?;
     acme.delivered("a").await?;
     add(&acme, 3);
@@ -47,7 +47,7 @@ async fn previews_and_explanations_say_which_rows_are_sent_and_which_arrived_twi
 async fn a_purge_considers_only_settled_rows_and_after_a_restore_the_unconfirmed_ledger_is_reported()
 -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "keep_rows = '1s'").await?;
-    acme.no_looks();
+    acme.no_later_checks();
     let host = acme.host().await?;
     acme.delivered("a").await?;
     add(&acme, 3);

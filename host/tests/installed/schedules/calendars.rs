@@ -129,7 +129,7 @@ async fn a_replacement_keeps_the_name_of_a_file_that_may_have_arrived_when_the_c
 {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit(MANIFEST, "{key}.csv", "{key}-{date+3wd}.csv");
-    acme.no_looks();
+    acme.no_later_checks();
     let host = acme.host().await?;
     let late = Gate::default();
     acme.server.once(When::Before, Action::Link, Fault::CutThen(late.clone()));

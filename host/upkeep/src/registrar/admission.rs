@@ -18,7 +18,7 @@ use waybill_store::{self as store, JoinOutcome, PresentedVersion};
 use super::joining::{
     self, destination_row, may_be_half_copied, newer_in_database, refusal, warn_of_weaknesses, with_only,
 };
-use super::on_record::conflicts_on_record;
+use super::on_record::predict_conflicts;
 use super::state::{BundleState, Candidate, State, conflict, unprotected};
 use super::{BundleChange, Registrar, RegistrarError, RunReport, comparison, outdated, refuse};
 
@@ -122,7 +122,7 @@ impl Registrar {
         if self.pool.role() == Role::Recovery {
             return Ok(Vec::new());
         }
-        let conflicts = conflicts_on_record(bundles, &store::all_destinations(&self.pool).await?).into_iter();
+        let conflicts = predict_conflicts(bundles, &store::all_destinations(&self.pool).await?).into_iter();
         Ok(conflicts.map(|(index, id, fault)| Refusal { index, destination: Some(id), fault }).collect())
     }
 

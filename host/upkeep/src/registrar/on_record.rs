@@ -16,7 +16,7 @@ use super::joining::refusal;
 
 /// Returns the index of the bundle, the id and the error of each destination that is certain to be refused if these
 /// bundles are written together.
-pub fn conflicts_on_record(bundles: &[Arc<Bundle>], known: &[DestinationState]) -> Vec<(usize, Uuid, BundleFault)> {
+pub fn predict_conflicts(bundles: &[Arc<Bundle>], known: &[DestinationState]) -> Vec<(usize, Uuid, BundleFault)> {
     let all = bundles.iter().flat_map(|bundle| &bundle.destinations);
     let new_names: HashMap<_, _> = all.map(|one| (one.id, &one.name)).collect();
     let by_id: HashMap<_, _> = known.iter().map(|one| (one.id, one)).collect();

@@ -169,7 +169,7 @@ impl Sender {
         // An incident's closing message waits for its opening message. In the other order, a reader would think that
         // the file is still undelivered, and might send it by hand.
         if let Some(incident) = event.data.incident.as_ref().filter(|_| event.kind == "incident.closed")
-            && incidents::has_unsent_beginning(&self.pool, id, incident.id).await?
+            && incidents::has_unsent_opening_message(&self.pool, id, incident.id).await?
         {
             return Ok(Emission::Deferred { code: "beginning_unsent", after: Duration::from_secs(5) });
         }

@@ -27,7 +27,7 @@ async fn broken(fault: Fault) -> anyhow::Result<(Bucket, Uuid)> {
 }
 
 async fn looked(bucket: &Bucket, job: Uuid) -> anyhow::Result<Vec<LookResult>> {
-    bucket.host.look_is_due(job).await?;
+    bucket.host.make_later_check_due(job).await?;
     Ok(bucket.host.reconciler().await?.run_once().await?)
 }
 

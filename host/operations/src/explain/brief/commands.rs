@@ -16,7 +16,7 @@ pub(super) fn with_names(record: &Record, action: &Action, missing: Option<Strin
     }
     let mut command = command_line::command(&action);
     // Refused rows count as sent, so giving them up can only write them off.
-    if record.release_of_refused().is_some() {
+    if record.action_to_send_refused_rows().is_some() {
         command = command.replace(command_line::ANY_ROWS_DECISION, "written-off");
     }
     if let Some(destination) = record.destination.as_ref().filter(|state| is_name(&state.name)) {

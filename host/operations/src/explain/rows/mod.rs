@@ -187,7 +187,7 @@ pub(super) fn adjust_steps(record: &Record, steps: &mut Vec<Step>) {
     if !record.withholds_rows() {
         return;
     }
-    steps.splice(0..0, owed::release_step(record));
+    steps.splice(0..0, owed::step_to_send_rows_again(record));
     if record.can_resend_rows() && !steps.iter().any(|step| matches!(step.action, Some(Action::Resend(_)))) {
         let instruction = "If the partner has lost the file, resend its rows with today's values, because the file \
              itself is not kept. If they have already processed it, they get the rows twice.";

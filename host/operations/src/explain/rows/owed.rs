@@ -80,7 +80,7 @@ impl Record {
     }
 
     /// The action that makes the rows which the partner has refused owed again, if they still count as sent.
-    pub(crate) fn release_of_refused(&self) -> Option<Action> {
+    pub(crate) fn action_to_send_refused_rows(&self) -> Option<Action> {
         let (job, destination) = ((&self.job).into(), self.job.destination);
         let standing = self.partner.standing.as_ref();
         let has_rows = self.rows.iter().flat_map(|rows| &rows.queries).any(|one| one.withholds_taken);
@@ -112,7 +112,7 @@ impl Record {
     /// True if closing the job's problem would send rows or drop them, without anybody having decided that.
     pub(crate) fn has_undecided_rows(&self) -> bool {
         let has_failed = matches!(self.state_with_rows(), Some(FileState::Failed | FileState::Rejected));
-        self.release_of_refused().is_some()
+        self.action_to_send_refused_rows().is_some()
             || self.keeps_rows_of_piece()
             || (has_failed && self.withholds_rows() && self.stops_its_set())
             || self.state_with_rows() == Some(FileState::RowsOwed)
@@ -167,8 +167,8 @@ pub(super) fn notes(rows: &RowsOfJob) -> Vec<String> {
 }
 
 /// The step after the partner has refused a whole file.
-pub(super) fn release_step(record: &Record) -> Option<Step> {
-    let action = record.release_of_refused().filter(|action| matches!(action, Action::ReleaseRows { .. }))?;
+pub(super) fn step_to_send_rows_again(record: &Record) -> Option<Step> {
+    let action = record.action_to_send_refused_rows().filter(|action| matches!(action, Action::ReleaseRows { .. }))?;
     if record.rows.as_ref().is_some_and(|rows| rows.is_before_loss) {
         return Some(Step::elsewhere(
             "Its rows may have been resent during the period lost in a database restore. Ask the partner which rows \
@@ -247,7 +247,7 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
                  this file up.",
             ));
         }
-        _ => return release_step(record),
+        _ => return step_to_send_rows_again(record),
     }
     Some(if has(WhyOwed::Bad) && !(has(WhyOwed::Held) && record.was_not_approved()) {
         Step::new(

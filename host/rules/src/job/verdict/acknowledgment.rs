@@ -20,7 +20,7 @@ use regex::bytes::Regex;
 
 use super::answer::{captured, is_garbled, reason, without_mark};
 use crate::answers::TieBy;
-use crate::job::answers::name_ties_the_key;
+use crate::job::answers::name_identifies_the_key;
 use crate::job::contract::{Acknowledgment, Contract};
 use crate::job::evidence::Acknowledged;
 use crate::job::expression::compile;
@@ -356,7 +356,7 @@ impl Described {
     }
 
     fn key_in_name(&self, pattern: &NamePattern, name: &str, parts: Parts<'_>) -> bool {
-        name_ties_the_key(pattern, name, self.names_reused, parts)
+        name_identifies_the_key(pattern, name, self.names_reused, parts)
     }
 }
 
