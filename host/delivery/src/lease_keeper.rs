@@ -97,13 +97,28 @@ struct Actor {
     renewals: FuturesUnordered<BoxFuture<'static, (Uuid, Renewal)>>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LeaseState {
+    /// The next renewal begins at this time.
+    Due(Instant),
+    Renewing,
+    /// Another host has taken the job over.
+    Lost,
+}
+
+impl LeaseState {
+    const fn due(self) -> Option<Instant> {
+        match self {
+            Self::Due(at) => Some(at),
+            Self::Renewing | Self::Lost => None,
+        }
+    }
+}
+
 struct Lease {
     job: Uuid,
     stop: StopSignal,
-    /// When the next renewal is due. This is `None` during a renewal and after a takeover.
-    due: Option<Instant>,
-    under_way: bool,
-    lost: bool,
+    state: LeaseState,
     /// The callers of `renew_now` who wait for the next renewal to begin.
     waiting_for_next: Vec<oneshot::Sender<bool>>,
     /// The callers of `renew_now` who get the result of the renewal under way.
@@ -115,7 +130,7 @@ struct Lease {
 impl Actor {
     async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
         loop {
-            let due = self.leases.values().filter_map(|lease| lease.due).min();
+            let due = self.leases.values().filter_map(|lease| lease.state.due()).min();
             tokio::select! {
                 // Commands come first, so that a renewal which races with the last write is not taken for a takeover.
                 biased;
@@ -132,13 +147,10 @@ impl Actor {
     fn handle(&mut self, command: Command) {
         match command {
             Command::Keep { job, attempt, stop } => {
-                let due = Some(Instant::now() + self.every);
                 let lease = Lease {
                     job,
                     stop,
-                    due,
-                    under_way: false,
-                    lost: false,
+                    state: LeaseState::Due(Instant::now() + self.every),
                     waiting_for_next: Vec::new(),
                     waiting_for_current: Vec::new(),
                     tries: 0,
@@ -147,19 +159,18 @@ impl Actor {
                 self.leases.insert(attempt, lease);
             }
             Command::RenewNow { attempt, answer } => match self.leases.get_mut(&attempt) {
-                Some(lease) if !lease.lost && lease.finishing.is_none() => {
+                Some(lease) if lease.state != LeaseState::Lost && lease.finishing.is_none() => {
                     lease.waiting_for_next.push(answer);
-                    if !lease.under_way {
-                        lease.due = Some(Instant::now());
+                    if lease.state != LeaseState::Renewing {
+                        lease.state = LeaseState::Due(Instant::now());
                     }
                 }
                 Some(_) | None => reply(answer, false),
             },
             Command::Finish { attempt, done } => {
                 if let Some(lease) = self.leases.get_mut(&attempt) {
-                    lease.due = None;
                     lease.finishing.get_or_insert_default().extend(done);
-                    if !lease.under_way {
+                    if lease.state != LeaseState::Renewing {
                         self.forget(attempt);
                     }
                 } else if let Some(done) = done {
@@ -172,9 +183,8 @@ impl Actor {
     fn renew_what_is_due(&mut self) {
         let now = Instant::now();
         for (attempt, lease) in &mut self.leases {
-            if lease.due.is_some_and(|due| due <= now) {
-                lease.due = None;
-                lease.under_way = true;
+            if lease.state.due().is_some_and(|due| due <= now) {
+                lease.state = LeaseState::Renewing;
                 lease.waiting_for_current.append(&mut lease.waiting_for_next);
                 let (attempt, renewal) = (*attempt, (self.renew)(lease.job, *attempt));
                 self.renewals.push(Box::pin(async move { (attempt, renewal.await) }));
@@ -184,7 +194,6 @@ impl Actor {
 
     fn finish_renewal(&mut self, attempt: Uuid, renewal: &Renewal) {
         let Some(lease) = self.leases.get_mut(&attempt) else { return };
-        lease.under_way = false;
         if lease.finishing.is_some() {
             // After the last write a renewal finds nothing to renew, which is not a takeover.
             self.forget(attempt);
@@ -195,11 +204,11 @@ impl Actor {
             Renewal::Renewed => {
                 lease.tries = 0;
                 lease.answer(true);
-                lease.due = Some(if lease.waiting_for_next.is_empty() { now + self.every } else { now });
+                lease.state = LeaseState::Due(if lease.waiting_for_next.is_empty() { now + self.every } else { now });
             }
             Renewal::Lost => {
                 tracing::warn!(job = %lease.job, %attempt, "the lease could not be renewed: the job was taken over");
-                lease.lost = true;
+                lease.state = LeaseState::Lost;
                 lease.stop.signal(StopReason::OwnershipLost);
                 lease.answer(false);
                 lease.waiting_for_next.drain(..).for_each(|answer| reply(answer, false));
@@ -214,7 +223,7 @@ impl Actor {
                 }
                 // The remaining callers wait for the next try.
                 lease.waiting_for_next.append(&mut lease.waiting_for_current);
-                lease.due = Some(now + wait);
+                lease.state = LeaseState::Due(now + wait);
             }
         }
     }

@@ -108,7 +108,7 @@ pub async fn automation(pool: &Pool, before: &Hold, after: &Hold) -> Result<Auto
         let Some(&(_, tenant)) = tenants.iter().find(|(destination, _)| *destination == state.destination) else {
             continue;
         };
-        if state.removed || !(before.installation || before.schedules.contains(&id)) {
+        if state.is_removed() || !(before.installation || before.schedules.contains(&id)) {
             continue;
         }
         let zone = state.schedule.zone();

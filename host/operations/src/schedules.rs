@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use time::{Duration, OffsetDateTime};
 use waybill_rules::schedule::Schedule;
 use waybill_rules::schedule_warnings::{self, Warning};
-use waybill_store::schedules::ScheduleState;
+use waybill_store::schedules::{ScheduleState, ScheduleStatus};
 
 /// A run that is due gets its job within a second or two, so it does not count as open at once.
 const OPEN_AFTER: Duration = Duration::seconds(10);
@@ -45,10 +45,10 @@ pub fn by_destination(all: &[ScheduleState]) -> impl Iterator<Item = &[ScheduleS
 /// Warnings about likely mistakes in the active schedules of one destination.
 pub fn warnings(of_destination: &[ScheduleState]) -> Vec<Warning> {
     let in_force: Vec<Schedule> =
-        of_destination.iter().filter(|state| !state.removed).map(|state| state.schedule.0.clone()).collect();
+        of_destination.iter().filter(|state| !state.is_removed()).map(|state| state.schedule.0.clone()).collect();
     let Some(any) = of_destination.first() else { return Vec::new() };
     let mut all = schedule_warnings::warnings(&in_force, &any.parameters, any.now);
-    all.retain(|warning| !(warning.is_overlap && any.rows.ignores_periods(&any.parameters)));
+    all.retain(|warning| !(warning.is_overlap() && any.rows.ignores_periods(&any.parameters)));
     all
 }
 
@@ -69,9 +69,13 @@ pub fn open_periods(state: &ScheduleState, of_destination: &[ScheduleState]) -> 
     if let Some((start, end)) = time_since_removal(state, of_destination) {
         all.push(period(start, end, Cause::Removed, "the schedule was removed"));
     }
-    if let Some(first) = due_for(state, if state.held { Duration::ZERO } else { OPEN_AFTER }) {
+    if let Some(first) = due_for(state, if state.is_paused() { Duration::ZERO } else { OPEN_AFTER }) {
         let end = state.schedule.latest_through(state.now).map_or(first, |latest| latest.max(first));
-        let why = if state.held { "the schedule is waiting to be resumed" } else { "no host has run the schedule yet" };
+        let why = if state.is_paused() {
+            "the schedule is waiting to be resumed"
+        } else {
+            "no host has run the schedule yet"
+        };
         all.push(period(state.position().next_start(&state.schedule), end, Cause::Due, why));
     }
     all
@@ -82,27 +86,27 @@ pub fn time_since_removal(
     state: &ScheduleState,
     of_destination: &[ScheduleState],
 ) -> Option<(OffsetDateTime, OffsetDateTime)> {
-    if !state.removed || state.closed {
+    if state.status.0 != ScheduleStatus::Removed {
         return None;
     }
     let next_start = |one: &ScheduleState| one.position().next_start(&one.schedule);
     let start = next_start(state);
-    let successors = of_destination
-        .iter()
-        .filter(|other| other.schedule.scope == state.schedule.scope && (!other.removed || next_start(other) > start));
+    let successors = of_destination.iter().filter(|other| {
+        other.schedule.scope == state.schedule.scope && (!other.is_removed() || next_start(other) > start)
+    });
     let end = successors.map(|other| other.position().first_start(&other.schedule)).min().unwrap_or(state.now);
     (start < end).then_some((start, end))
 }
 
 /// True if a run has been due for so long that no host seems to run the schedule.
 pub fn is_overdue(state: &ScheduleState) -> bool {
-    !state.held && due_for(state, OVERDUE_AFTER).is_some()
+    !state.is_paused() && due_for(state, OVERDUE_AFTER).is_some()
 }
 
 /// Says what a person must do about the schedule, and with which command.
 pub fn problem(state: &ScheduleState, open: &[OpenPeriod]) -> Option<&'static str> {
     let has = |cause| open.iter().any(|period| period.cause == cause);
-    Some(if state.held {
+    Some(if state.is_paused() {
         "the database was restored, or a host with an older bundle brought the schedule back; it is paused until you \
          enter the time of its last run: `waybill partner resume NAME --last-run TIME`"
     } else if is_overdue(state) {
@@ -118,5 +122,9 @@ pub fn problem(state: &ScheduleState, open: &[OpenPeriod]) -> Option<&'static st
 
 /// The oldest run without a job, if it has been due for at least this long.
 fn due_for(state: &ScheduleState, at_least: Duration) -> Option<OffsetDateTime> {
-    state.position().coming_runs(&state.schedule).next().filter(|run| !state.removed && state.now - *run >= at_least)
+    state
+        .position()
+        .coming_runs(&state.schedule)
+        .next()
+        .filter(|run| !state.is_removed() && state.now - *run >= at_least)
 }

@@ -30,7 +30,9 @@ pub use destination::job_inputs::JobInputs;
 pub use destination::open_query::OpenQuery;
 pub use destination::source_watch::{SeenSources, SourceWatch};
 pub use error::PluginError;
-pub use keyed::{Amounts, BadRow, FilteredQuery, QueryProgress, RowFilter, RowOffer, RowTaker, column_error};
+pub use keyed::{
+    Amounts, BadRow, FilteredQuery, QueryProgress, QueryStage, RowFilter, RowOffer, RowTaker, column_error,
+};
 pub use outgoing_file::OutgoingFile;
 pub use preview::{PreviewedFiles, build_preview};
 pub use registry::examine::{

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use futures::future::BoxFuture;
 use serde_json::Value;
 use uuid::Uuid;
-use waybill_plugin::{BadRow, Destination, FilteredQuery, OutgoingFile, RowFilter, RowOffer, RowTaker};
+use waybill_plugin::{BadRow, Destination, FilteredQuery, OutgoingFile, QueryStage, RowFilter, RowOffer, RowTaker};
 use waybill_rules::zone::Zone;
 use waybill_source::{Origin, RowSecret};
 use waybill_spool::Spool;
@@ -135,13 +135,13 @@ impl TakenRows {
         }
         for (name, begun) in &self.batches {
             let progress = self.filter.progress(name);
-            if progress.is_opened && !progress.has_ended {
+            if progress.stage == QueryStage::Open {
                 return Err(RowsError::Unread { query: name.clone() });
             }
             if let Some(needed) = begun.must_repeat.filter(|needed| progress.taken < *needed) {
                 return Err(RowsError::OtherRows { query: name.clone(), taken: progress.taken, needed });
             }
-            let is_whole = progress.has_ended && !progress.has_own_start && !progress.is_cut_short();
+            let is_whole = progress.stage == QueryStage::Ended && !progress.has_own_start && !progress.is_cut_short();
             if !rows::finish(&self.pool, begun.batch, progress.read, is_whole).await? {
                 return Err(RowsError::Lost);
             }
@@ -159,7 +159,8 @@ impl TakenRows {
                     let Some((name, begun)) = self.batches.get_key_value(&report.query) else { continue };
                     let query = queries.entry(name).or_insert_with(|| {
                         // An uploaded file can replace the query's result, and its rows are not in the ledger.
-                        let progress = Some(self.filter.progress(name)).filter(|progress| progress.is_opened)?;
+                        let progress = Some(self.filter.progress(name))
+                            .filter(|progress| progress.stage != QueryStage::Unopened)?;
                         Some((RowSecret::new(&begun.secret.0), progress.into_position_finder()))
                     });
                     let Some((secret, position_of)) = &*query else { continue };

@@ -9,14 +9,31 @@ use crate::calendar::OnDayOff;
 use crate::expected::ExpectedFiles;
 use crate::schedule::{PERIOD, Schedule};
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WarningKind {
+    /// It is about the times or keys of one schedule.
+    OneSchedule,
+    /// The periods of two schedules overlap.
+    Overlap,
+    /// They overlap, and the partner gets rows twice, as far as the schedules and queries show.
+    RowsSentTwice,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
-    /// True if the partner gets rows twice, as far as the schedules and queries show.
-    pub sends_rows_twice: bool,
-    /// It is about two schedules whose periods overlap.
-    pub is_overlap: bool,
+    pub kind: WarningKind,
     /// What is the case, and what to do about it.
     pub text: String,
+}
+
+impl Warning {
+    pub const fn is_overlap(&self) -> bool {
+        matches!(self.kind, WarningKind::Overlap | WarningKind::RowsSentTwice)
+    }
+
+    pub const fn sends_rows_twice(&self) -> bool {
+        matches!(self.kind, WarningKind::RowsSentTwice)
+    }
 }
 
 /// The warnings about the schedules of one destination, whose queries use these parameters.
@@ -26,7 +43,7 @@ pub fn warnings(schedules: &[Schedule], parameters: &[String], now: OffsetDateTi
         all.extend(schedules.iter().take(index).filter_map(|earlier| overlap(earlier, schedule, parameters)));
         let subject = format!("the schedule {}", schedule.name);
         let own = about_times(&subject, schedule, now).chain(repeated_key(schedule, now));
-        all.extend(own.map(|text| Warning { sends_rows_twice: false, is_overlap: false, text }));
+        all.extend(own.map(|text| Warning { kind: WarningKind::OneSchedule, text }));
     }
     all
 }
@@ -53,8 +70,7 @@ fn overlap(one: &Schedule, other: &Schedule, parameters: &[String]) -> Option<Wa
         (false, false) => return None,
     };
     Some(Warning {
-        sends_rows_twice: same_scope && same_rows,
-        is_overlap: true,
+        kind: if same_scope && same_rows { WarningKind::RowsSentTwice } else { WarningKind::Overlap },
         text: format!(
             "the schedules {} and {} export the same periods, {consequence}; to run at several times, keep one \
              schedule and give its `cron` a list",
@@ -178,7 +194,7 @@ mod tests {
                 "cron = '0 6 * * MON'\nscope.region = 'a'",
                 &format!("cron = '0 9 * * TUE'\nscope.region = '{other}'"),
             ];
-            said(&both, parameters).iter().map(|one| one.sends_rows_twice).collect()
+            said(&both, parameters).iter().map(|one| one.sends_rows_twice()).collect()
         };
         assert_eq!(twice("a", &["period_start", "region"]), [true]);
         assert_eq!(twice("a", &[]), [false]);

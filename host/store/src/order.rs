@@ -13,20 +13,22 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// The outcome of [`release_turn`].
-pub struct TurnRelease {
-    pub released: bool,
-    pub serial: Option<i64>,
-    /// The serial number is free again, so a later job can get it.
-    pub given_back: bool,
-    /// The counter has `reset`, so only a job of the same period can get the number.
-    pub has_periods: bool,
+/// What becomes of the serial number of a delivery that later jobs may pass.
+#[derive(Debug, Clone, Copy)]
+pub enum ReleasedSerial {
+    Unnumbered,
+    /// The partner may have a file with this number or a later one, so it is not used again.
+    Spent(i64),
+    /// The next job gets this number.
+    Free(i64),
+    /// The counter has `reset`, so only a job of the same period can get this number.
+    FreeInPeriod(i64),
 }
 
 /// Lets later jobs pass a delivery that has ended without being delivered, and that blocks the delivery order.
-pub async fn release_turn(pool: &Pool, job: Uuid, by: &str) -> Result<TurnRelease, StoreError> {
-    let query = sqlx::query_as!(
-        TurnRelease,
+/// Returns `None` for any other delivery.
+pub async fn release_turn(pool: &Pool, job: Uuid, by: &str) -> Result<Option<ReleasedSerial>, StoreError> {
+    let query = sqlx::query!(
         r#"-- store::release_turn
            SELECT released AS "released!", number AS serial, given_back AS "given_back!",
                   (SELECT rules #> '{counting,reset}' FROM export_jobs AS job JOIN destinations ON destinations.id = destination_id
@@ -35,7 +37,13 @@ pub async fn release_turn(pool: &Pool, job: Uuid, by: &str) -> Result<TurnReleas
         job,
         by
     );
-    run!(pool, "release_turn", query.fetch_one)
+    let row = run!(pool, "release_turn", query.fetch_one)?;
+    Ok(row.released.then_some(match row.serial {
+        None => ReleasedSerial::Unnumbered,
+        Some(serial) if !row.given_back => ReleasedSerial::Spent(serial),
+        Some(serial) if row.has_periods => ReleasedSerial::FreeInPeriod(serial),
+        Some(serial) => ReleasedSerial::Free(serial),
+    }))
 }
 
 /// The serial number and the counts that a job got when it was claimed.

@@ -16,8 +16,19 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ScheduleStatus {
+    Active,
+    /// It is paused after a restore, until a person confirms its last run.
+    Paused,
+    /// The destination's active version does not have this schedule any more.
+    Removed,
+    /// It was removed, and a person has stated that the time since its last period needs no file.
+    Closed,
+}
+
 #[derive(Debug, Clone)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct ScheduleState {
     pub tenant: Uuid,
     pub destination: Uuid,
@@ -30,10 +41,7 @@ pub struct ScheduleState {
     pub last: Option<OffsetDateTime>,
     pub began_at: OffsetDateTime,
     pub earliest_start: Option<OffsetDateTime>,
-    /// The destination's active version does not have this schedule any more.
-    pub removed: bool,
-    /// It was removed, and a person has stated that the time since its last period needs no file.
-    pub closed: bool,
+    pub status: Json<ScheduleStatus>,
     /// The names of the parameters that the active queries use.
     pub parameters: Vec<String>,
     /// The active queries that have a `row_key`.
@@ -44,12 +52,19 @@ pub struct ScheduleState {
     pub left_out: Option<String>,
     /// A message that says that the schedule's own times give several runs the same file name.
     pub repeated_clash: Option<String>,
-    /// The schedule is paused after a restore, until a person confirms its last run.
-    pub held: bool,
     pub now: OffsetDateTime,
 }
 
 impl ScheduleState {
+    /// True whether or not a person has closed it.
+    pub const fn is_removed(&self) -> bool {
+        matches!(self.status.0, ScheduleStatus::Removed | ScheduleStatus::Closed)
+    }
+
+    pub const fn is_paused(&self) -> bool {
+        matches!(self.status.0, ScheduleStatus::Paused)
+    }
+
     pub const fn position(&self) -> Position {
         Position { since: self.since, last: self.last, began_at: self.began_at, earliest_start: self.earliest_start }
     }
@@ -82,14 +97,17 @@ pub async fn list_among(
            SELECT destination.id AS "destination!", destination.name AS "destination_name!", destination.enabled AS "destination_enabled!",
                   tenant_id AS "tenant!", CASE WHEN since > last_occurrence THEN left_out END AS left_out, repeated_clash,
                   schedule.chain AS "chain!", definition AS "schedule!: _", since AS "since!", last_occurrence AS last,
-                  began_at AS "began_at!", earliest_start, removed AS "removed!", closed AS "closed!",
+                  began_at AS "began_at!", earliest_start,
                   coalesce(in_force.parameters, '{}') AS "parameters!",
                   coalesce(destination.rules -> 'rows', '{"queries": {}}') AS "rows!: _",
                   to_jsonb(ARRAY(SELECT period FROM open_periods AS period
                                  WHERE period.chain = schedule.chain AND closed_at IS NULL ORDER BY period_start)) AS "runs_without_job!: _",
-                  -- The comparison spares the function's cost for each schedule in the usual case.
-                  CASE WHEN removed OR (known_system, known_timeline) = (SELECT system, timeline FROM database_history()) THEN false
-                       ELSE NOT history_is_known(NULL, known_system, known_timeline, true) END AS "held!",
+                  to_jsonb(CASE WHEN closed THEN 'closed'
+                                WHEN removed THEN 'removed'
+                                -- The comparison spares the function's cost for each schedule in the usual case.
+                                WHEN (known_system, known_timeline) = (SELECT system, timeline FROM database_history()) THEN 'active'
+                                WHEN history_is_known(NULL, known_system, known_timeline, true) THEN 'active'
+                                ELSE 'paused' END) AS "status!: _",
                   statement_timestamp() AS "now!"
            FROM (SELECT destination_id, chain, name, definition, since, last_occurrence, began_at, earliest_start,
                         known_system, known_timeline, false AS removed, false AS closed, left_out, repeated_clash FROM schedules

@@ -4,7 +4,7 @@ use uuid::Uuid;
 use waybill_plugin::{Registry, ServedDestination};
 use waybill_rules::job::delivery_key::check_delivery_key;
 use waybill_rules::schedule::{Occurrence, PERIOD};
-use waybill_store::schedules::{self, Run, ScheduleState};
+use waybill_store::schedules::{self, Run, ScheduleState, ScheduleStatus};
 use waybill_store::{Pool, StoreError};
 
 use crate::clashing_runs;
@@ -20,7 +20,10 @@ pub struct Scheduler {
 
 impl Scheduler {
     pub async fn run_once(&self) -> Result<(), StoreError> {
-        let states = schedules::list(&self.pool, None).await?.into_iter().filter(|state| !state.held && !state.removed);
+        let states = schedules::list(&self.pool, None)
+            .await?
+            .into_iter()
+            .filter(|state| state.status.0 == ScheduleStatus::Active);
         let mut pending = Vec::new();
         for mut state in states {
             self.look_ahead(&mut state).await?;

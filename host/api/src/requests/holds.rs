@@ -124,12 +124,11 @@ impl Operation for ReleaseTurn {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let job = released(context, &self.job).await?;
-        let release = store::order::release_turn(&context.pool, job.id, &context.by()).await?;
-        if !release.released {
+        let Some(serial) = store::order::release_turn(&context.pool, job.id, &context.by()).await? else {
             let text = "This applies only to a job that ended without being delivered and is blocking later jobs.";
             return Err(OperationError::conflict("NotBlocking", Message::new(text).see(Action::Explain(job))));
-        }
-        let number = jobs::serial_after(&release);
+        };
+        let number = jobs::serial_after(serial);
         Ok(Done::new(
             "Released",
             format!("Later jobs can continue, and this one can no longer be retried.{number}"),

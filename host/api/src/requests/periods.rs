@@ -201,7 +201,7 @@ impl Operation for ApproveQuery {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let all = schedules_around(context, &self.destination, &self.schedule).await?;
-        let Some(state) = all.iter().find(|state| state.schedule.name == self.schedule && !state.removed) else {
+        let Some(state) = all.iter().find(|state| state.schedule.name == self.schedule && !state.is_removed()) else {
             let text = "The schedule was removed, so the current query may not suit its periods. Restore its bundle, or \
                  decide about each job: `waybill job explain` says how.";
             return Err(OperationError::conflict("Removed", Message::new(text)));

@@ -8,7 +8,7 @@ use waybill_operations::{Message, OperationError, destinations, words};
 use waybill_rules::access::AccessRole;
 use waybill_rules::calendar::OnDayOff;
 use waybill_store::scheduled_jobs::OutdatedJob;
-use waybill_store::schedules::ScheduleState;
+use waybill_store::schedules::{ScheduleState, ScheduleStatus};
 use waybill_store::{self as store, Timestamp};
 
 use super::fields::{Done, Words};
@@ -64,13 +64,13 @@ impl ScheduleSummary {
     fn of(state: &ScheduleState, of_destination: &[ScheduleState], outdated: &[OutdatedJob], runs: u8) -> Self {
         let (schedule, zone, position) = (&state.schedule, state.schedule.zone(), state.position());
         let open_periods = schedules::open_periods(state, of_destination);
-        let runs = if state.removed { 0 } else { runs.into() };
+        let runs = if state.is_removed() { 0 } else { runs.into() };
         let jobs_with_changed_query = outdated.iter().filter(|job| job.chain == Some(state.chain)).count();
-        let changed_query = (jobs_with_changed_query > 0 && !state.removed).then_some(
+        let changed_query = (jobs_with_changed_query > 0 && !state.is_removed()).then_some(
             "it has queued jobs that were created for another query; let them use the current one with `waybill partner resume NAME --new-query`",
         );
         let calendar_ends =
-            schedule.calendar.as_ref().filter(|_| !state.removed).and_then(|calendar| calendar.warning(state.now));
+            schedule.calendar.as_ref().filter(|_| !state.is_removed()).and_then(|calendar| calendar.warning(state.now));
         Self {
             tenant: state.tenant,
             destination: state.destination,
@@ -86,8 +86,8 @@ impl ScheduleSummary {
                 .or(state.repeated_clash.as_deref())
                 .map(str::to_owned),
             open_periods,
-            removed: state.removed,
-            held: state.held,
+            removed: state.is_removed(),
+            held: state.is_paused(),
             overdue: schedules::is_overdue(state),
             jobs_with_changed_query,
             warnings: schedules::warnings(of_destination)
@@ -161,7 +161,7 @@ impl Operation for ResumeSchedule {
         let all = schedules_around(context, &self.destination, &self.schedule).await?;
         let state = all
             .iter()
-            .find(|state| state.schedule.name == self.schedule && !state.removed)
+            .find(|state| state.schedule.name == self.schedule && !state.is_removed())
             .ok_or_else(no_such_schedule)?;
         if self.last.0 > state.now {
             return Err(OperationError::invalid("the last run cannot be in the future"));
@@ -171,12 +171,12 @@ impl Operation for ResumeSchedule {
         let last = rounded.unwrap_or(self.last.0);
         let uses_period = state.parameters.iter().any(|name| name == "period_start");
         let times_have_changed = state.since > state.last.unwrap_or(state.began_at);
-        if !state.held && state.runs_without_job.is_empty() {
+        if !state.is_paused() && state.runs_without_job.is_empty() {
             return Err(OperationError::conflict(
                 "NotWaiting",
                 Message::new("The schedule is not waiting for a confirmation."),
             ));
-        } else if (times_have_changed || (state.held && uses_period)) && last < self.last.0 {
+        } else if (times_have_changed || (state.is_paused() && uses_period)) && last < self.last.0 {
             // The stated time may be a run of an earlier version of the schedule, or one that a person started. The
             // rows up to it would then be sent twice.
             let text = format!(
@@ -193,10 +193,16 @@ impl Operation for ResumeSchedule {
             return Err(OperationError::conflict("TooEarly", Message::new(text)));
         }
         let mut sentence = format!("Jobs will be created for the runs after {}.", state.schedule.zone().rfc_3339(last));
-        let mut resumed = ScheduleState { last: Some(last), since: last, now: last, held: false, ..state.clone() };
+        let mut resumed = ScheduleState {
+            last: Some(last),
+            since: last,
+            now: last,
+            status: ScheduleStatus::Active.into(),
+            ..state.clone()
+        };
         // Without a restore, the confirmation can only be about runs that got no job. It says that the partner has
         // their rows.
-        if !state.held {
+        if !state.is_paused() {
             for run in std::mem::take(&mut resumed.runs_without_job.0) {
                 store::schedules::close_period(&context.pool, run.id, &context.by(), None).await?;
             }

@@ -121,7 +121,7 @@ impl SchedulesAndVersions {
         for siblings in schedules::by_destination(&self.schedules) {
             let Some(any) = siblings.first() else { continue };
             let warnings =
-                schedules::warnings(siblings).into_iter().filter(|one| one.sends_rows_twice == sends_rows_twice);
+                schedules::warnings(siblings).into_iter().filter(|one| one.sends_rows_twice() == sends_rows_twice);
             all.extend(warnings.map(|one| (any.destination, format!("{}: {}", any.destination_name, one.text))));
         }
         all

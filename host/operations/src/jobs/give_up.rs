@@ -145,8 +145,7 @@ async fn close(pool: &Pool, found: &Record, request: &GiveUpRequest) -> Result<(
     decisions::hold_rows_of(pool, job.id, false).await?;
     let own = store::job_conditions(pool, job.id).await?.set.and_then(|set| set.files.last().map(|file| file.job));
     let release = order::release_turn(pool, own.unwrap_or(job.id), by).await?;
-    let turn =
-        if release.released { format!(" Later jobs can continue.{}", serial_after(&release)) } else { String::new() };
+    let turn = release.map(|serial| format!(" Later jobs can continue.{}", serial_after(serial))).unwrap_or_default();
     let first = if found.job.status == Status::Completed {
         "The file remains recorded as delivered."
     } else {

@@ -3,7 +3,7 @@
 use waybill_rules::job::status::Status;
 use waybill_rules::verbs::Delivery;
 use waybill_store::answers::summaries::Standing;
-use waybill_store::order::TurnRelease;
+use waybill_store::order::ReleasedSerial;
 use waybill_store::rows::decisions::RowsDecision;
 use waybill_store::rows::owed::WhyOwed;
 
@@ -135,14 +135,14 @@ pub(super) fn delivered_part(facts: &Delivery, resends_rows: bool) -> String {
 }
 
 /// What unblocking later jobs means for this job's serial number. It is empty, or begins with a blank.
-pub fn serial_after(release: &TurnRelease) -> String {
-    match release.serial {
-        None => String::new(),
-        Some(serial) if release.given_back && release.has_periods => {
+pub fn serial_after(serial: ReleasedSerial) -> String {
+    match serial {
+        ReleasedSerial::Unnumbered => String::new(),
+        ReleasedSerial::FreeInPeriod(serial) => {
             format!(" Its serial number, {serial}, goes to the next job, unless the counter restarts first.")
         }
-        Some(serial) if release.given_back => format!(" The next job gets its number, {serial}."),
-        Some(serial) => format!(
+        ReleasedSerial::Free(serial) => format!(" The next job gets its number, {serial}."),
+        ReleasedSerial::Spent(serial) => format!(
             " The number {serial} is not used again, because the partner may have a file with that number or a later one. Tell them that it may be missing."
         ),
     }

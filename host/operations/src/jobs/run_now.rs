@@ -64,7 +64,7 @@ pub async fn run_now(pool: &Pool, tenant: Uuid, request: RunNowRequest) -> Resul
         check_key(pool, tenant, &request.destination, key).await?;
     }
     let mut all = schedules::list(pool, Some(tenant)).await?;
-    all.retain(|state| state.destination == destination && !state.removed);
+    all.retain(|state| state.destination == destination && !state.is_removed());
     let names = all.iter().map(|state| state.schedule.name.as_str()).collect::<Vec<_>>().join(", ");
     match (&request.schedule, all.as_slice()) {
         (None, []) => unscheduled(pool, tenant, destination, request).await,
@@ -127,7 +127,7 @@ async fn scheduled(
     let (schedule, position) = (&state.schedule, state.position());
     let (start, end) = (position.next_start(schedule), state.now.truncate_to_second());
     let next = position.coming_runs(schedule).next();
-    if state.held {
+    if state.is_paused() {
         return Err(held());
     } else if let Some(due) = next.filter(|next| *next <= state.now) {
         let text = format!("The scheduled run of {} is due, and goes first. Try again once it has a job.", at(due));

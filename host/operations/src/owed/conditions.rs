@@ -49,7 +49,7 @@ pub async fn has_keys_in_doubt(pool: &Pool, destination: Uuid) -> Result<bool, S
 
 fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFacts {
     let next_run = |state: &ScheduleState| state.position().coming_runs(&state.schedule).next();
-    let planned = own_schedules.iter().filter(|state| !state.removed).map(|state| PlannedRuns {
+    let planned = own_schedules.iter().filter(|state| !state.is_removed()).map(|state| PlannedRuns {
         scope: state.schedule.scope.clone(),
         last: state.last,
         next: next_run(state),

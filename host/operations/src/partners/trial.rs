@@ -77,7 +77,7 @@ impl Trial {
         let runs = schedules.filter(|one| request.schedule.as_ref().is_none_or(|name| *name == one.name));
         let runs = runs.filter_map(|schedule| {
             let is_its = |state: &&ScheduleState| {
-                state.destination == destination.id && state.schedule.name == schedule.name && !state.removed
+                state.destination == destination.id && state.schedule.name == schedule.name && !state.is_removed()
             };
             let new = Position { since: now, last: None, began_at: now, earliest_start: None };
             let position = states.iter().find(is_its).map_or(new, ScheduleState::position);

@@ -22,8 +22,8 @@ pub(super) fn compare(tried: &DryRun, plan: &mut DestinationPlan) {
             );
             plan.say(Level::Warning, "open_period", text);
         }
-        let old = old.filter(|old| !old.removed);
-        if !state.removed {
+        let old = old.filter(|old| !old.is_removed());
+        if !state.is_removed() {
             next_run(old, state, plan);
         } else if old.is_some() {
             plan.say(Level::Note, "schedule_ends", format!("The schedule {name} would not run again."));
@@ -31,7 +31,7 @@ pub(super) fn compare(tried: &DryRun, plan: &mut DestinationPlan) {
     }
     let known = schedules::warnings(before);
     for new in schedules::warnings(after).into_iter().filter(|new| !known.iter().any(|old| old.text == new.text)) {
-        plan.say(if new.sends_rows_twice { Level::Warning } else { Level::Note }, "schedule", sentence(&new.text));
+        plan.say(if new.sends_rows_twice() { Level::Warning } else { Level::Note }, "schedule", sentence(&new.text));
     }
 }
 

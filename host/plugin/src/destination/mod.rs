@@ -290,7 +290,7 @@ impl Destination {
         let may_overlap = version.rows.ignores_periods(&version.parameters);
         schedule_warnings::warnings(&self.rules.schedules, &version.parameters, now)
             .into_iter()
-            .filter(|warning| !(may_overlap && warning.is_overlap))
+            .filter(|warning| !(may_overlap && warning.is_overlap()))
             .map(|warning| warning.text)
             .chain(
                 version.expected_files.iter().flat_map(|expected| schedule_warnings::of_expected_files(expected, now)),

@@ -20,7 +20,7 @@ use waybill_source::{Rows, SourceError};
 use waybill_spool::Spool;
 
 pub use self::offer::{Amounts, BadRow, FilteredQuery, RowOffer, RowTaker, column_error};
-pub use self::progress::QueryProgress;
+pub use self::progress::{QueryProgress, QueryStage};
 use self::stream::Filtering;
 use crate::destination::Destination;
 use crate::destination::open_query::OpenQuery;

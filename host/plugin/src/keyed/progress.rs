@@ -5,11 +5,18 @@
 
 use std::ops::Range;
 
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum QueryStage {
+    #[default]
+    Unopened,
+    Open,
+    /// Every row has been offered, and no key has occurred twice.
+    Ended,
+}
+
 #[derive(Debug, Clone, Default)]
 pub struct QueryProgress {
-    pub is_opened: bool,
-    /// Every row has been offered, and no key has occurred twice.
-    pub has_ended: bool,
+    pub stage: QueryStage,
     /// The job or its builder gave `:delivered_until` a value of its own.
     pub has_own_start: bool,
     pub read: u32,
@@ -20,6 +27,15 @@ pub struct QueryProgress {
 }
 
 impl QueryProgress {
+    /// Returns false, and changes nothing, if the query was opened before.
+    pub(super) fn open(&mut self) -> bool {
+        let is_first = self.stage == QueryStage::Unopened;
+        if is_first {
+            self.stage = QueryStage::Open;
+        }
+        is_first
+    }
+
     pub(super) fn add(&mut self, offered: u32, positions: &[u32]) {
         self.read += offered;
         self.bits.resize(self.read.div_ceil(64) as usize, 0);

@@ -12,7 +12,7 @@ use waybill_spool::{Spool, SpoolError};
 
 use super::duplicates::SeenKeys;
 use super::offer::{FilteredQuery, Layout, RowOffer};
-use super::progress::QueryProgress;
+use super::progress::{QueryProgress, QueryStage};
 use crate::destination::batched_rows::{Batches, Shape};
 use crate::sandbox::call_error::CallError;
 
@@ -70,7 +70,7 @@ impl Filtering {
         usual: Option<Vec<u64>>,
         spool: Spool,
     ) -> Result<Box<dyn Rows>, SourceError> {
-        if std::mem::replace(&mut self.progress().is_opened, true) {
+        if !self.progress().open() {
             return Err(self.refuse("it was opened twice, and its rows can be read only once"));
         }
         self.progress().has_own_start = has_own_start;
@@ -201,7 +201,7 @@ impl Reader {
                 filtering.query.rule.row_key.join(", ")
             )));
         }
-        filtering.progress().has_ended = true;
+        filtering.progress().stage = QueryStage::Ended;
         Ok(())
     }
 }

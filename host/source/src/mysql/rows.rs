@@ -6,7 +6,7 @@
 use super::failure::{broken_off, unprepared, warned};
 use super::login::Connection;
 use super::session::Session;
-use super::statement::{ColumnDefinition, END_OF_ROWS, Ending, Statement};
+use super::statement::{ColumnDefinition, END_OF_ROWS, Ending, Statement, ZeroFill};
 use super::value::{Decoder, read_row};
 use super::wire::{FULL_PACKET, WireError};
 use crate::query::{BoundQuery, is_in_word};
@@ -132,14 +132,14 @@ fn described(
     let column = |definition: &ColumnDefinition| {
         let name = definition.name.clone();
         let is_key = session.row_keys.get(query).is_some_and(|key| key.contains(&name));
-        if is_key && definition.is_padded {
+        if is_key && definition.zero_fill == ZeroFill::Padded {
             session.origin.doubts.push(format!(
                 "The column {name} has ZEROFILL, but is sent without its leading zeros, because it is in the row_key. \
                  Select `{name} + 0 AS {name}` for the key, and the column itself under another name if the partner \
                  needs the zeros."
             ));
         }
-        if definition.loses_zeros {
+        if definition.zero_fill == ZeroFill::Dropped {
             session.origin.doubts.push(format!(
                 "The column {name} has ZEROFILL, but is sent as a number without its leading zeros, because it is not \
                  an integer. Select `CONCAT({name}) AS {name}` if the partner needs the zeros, and otherwise `{name} \

@@ -18,7 +18,16 @@ pub(super) struct Statement {
     pub warnings: u16,
 }
 
-#[expect(clippy::struct_excessive_bools, reason = "the flags of the protocol")]
+/// What becomes of the leading zeros of a column that is declared with `ZEROFILL`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ZeroFill {
+    None,
+    /// An integer is padded to the column's width.
+    Padded,
+    /// Builders compute with a `DECIMAL`, `FLOAT` or `DOUBLE`, so they get it without the zeros.
+    Dropped,
+}
+
 pub(super) struct ColumnDefinition {
     pub name: String,
     /// Its database and table, unless it is computed.
@@ -29,10 +38,7 @@ pub(super) struct ColumnDefinition {
     pub code: u8,
     pub width: u32,
     pub is_unsigned: bool,
-    /// It is an integer with `ZEROFILL`.
-    pub is_padded: bool,
-    /// It is a `DECIMAL`, `FLOAT` or `DOUBLE` with `ZEROFILL`. Builders compute with those, so they get no zeros.
-    pub loses_zeros: bool,
+    pub zero_fill: ZeroFill,
     pub is_binary: bool,
     /// MariaDB's JSON, which is otherwise a text.
     pub is_json: bool,
@@ -140,16 +146,20 @@ impl ColumnDefinition {
         let is_json = has_extended_types && fields.counted()?.ends_with(b"\x01\x04json");
         let mut fields = Fields(fields.counted()?);
         let (character_set, width, code, flags) = (fields.u16()?, fields.u32()?, fields.u8()?, fields.u16()?);
-        // A `YEAR` has that flag too.
-        let is_padded = flags & ZEROFILL != 0 && matches!(code, 1..=3 | 8 | 9) && width > 1;
+        let zero_fill = match code {
+            _ if flags & ZEROFILL == 0 => ZeroFill::None,
+            1..=3 | 8 | 9 if width > 1 => ZeroFill::Padded,
+            0 | 4 | 5 | 246 => ZeroFill::Dropped,
+            // A `YEAR` has that flag too.
+            _ => ZeroFill::None,
+        };
         Ok(Self {
             name,
             table: (!table.is_empty()).then_some((database, table)),
             stored_name,
             code,
             width,
-            is_padded,
-            loses_zeros: flags & ZEROFILL != 0 && matches!(code, 0 | 4 | 5 | 246),
+            zero_fill,
             is_unsigned: flags & UNSIGNED != 0,
             is_binary: character_set == BINARY,
             is_json,

@@ -2,7 +2,7 @@
 
 use time::{Date, Month, PrimitiveDateTime};
 
-use super::statement::ColumnDefinition;
+use super::statement::{ColumnDefinition, ZeroFill};
 use super::wire::{Fields, Malformed};
 use crate::Value;
 use crate::batch::{Batch, Case};
@@ -72,7 +72,7 @@ impl Decoder {
     /// padded with zeros, because the ledger identifies the rows that were already sent by their unpadded numbers.
     pub fn of(column: &ColumnDefinition, is_key: bool) -> Result<Self, &'static str> {
         let integer = |bytes| match u8::try_from(column.width) {
-            Ok(digits) if column.is_padded && !is_key => Self::Padded { bytes, digits },
+            Ok(digits) if column.zero_fill == ZeroFill::Padded && !is_key => Self::Padded { bytes, digits },
             _ => Self::Integer { bytes, is_unsigned: column.is_unsigned },
         };
         Ok(match column.code {
