@@ -194,7 +194,7 @@ mod tests {
                 "cron = '0 6 * * MON'\nscope.region = 'a'",
                 &format!("cron = '0 9 * * TUE'\nscope.region = '{other}'"),
             ];
-            said(&both, parameters).iter().map(|one| one.sends_rows_twice()).collect()
+            said(&both, parameters).iter().map(Warning::sends_rows_twice).collect()
         };
         assert_eq!(twice("a", &["period_start", "region"]), [true]);
         assert_eq!(twice("a", &[]), [false]);

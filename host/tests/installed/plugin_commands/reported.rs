@@ -15,7 +15,7 @@ fn said(bundle: &BundleDirectory, arguments: &[&str]) -> anyhow::Result<(Option<
     Ok((output.status.code(), answer, all))
 }
 
-/// A build server would otherwise take an old JUnit file for the report of this run.
+/// A build server would otherwise take an old `JUnit` file for the report of this run.
 #[test]
 fn plg_06_what_cannot_be_tested_is_a_failed_test_for_build_servers() -> anyhow::Result<()> {
     let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
