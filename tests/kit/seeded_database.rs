@@ -7,6 +7,7 @@ use anyhow::{Context, bail};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, PgConnection};
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::evidence::PublishForm;
 use waybill_rules::job::facts::{FileFacts, Sha256};
 use waybill_rules::job::model::{ClaimedJob, Digests};
@@ -187,7 +188,7 @@ impl SeededDatabase {
     }
 
     pub async fn intend(&self, of: Attempt) -> anyhow::Result<Write<()>> {
-        Ok(store::intend_publish(&self.worker, of.job, of.attempt, PublishForm::Rename).await?)
+        Ok(store::intend_publish(&self.worker, JobId(of.job), AttemptId(of.attempt), PublishForm::Rename).await?)
     }
 
     /// The arguments with which a worker finishes a delivery.

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_remote::{NoResult, ResultPages, Session, SessionCache};
 use waybill_rules::api::{ApiTerms, COMMIT};
+use waybill_rules::ids::JobId;
 use waybill_rules::stored_text::failed_import;
 use waybill_spool::SpoolFile;
 use waybill_store::answers::api_results::{self, AwaitedResult};
@@ -83,7 +84,7 @@ async fn fetch_one(
         Ok((content, pages)) => {
             let upload = Uuid::new_v4();
             visit.uploads.store(visit.pool, upload, &content).await?;
-            return Ok(api_results::add(visit.pool, job, route, upload, &pages).await?);
+            return Ok(api_results::add(visit.pool, JobId(job), route, upload, &pages).await?);
         }
         Err(NoResult::Failed { kept_nothing: true, words }) => {
             return Ok(api_results::add_refusal(visit.pool, job, route, visit.rules, &words).await?);

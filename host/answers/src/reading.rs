@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_plugin::{AnswerError, AnswerReading, ConvertedText, ReaderOutput};
 use waybill_rules::answers::{AnswerResult, Finding, ReaderChoice, Subject};
+use waybill_rules::ids::TenantId;
 use waybill_rules::policy::Upload;
 use waybill_source::RowSecret;
 use waybill_spool::SpoolFile;
@@ -255,7 +256,7 @@ fn implied_finding(visit: &Visit<'_>) -> Finding {
 /// serves as the secret.
 async fn row_secret(visit: &Visit<'_>) -> Result<RowSecret, RoundError> {
     let destination = &visit.served.destination;
-    let all = records::of_tenant(visit.pool, destination.tenant, Some(destination.id)).await?;
+    let all = records::of_tenant(visit.pool, TenantId(destination.tenant), Some(destination.id)).await?;
     let ledger = all.iter().find(|ledger| !ledger.is_retired && Some(&ledger.query) == visit.rules.query.as_ref());
     let mut secret = [0; 32];
     secret.iter_mut().zip(destination.id.as_bytes()).for_each(|(byte, of_id)| *byte = *of_id);

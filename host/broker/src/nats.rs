@@ -19,6 +19,7 @@ use time::OffsetDateTime;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
+use waybill_rules::ids::JobId;
 
 use crate::nats_settings::NatsSettings;
 use crate::wakeup::{BrokerError, Hold, Published, Wakeup};
@@ -171,7 +172,7 @@ impl Nats {
             Box::pin(async move {
                 let each: Vec<_> = page
                     .iter()
-                    .map(|(message, job)| self.publish_one(*message, *job, queued.get(job).copied()))
+                    .map(|(message, job)| self.publish_one(*message, JobId(*job), queued.get(job).copied()))
                     .collect();
                 let published = try_join_all(each).await?;
                 self.0.client.publish(HINT, "".into()).await?;
@@ -183,7 +184,7 @@ impl Nats {
     async fn publish_one(
         &self,
         message: Uuid,
-        job: Uuid,
+        JobId(job): JobId,
         destination: Option<Uuid>,
     ) -> Result<Published, PublishError> {
         let Some(destination) = destination else { return Ok(Published::NothingToWake) };

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use futures::future::BoxFuture;
 use waybill_remote::{Fence, FenceRefused};
 use waybill_rules::api::KeptFields;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::evidence::PublishForm;
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, JobSnapshot, StoreError, Write};
@@ -30,7 +31,8 @@ impl Fence for JobRecord {
                 });
             }
             if !self.conditions.keyed.queries.is_empty() {
-                let journaled = self.with_retries(|| store::journal_rows(&self.pool, self.job, self.attempt));
+                let journaled =
+                    self.with_retries(|| store::journal_rows(&self.pool, JobId(self.job), AttemptId(self.attempt)));
                 journaled.await.map_err(|error| FenceRefused { why: error_chain(&error) })?;
             }
             let accepted = self.with_retries(|| store::accepted_meanwhile(&self.pool, self.job));
@@ -64,10 +66,10 @@ impl Fence for JobRecord {
 
 impl JobRecord {
     async fn commit_fence(&self, form: PublishForm, kept: &KeptFields) -> Result<Write<()>, StoreError> {
-        match store::intend_publish_with(&self.pool, self.job, self.attempt, form, kept).await? {
+        match store::intend_publish_with(&self.pool, JobId(self.job), AttemptId(self.attempt), form, kept).await? {
             // An earlier try was committed, but the database's reply was lost.
             Write::Refused(found) if found.publish_intended && self.obstacle(&found).is_none() => {
-                store::witness_fence(&self.pool, self.job, self.attempt).await.map(Write::Written)
+                store::witness_fence(&self.pool, JobId(self.job), AttemptId(self.attempt)).await.map(Write::Written)
             }
             Write::Refused(found) => {
                 if self.too_late().await?.is_some() {

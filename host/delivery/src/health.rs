@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_remote::{Account, ConnectError};
+use waybill_rules::ids::{DestinationId, JobId};
 use waybill_store::{self as store, Pool};
 use waybill_telemetry::log::error_chain;
 
@@ -25,7 +26,13 @@ impl DestinationHealth {
 
     /// Returns true if a login that was tried after `began` was refused while another of our sessions used the account.
     /// The credentials may then be correct.
-    pub async fn met_session_limit(&self, destination: Uuid, job: Uuid, began: Instant, error: &ConnectError) -> bool {
+    pub async fn met_session_limit(
+        &self,
+        DestinationId(destination): DestinationId,
+        JobId(job): JobId,
+        began: Instant,
+        error: &ConnectError,
+    ) -> bool {
         if !matches!(error, ConnectError::Credential { .. }) {
             return false;
         }
@@ -47,8 +54,8 @@ impl DestinationHealth {
         }
     }
 
-    pub async fn mark_unreachable(&self, destination: Uuid, job: Uuid) {
-        if let Err(error) = store::pause_destination(&self.pool, destination, job).await {
+    pub async fn mark_unreachable(&self, DestinationId(destination): DestinationId, job: JobId) {
+        if let Err(error) = store::pause_destination(&self.pool, DestinationId(destination), job).await {
             tracing::warn!(%destination, error = error_chain(&error), "could not record that the destination is unreachable");
         }
     }

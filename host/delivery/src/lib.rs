@@ -16,12 +16,13 @@ mod polls;
 mod probe;
 mod record;
 mod retry;
+mod retry_settings;
 mod slots;
 mod stop_watcher;
 mod worker;
 
 pub use lease_keeper::{LeaseHandle, LeaseKeeper, Renewal, RenewalQuery};
 pub use measure::register_metrics;
-pub use record::RetrySettings;
+pub use retry_settings::RetrySettings;
 pub use stop_watcher::{StopRequestQuery, StopWatcher, WatchGuard};
 pub use worker::{Worker, WorkerParts, policy_input};

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 use waybill_remote::SessionCache;
+use waybill_rules::ids::{AttemptId, DestinationId};
 use waybill_store::SessionSlot;
 
 use crate::fair_share::FairShare;
@@ -63,7 +64,12 @@ impl LimitedSessions {
     }
 
     /// Gives an idle slot to an attempt that is about to claim its job.
-    pub async fn pass_to(&self, destination: Uuid, attempt: Uuid, lease: Duration) -> Option<IdleSlot> {
+    pub async fn pass_to(
+        &self,
+        DestinationId(destination): DestinationId,
+        AttemptId(attempt): AttemptId,
+        lease: Duration,
+    ) -> Option<IdleSlot> {
         let mut idle = self.take(destination).await?;
         if idle.slot.pass_to(attempt, lease).await {
             return Some(idle);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_store::{self as store, Pool, Write};
 use waybill_telemetry::log::error_chain;
 
@@ -13,7 +14,7 @@ pub(crate) fn renewals(pool: Pool, lease: Duration) -> RenewalQuery {
     Arc::new(move |job, attempt| {
         let pool = pool.clone();
         Box::pin(async move {
-            match store::renew(&pool, job, attempt, lease).await {
+            match store::renew(&pool, JobId(job), AttemptId(attempt), lease).await {
                 Ok(Write::Written(())) => Renewal::Renewed,
                 Ok(Write::Refused(_) | Write::Absent) => Renewal::Lost,
                 Err(error) => Renewal::Failed { why: error_chain(&error) },

@@ -5,6 +5,7 @@ use std::time::Duration;
 use waybill_bundle::NamePatterns;
 use waybill_plugin::ServedDestination;
 use waybill_remote::{RemoteError, Session, SessionCache};
+use waybill_rules::ids::{DestinationId, JobId};
 use waybill_rules::job::names::Parts;
 use waybill_rules::job::remedy::Remedy;
 
@@ -33,8 +34,8 @@ pub async fn probe(
             })?;
         }
         Err(error) => {
-            let needs_a_person =
-                error.needs_attention() && !health.met_session_limit(destination.id, job, began, &error).await;
+            let needs_a_person = error.needs_attention()
+                && !health.met_session_limit(DestinationId(destination.id), JobId(job), began, &error).await;
             let remedy = if needs_a_person { Remedy::Person } else { Remedy::Reachable };
             return Err((remedy, error.to_string()));
         }

@@ -26,13 +26,14 @@ use waybill_attempt::{
 use waybill_plugin::{BuiltDelivery, Destination, JobInputs, RowFilter, SeenSources};
 use waybill_remote::{CheckResult, ServerFacts};
 use waybill_rules::export_size::{MemberSizes, Size};
+use waybill_rules::ids::{AttemptId, DestinationId, JobId};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Acknowledged, Answer, Evidence, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
 use waybill_rules::job::quotes::{Fits, Quote};
 use waybill_rules::keeping::{KeepingRules, KeptFile};
-use waybill_rules::policy::{UntakenFile, growing_delay};
+use waybill_rules::policy::UntakenFile;
 use waybill_spool::Spool;
 use waybill_store::{self as store, CheckedServer, FinishedCheck, Pool, ServerFindings, StoreError, Write};
 use waybill_telemetry::log::error_chain;
@@ -40,34 +41,13 @@ use waybill_telemetry::log::error_chain;
 use super::health::DestinationHealth;
 use super::lease_keeper::LeaseHandle;
 use super::retry::retry_while_unavailable;
+use super::retry_settings::RetrySettings;
 
 /// The length of the reconciliation lease under which an earlier attempt's temporary file is removed.
 const RECONCILIATION_LEASE: Duration = Duration::from_secs(120);
-/// The longest time between two checks whether the partner has collected our previous file.
-const LONGEST_NAME_CHECK_DELAY: Duration = Duration::from_mins(5);
 
 /// Why the database refuses an attempt's writes in recovery mode.
 pub(crate) const PAUSED_BY_RECOVERY_MODE: &str = "the job is paused by recovery mode after a restore or failover";
-
-/// How often and how soon a job is tried again.
-#[derive(Debug, Clone)]
-pub struct RetrySettings {
-    /// How many attempts a job gets before it fails.
-    pub max_attempts: i32,
-    /// How long a job waits after it returns to the queue. The wait doubles with each attempt.
-    pub first_backoff: Duration,
-    pub longest_backoff: Duration,
-    /// How long after an unknown outcome the first check of the partner's server is due.
-    pub look_after: Duration,
-}
-
-impl RetrySettings {
-    /// How long a job waits before the next check, once our previous file has been seen this often.
-    pub(crate) fn name_check_delay(&self, checks: u32) -> Duration {
-        growing_delay(checks, self.first_backoff, self.longest_backoff.min(LONGEST_NAME_CHECK_DELAY))
-            .max(Duration::from_secs(1))
-    }
-}
 
 /// One attempt's record in the database.
 pub struct JobRecord {
@@ -200,7 +180,9 @@ impl AttemptRecord for JobRecord {
 
     fn last_set(&self) -> BoxFuture<'_, Result<Vec<SetMember>, RecordError>> {
         Box::pin(async {
-            let files = store::kept_files::files_of_last_set(&self.pool, self.destination, self.job).await;
+            let files =
+                store::kept_files::files_of_last_set(&self.pool, DestinationId(self.destination), JobId(self.job))
+                    .await;
             let files = files.map_err(record_error)?.into_iter();
             Ok(files
                 .map(|one| SetMember { name: one.name, member: one.member, delivery_key: one.delivery_key })
@@ -292,7 +274,9 @@ impl AttemptRecord for JobRecord {
     fn history<'a>(&'a self, place: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, RecordError>> {
         Box::pin(async move {
             let place = final_place(place);
-            let read = self.with_retries(|| store::key_history_at(&self.pool, self.job, self.attempt, place)).await;
+            let read = self
+                .with_retries(|| store::key_history_at(&self.pool, JobId(self.job), AttemptId(self.attempt), place))
+                .await;
             let mut history = read.map_err(record_error)?;
             // A resend needs a free name. It never replaces the file that we delivered last, which may be a newer one.
             history.last.take_if(|_| self.conditions.resends.is_some());
@@ -305,7 +289,7 @@ impl AttemptRecord for JobRecord {
             let Some(original) = self.original else { return Ok(None) };
             let found = store::find_job(&self.pool, original).await.map_err(record_error)?;
             let Some(attempt) = found.and_then(|job| job.attempt) else { return Ok(None) };
-            let on_record = store::attempt_on_record(&self.pool, original, attempt).await;
+            let on_record = store::attempt_on_record(&self.pool, JobId(original), AttemptId(attempt)).await;
             Ok(on_record.map_err(record_error)?.filter(|on_record| on_record.expected.is_some()))
         })
     }
@@ -318,7 +302,7 @@ impl AttemptRecord for JobRecord {
             for (job, attempt) in open {
                 let on_record = match attempt {
                     None => None,
-                    Some(attempt) => store::attempt_on_record(&self.pool, job, attempt)
+                    Some(attempt) => store::attempt_on_record(&self.pool, JobId(job), AttemptId(attempt))
                         .await
                         .map_err(record_error)?
                         .filter(|on_record| on_record.status.is_terminal()),
@@ -334,7 +318,7 @@ impl AttemptRecord for JobRecord {
             let mut earlier = Vec::new();
             for one in store::possible_arrivals(&self.pool, self.job).await? {
                 if one.job != self.job && (one.open || !open) {
-                    earlier.extend(store::attempt_on_record(&self.pool, one.job, one.attempt).await?);
+                    earlier.extend(store::attempt_on_record(&self.pool, JobId(one.job), AttemptId(one.attempt)).await?);
                 }
             }
             Ok(earlier)
@@ -366,14 +350,15 @@ impl AttemptRecord for JobRecord {
         file: Option<&'a UntakenFile>,
     ) -> BoxFuture<'a, Result<(), RecordError>> {
         let delay = self.retries.name_check_delay(1);
-        let join = move || store::name_waits::join(&self.pool, self.job, self.attempt, name, file, delay);
+        let join =
+            move || store::name_waits::join(&self.pool, JobId(self.job), AttemptId(self.attempt), name, file, delay);
         Box::pin(async move { self.with_retries(join).await.map_err(record_error) })
     }
 
     fn pause(&self) -> BoxFuture<'_, ()> {
         self.was_unreachable.store(false, Ordering::SeqCst);
         self.needs_delay.store(true, Ordering::SeqCst);
-        Box::pin(self.health.mark_unreachable(self.destination, self.job))
+        Box::pin(self.health.mark_unreachable(DestinationId(self.destination), JobId(self.job)))
     }
 
     fn intend_removal<'a>(
@@ -408,9 +393,10 @@ impl AttemptRecord for JobRecord {
         let evidence = Evidence::RemovalAnswered { temporary: temporary.to_owned(), answer: answer.clone() };
         Box::pin(async move {
             let (job, attempt) = (earlier.job.id, earlier.job.attempt);
-            let appended = store::append_evidence(&self.pool, job, attempt, &self.worker, &evidence).await;
+            let appended =
+                store::append_evidence(&self.pool, JobId(job), AttemptId(attempt), &self.worker, &evidence).await;
             // A lease that cannot be released expires by itself.
-            if let Err(error) = store::give_back_look(&self.pool, job, attempt, lease_token).await {
+            if let Err(error) = store::give_back_look(&self.pool, JobId(job), AttemptId(attempt), lease_token).await {
                 tracing::warn!(%job, %attempt, error = %error_chain(&error), "the lease for checking an earlier attempt could not be released");
             }
             match appended.map_err(record_error)? {
@@ -478,7 +464,9 @@ impl JobRecord {
 
     async fn append_evidence(&self, evidence: &Evidence) -> Result<(), RecordError> {
         match self
-            .with_retries(|| store::append_evidence(&self.pool, self.job, self.attempt, &self.worker, evidence))
+            .with_retries(|| {
+                store::append_evidence(&self.pool, JobId(self.job), AttemptId(self.attempt), &self.worker, evidence)
+            })
             .await
         {
             Ok(Write::Written(_)) => Ok(()),

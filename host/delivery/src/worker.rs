@@ -21,6 +21,7 @@ use uuid::Uuid;
 use waybill_attempt::{self as attempt, AttemptContext, LastWrite, SharedResources, StopReason, StopSignal};
 use waybill_broker::{Receiver, Subscription, Wakeup};
 use waybill_plugin::{Registry, ServedDestination};
+use waybill_rules::ids::{DestinationId, JobId};
 use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::Status;
@@ -37,7 +38,8 @@ use super::host_choice::{self, HostChoice};
 use super::lease_keeper::LeaseKeeper;
 use super::limited_sessions::{IdleSlot, LimitedSessions};
 use super::probe::probe;
-use super::record::{JobRecord, RetrySettings};
+use super::record::JobRecord;
+use super::retry_settings::RetrySettings;
 use super::slots::WorkerSlots;
 use super::stop_watcher::StopWatcher;
 use crate::polls::{renewals, stop_requests};
@@ -313,7 +315,7 @@ impl WakeupHandler {
                     tracing::error!(error = error_chain(&error), "this host takes no jobs until its spool can be used");
                     return WakeupAction::HandBack(RETRY_PROBE_AFTER);
                 }
-                if is_probe && !self.reserve_probe(read.destination, wakeup.job).await {
+                if is_probe && !self.reserve_probe(DestinationId(read.destination), JobId(wakeup.job)).await {
                     return WakeupAction::HandBack(RETRY_PROBE_AFTER);
                 }
                 if read.pause.is_some() && !self.is_reachable_again(&served, wakeup.job, read.sessions_limited).await {
@@ -328,8 +330,8 @@ impl WakeupHandler {
     }
 
     /// Reserves the probe of an unreachable destination, which only one job at a time may make.
-    async fn reserve_probe(&self, destination: Uuid, job: Uuid) -> bool {
-        match store::take_probe(&self.pool, destination, job, self.lease).await {
+    async fn reserve_probe(&self, DestinationId(destination): DestinationId, job: JobId) -> bool {
+        match store::take_probe(&self.pool, DestinationId(destination), job, self.lease).await {
             Ok(taken) => taken,
             Err(error) => {
                 tracing::warn!(%destination, error = error_chain(&error), "could not reserve the test delivery to an unreachable destination");
@@ -362,7 +364,7 @@ impl WakeupHandler {
             Err((Remedy::Reachable | Remedy::AnotherAttempt, why)) => {
                 tracing::info!(destination = %destination.id, why, "the destination still cannot be reached; its jobs wait");
                 if !self.health.share_asked_wait(destination.id, &destination.account()).await {
-                    self.health.mark_unreachable(destination.id, job).await;
+                    self.health.mark_unreachable(DestinationId(destination.id), JobId(job)).await;
                 }
             }
         }

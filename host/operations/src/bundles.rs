@@ -15,6 +15,7 @@ use uuid::Uuid;
 use waybill_bundle::signatures::SignaturePolicy;
 use waybill_bundle::{BundleFault, Limits, Manifest};
 use waybill_plugin::{Destination, ExaminedBundle, examine_preferring};
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::obstacles::{self, Obstacles};
 use waybill_store::{self as store, DestinationState, JoinOutcome, Pool};
 use waybill_upkeep as upkeep;
@@ -264,7 +265,8 @@ impl DestinationStatus {
 
 /// The error in the bundle that may be the reason why it lacks this destination.
 fn fault_of<'a>(bundle: &'a ExaminedBundle, state: &DestinationState) -> Option<&'a BundleFault> {
-    let own = bundle.refused.iter().find(|one| one.may_be(state.id, state.tenant, &state.name));
+    let own =
+        bundle.refused.iter().find(|one| one.may_be(DestinationId(state.id), TenantId(state.tenant), &state.name));
     let refused = own.or_else(|| bundle.refused.iter().find(|one| one.id.is_none()));
     refused.map(|one| &one.fault).or(bundle.problems.first().filter(|_| bundle.destinations.is_empty()))
 }

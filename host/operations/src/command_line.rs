@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 
 use crate::action::{Action, Input, JobRef, Outcome};
 use crate::message::{Message, Segment};
@@ -24,7 +25,7 @@ pub fn command(action: &Action) -> String {
 }
 
 /// The command that resumes a destination.
-pub fn resume(destination: Uuid, tenant: Uuid) -> String {
+pub fn resume(DestinationId(destination): DestinationId, TenantId(tenant): TenantId) -> String {
     command(&Action::ResumeDestination { tenant, destination })
 }
 

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 use waybill_bundle::{NamePatterns, Protection};
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::keeping::KeepingRules;
 use waybill_rules::policy::DestinationRules;
@@ -183,7 +184,7 @@ impl DestinationProfile {
 pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationProfile, OperationError> {
     let absent = || destinations::not_found(tenant, typed);
     let id = destinations::resolve(pool, tenant, typed).await?.ok_or_else(absent)?;
-    let terms = store::registered_terms(pool, tenant, id).await?.ok_or_else(absent)?;
+    let terms = store::registered_terms(pool, TenantId(tenant), DestinationId(id)).await?.ok_or_else(absent)?;
     let state = store::destination_state(pool, id).await?.ok_or_else(absent)?;
     let manifest = |pointer| terms.manifest.pointer(pointer).unwrap_or(&Value::Null);
     let (contract, rules) = (Contract::deserialize(&terms.contract)?, DestinationRules::from_stored(&terms.rules)?);
@@ -197,7 +198,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
             RecordSummary::default()
         } else {
             let change = crate::ledger_change::describe(pool, id).await?;
-            let refused = crate::standing::refused_rows_at(pool, tenant, id).await?;
+            let refused = crate::standing::refused_rows_at(pool, TenantId(tenant), DestinationId(id)).await?;
             RecordSummary { refused, change, ..store::rows::owed::summary(pool, id).await? }
         },
         keyed_queries,

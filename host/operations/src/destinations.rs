@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_store::obstacles::{self, Obstacles};
 use waybill_store::{self as store, DestinationState, Pool, StoreError, Switch, SwitchOutcome};
@@ -122,9 +123,10 @@ pub struct Resumption {
 /// Marks a destination, given by name or id, as no longer unreachable or in need of attention.
 pub async fn resume(pool: &Pool, tenant: Uuid, typed: &str, by: &str) -> Result<Resumption, OperationError> {
     let destination = resolve(pool, tenant, typed).await?.ok_or_else(|| not_found(tenant, typed))?;
-    let before =
-        store::resume_destination(pool, tenant, destination, by).await?.ok_or_else(|| not_found(tenant, typed))?;
-    let woken = store::wake_waiting(pool, tenant, destination).await?;
+    let before = store::resume_destination(pool, TenantId(tenant), DestinationId(destination), by)
+        .await?
+        .ok_or_else(|| not_found(tenant, typed))?;
+    let woken = store::wake_waiting(pool, TenantId(tenant), DestinationId(destination)).await?;
     let is_disabled =
         woken.is_none() && store::destination_state(pool, destination).await?.is_some_and(|state| !state.enabled);
     Ok(Resumption { destination, before, woken, is_disabled })
@@ -155,15 +157,18 @@ pub async fn enable(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Resul
     let switch = switch(pool, tenant, request).await?;
     let (destination, absent) = (switch.destination, || not_found(tenant, &request.destination));
     let about = |error: OperationError| error.with("destination", destination.to_string());
-    let agreement = store::agreement_in_force(pool, tenant, destination).await?.ok_or_else(absent)?;
-    let check = server_check::agreeing_check(pool, tenant, destination, &agreement).await.map_err(about)?;
+    let agreement =
+        store::agreement_in_force(pool, TenantId(tenant), DestinationId(destination)).await?.ok_or_else(absent)?;
+    let check = server_check::agreeing_check(pool, TenantId(tenant), DestinationId(destination), &agreement)
+        .await
+        .map_err(about)?;
     let was_retired = is_retired(pool, destination).await?;
     match store::enable_destination(pool, &switch, &agreement.contract, check.unwrap_or(Uuid::nil())).await? {
         SwitchOutcome::Switched { before } => Ok(SwitchAnswer {
             destination,
             was_enabled: before,
             was_retired,
-            woken: store::wake_waiting(pool, tenant, destination).await?,
+            woken: store::wake_waiting(pool, TenantId(tenant), DestinationId(destination)).await?,
         }),
         SwitchOutcome::Changed if check.is_none() => {
             let message = Message::new("the server in destinations.toml has not been checked yet; run: ");
@@ -229,8 +234,8 @@ pub fn choose(all: &[DestinationState], typed: &str) -> Result<Option<Uuid>, Ope
 /// The delivery keys that a destination's partner accepts. `None` if it accepts any, or if the destination does not exist.
 pub(crate) async fn accepted_keys(
     pool: &store::Pool,
-    tenant: Uuid,
-    destination: Uuid,
+    tenant: TenantId,
+    destination: DestinationId,
 ) -> Result<Option<KeyPattern>, OperationError> {
     let Some(agreement) = store::agreement_in_force(pool, tenant, destination).await? else { return Ok(None) };
     let key = agreement.manifest.pointer("/names/key").cloned().unwrap_or_default();
@@ -275,7 +280,8 @@ pub(crate) async fn disabled_by(pool: &store::Pool, destination: Uuid) -> Result
 
 /// The command that resumes the destination, if it needs attention.
 pub(crate) fn resumed_by(state: &DestinationState) -> Option<String> {
-    (state.enabled && state.attention.is_some()).then(|| command_line::resume(state.id, state.tenant))
+    (state.enabled && state.attention.is_some())
+        .then(|| command_line::resume(DestinationId(state.id), TenantId(state.tenant)))
 }
 
 /// Resolves a destination's name or id, and refuses one that the tenant does not have.
@@ -295,7 +301,7 @@ pub async fn standing_order(
 ) -> Result<Option<(i64, store::StandingOrder)>, OperationError> {
     let destination = existing(pool, tenant, typed).await?;
     if let Some(order) = new {
-        store::give_standing_order(pool, tenant, destination, order).await?;
+        store::give_standing_order(pool, TenantId(tenant), DestinationId(destination), order).await?;
     }
     Ok(store::standing_order(pool, destination).await?)
 }

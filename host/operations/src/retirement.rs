@@ -2,7 +2,7 @@
 //!
 //! The rules are in `sql/settings/retirement.sql`.
 
-use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::retirements::{self, StillOwed};
 
 use crate::error::OperationError;
@@ -10,7 +10,7 @@ use crate::message::Message;
 use crate::words::{at, counted};
 
 /// A line for each kind of thing that is unfinished, with what to do about it.
-pub fn in_words(owed: &StillOwed, tenant: Uuid, destination: Uuid) -> String {
+pub fn in_words(owed: &StillOwed, TenantId(tenant): TenantId, DestinationId(destination): DestinationId) -> String {
     let own = format!("{destination} --tenant {tenant}");
     let at_it = format!("--tenant {tenant} --destination {destination}");
     let kinds = [

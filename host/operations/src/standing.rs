@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::ids::{DestinationId, JobId, TenantId};
 use waybill_store::answers::summaries::{self, FileStanding, Silence, SilenceState, Standing};
 use waybill_store::owed::problems::{self, FileState};
 use waybill_store::{Pool, StoreError};
@@ -37,11 +38,11 @@ impl Standings {
 
     /// The result for the job's own file.
     pub fn of_file(&self, job: Uuid) -> Option<&Standing> {
-        self.of_file_in(job, job)
+        self.of_file_in(JobId(job), job)
     }
 
     /// The result for one file of the job's set.
-    pub fn of_file_in(&self, job: Uuid, file: Uuid) -> Option<&Standing> {
+    pub fn of_file_in(&self, JobId(job): JobId, file: Uuid) -> Option<&Standing> {
         self.0.get(&job)?.iter().find(|one| one.job == file).map(|one| &one.standing)
     }
 
@@ -60,7 +61,11 @@ impl Standings {
 }
 
 /// How many refused rows of a destination nobody has sent again or written off.
-pub(crate) async fn refused_rows_at(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<u64, StoreError> {
+pub(crate) async fn refused_rows_at(
+    pool: &Pool,
+    TenantId(tenant): TenantId,
+    DestinationId(destination): DestinationId,
+) -> Result<u64, StoreError> {
     const MOST_DELIVERIES: u16 = 200;
     let open = problems::list(pool, Some(&[tenant]), Some(&[destination]), MOST_DELIVERIES).await?.listed;
     let jobs: Vec<_> =

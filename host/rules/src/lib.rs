@@ -12,6 +12,7 @@ pub mod environment;
 pub mod expected;
 pub mod export_size;
 pub mod file_set;
+pub mod ids;
 pub mod job;
 pub mod keeping;
 pub mod name_values;

@@ -4,7 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use uuid::Uuid;
-use waybill_rules::job::model::ClaimedJob;
+use waybill_rules::ids::{AttemptId, DestinationId, JobId, TenantId};
+use waybill_rules::job::evidence::{Evidence, PublishForm};
+use waybill_rules::job::model::{ClaimedJob, Job};
+use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory};
+use waybill_rules::job::status::FailureReason;
 use waybill_store::{self as store, CreationDetails, Setback};
 pub use waybill_store::{
     AgreementInForce, AppliedMigration, AttemptEvent, AttemptStage as Standing, Attention, Authorization, Cancellation,
@@ -19,15 +23,12 @@ pub use waybill_store::{
     ReconciledOutcome as Conclusion, Reconciliation, ReconciliationByHand, RecordedCancellation, RecordedCheck,
     RecordedCreation as Made, RecordedEdit, Release, Released, ReplacementRefused, Resumed, ServerFindings as Showed,
     StoreError, SweptJob as Swept, Switch, SwitchOutcome as Switched, TakeOverKind as Case, TermsEdit, WakeupHint,
-    WakeupHints, WordsMissing, Write, accept_loss, acknowledgment_period, agreement_in_force, all_destinations,
-    append_evidence, attempt_on_record, cancellations_of, claim_look, clear_pause, clock, connect, correct,
-    database_state, destination_state, destinations_of, differing_digests as differ, disable_destination, disabled,
-    edit_terms, edits_of, enable_destination, events_of, fence_earlier, find_check, find_expired, find_job, find_look,
-    find_tenant_job, finish_failed, finish_look, finish_stopped, found, give_back_look, hand_back_wakeup,
-    intend_publish, intend_removal, keep_check, key_history, key_history_at, latest_check, listen_wakeups,
-    mark_attention, migrate, open_attempts, open_earlier_attempts, pause_destination, policy_facts, receive_wakeups,
-    reconcile, reconcile_by_hand, reject, renew, request_cancellation, request_look, resume_destination, settle_wakeup,
-    take_probe, wake_waiting, watch_stop,
+    WakeupHints, WordsMissing, Write, accept_loss, acknowledgment_period, all_destinations, claim_look, clear_pause,
+    clock, connect, correct, database_state, destination_state, destinations_of, differing_digests as differ,
+    disable_destination, disabled, edit_terms, enable_destination, events_of, fence_earlier, find_check, find_expired,
+    find_job, finish_look, found, hand_back_wakeup, intend_removal, keep_check, latest_check, listen_wakeups,
+    mark_attention, migrate, open_earlier_attempts, policy_facts, receive_wakeups, reconcile, reconcile_by_hand,
+    reject, request_cancellation, settle_wakeup, watch_stop,
 };
 
 pub mod take_over {
@@ -132,4 +133,116 @@ pub async fn hint_wakeup(pool: &Pool, destination: Uuid) -> Result<(), StoreErro
 
 pub async fn sweep(pool: &Pool, older_than: Duration, most: u16) -> Result<Vec<Swept>, StoreError> {
     Ok(store::sweep(pool, older_than, most, false).await?.into_iter().flatten().collect())
+}
+
+pub async fn append_evidence(
+    pool: &Pool,
+    job: Uuid,
+    attempt: Uuid,
+    observed_by: &str,
+    evidence: &Evidence,
+) -> Result<Write<i64>, StoreError> {
+    store::append_evidence(pool, JobId(job), AttemptId(attempt), observed_by, evidence).await
+}
+
+pub async fn finish_failed(
+    pool: &Pool,
+    job: Uuid,
+    attempt: Uuid,
+    reason: FailureReason,
+    cause: &str,
+) -> Result<Write<()>, StoreError> {
+    store::finish_failed(pool, JobId(job), AttemptId(attempt), reason, cause).await
+}
+
+pub async fn finish_stopped(pool: &Pool, job: Uuid, attempt: Uuid, during: &str) -> Result<Write<()>, StoreError> {
+    store::finish_stopped(pool, JobId(job), AttemptId(attempt), during).await
+}
+
+pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: PublishForm) -> Result<Write<()>, StoreError> {
+    store::intend_publish(pool, JobId(job), AttemptId(attempt), form).await
+}
+
+pub async fn renew(pool: &Pool, job: Uuid, attempt: Uuid, lease: Duration) -> Result<Write<()>, StoreError> {
+    store::renew(pool, JobId(job), AttemptId(attempt), lease).await
+}
+
+pub async fn agreement_in_force(
+    pool: &Pool,
+    tenant: Uuid,
+    destination: Uuid,
+) -> Result<Option<AgreementInForce>, StoreError> {
+    store::agreement_in_force(pool, TenantId(tenant), DestinationId(destination)).await
+}
+
+pub async fn pause_destination(pool: &Pool, destination: Uuid, job: Uuid) -> Result<Pausing, StoreError> {
+    store::pause_destination(pool, DestinationId(destination), JobId(job)).await
+}
+
+pub async fn resume_destination(
+    pool: &Pool,
+    tenant: Uuid,
+    destination: Uuid,
+    resumed_by: &str,
+) -> Result<Option<Resumed>, StoreError> {
+    store::resume_destination(pool, TenantId(tenant), DestinationId(destination), resumed_by).await
+}
+
+pub async fn take_probe(pool: &Pool, destination: Uuid, job: Uuid, hold: Duration) -> Result<bool, StoreError> {
+    store::take_probe(pool, DestinationId(destination), JobId(job), hold).await
+}
+
+pub async fn attempt_on_record(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<Option<AttemptOnRecord>, StoreError> {
+    store::attempt_on_record(pool, JobId(job), AttemptId(attempt)).await
+}
+
+pub async fn cancellations_of(pool: &Pool, tenant: Uuid, job: Uuid) -> Result<Vec<RecordedCancellation>, StoreError> {
+    store::cancellations_of(pool, TenantId(tenant), JobId(job)).await
+}
+
+pub async fn edits_of(pool: &Pool, tenant: Uuid, job: Uuid) -> Result<Vec<RecordedEdit>, StoreError> {
+    store::edits_of(pool, TenantId(tenant), JobId(job)).await
+}
+
+pub async fn key_history(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<KeyHistory, StoreError> {
+    store::key_history(pool, JobId(job), AttemptId(attempt)).await
+}
+
+pub async fn key_history_at(
+    pool: &Pool,
+    job: Uuid,
+    attempt: Uuid,
+    place: FinalPlace<'_>,
+) -> Result<KeyHistory, StoreError> {
+    store::key_history_at(pool, JobId(job), AttemptId(attempt), place).await
+}
+
+pub async fn find_tenant_job(pool: &Pool, tenant: Uuid, job: Uuid) -> Result<Option<Job>, StoreError> {
+    store::find_tenant_job(pool, TenantId(tenant), JobId(job)).await
+}
+
+pub async fn find_look(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<LaterLooks, StoreError> {
+    store::find_look(pool, JobId(job), AttemptId(attempt)).await
+}
+
+pub async fn request_look(
+    pool: &Pool,
+    tenant: Uuid,
+    job: Uuid,
+    attempt: Uuid,
+    requested_by: &str,
+) -> Result<bool, StoreError> {
+    store::request_look(pool, TenantId(tenant), JobId(job), AttemptId(attempt), requested_by).await
+}
+
+pub async fn open_attempts(pool: &Pool, tenant: Uuid, original: Uuid) -> Result<Vec<OpenAttempt>, StoreError> {
+    store::open_attempts(pool, TenantId(tenant), JobId(original)).await
+}
+
+pub async fn give_back_look(pool: &Pool, job: Uuid, attempt: Uuid, token: Uuid) -> Result<bool, StoreError> {
+    store::give_back_look(pool, JobId(job), AttemptId(attempt), token).await
+}
+
+pub async fn wake_waiting(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<Option<i64>, StoreError> {
+    store::wake_waiting(pool, TenantId(tenant), DestinationId(destination)).await
 }

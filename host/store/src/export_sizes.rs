@@ -5,6 +5,7 @@
 use sqlx::types::Json;
 use uuid::Uuid;
 use waybill_rules::export_size::{MemberSizes, Size, SmallExport};
+use waybill_rules::ids::{AttemptId, DestinationId, JobId};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -30,7 +31,11 @@ pub async fn last_delivered(pool: &Pool, destination: Uuid) -> Result<Option<Siz
 
 /// Reads the sizes of a set's members: first those in this job's previous build, then those in the destination's last
 /// delivery.
-pub async fn of_members(pool: &Pool, job: Uuid, destination: Uuid) -> Result<[MemberSizes; 2], StoreError> {
+pub async fn of_members(
+    pool: &Pool,
+    JobId(job): JobId,
+    DestinationId(destination): DestinationId,
+) -> Result<[MemberSizes; 2], StoreError> {
     let query = sqlx::query!(
         r#"-- store::member_sizes
            SELECT (SELECT sizes FROM member_sizes WHERE job_id = $1) AS "own: Json<MemberSizes>", (
@@ -51,7 +56,12 @@ pub async fn of_members(pool: &Pool, job: Uuid, destination: Uuid) -> Result<[Me
     Ok([row.own, row.last].map(|sizes| sizes.unwrap_or_default().0))
 }
 
-pub async fn note_members(pool: &Pool, job: Uuid, attempt: Uuid, sizes: &MemberSizes) -> Result<(), StoreError> {
+pub async fn note_members(
+    pool: &Pool,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
+    sizes: &MemberSizes,
+) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::note_member_sizes
          INSERT INTO member_sizes (job_id, sizes) SELECT id, $3 FROM export_jobs WHERE id = $1 AND attempt_id = $2 AND status = 'Running'
@@ -61,7 +71,12 @@ pub async fn note_members(pool: &Pool, job: Uuid, attempt: Uuid, sizes: &MemberS
 
 /// Records that a job's export is too small to send, and cancels any earlier approval of it. It writes only while the
 /// attempt owns the job.
-pub async fn hold(pool: &Pool, job: Uuid, attempt: Uuid, small: &SmallExport) -> Result<(), StoreError> {
+pub async fn hold(
+    pool: &Pool,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
+    small: &SmallExport,
+) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::hold_small_export
          INSERT INTO small_exports (job_id, version, size, skip, why)

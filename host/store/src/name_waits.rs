@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use sqlx::types::Json;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::policy::UntakenFile;
 
 use crate::database::error::StoreError;
@@ -28,8 +29,8 @@ pub async fn has_job_ahead(pool: &Pool, job: Uuid, name: &str) -> Result<bool, S
 /// the name, if any. The partner's server is checked for it again after `delay`.
 pub async fn join(
     pool: &Pool,
-    job: Uuid,
-    attempt: Uuid,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
     name: &str,
     file: Option<&UntakenFile>,
     delay: Duration,

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
 use waybill_rules::counting::Counts;
+use waybill_rules::ids::{AttemptId, JobId};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -60,7 +61,12 @@ pub async fn first_number(pool: &Pool, job: Uuid) -> Result<(Option<i64>, Counts
 }
 
 /// Records which pieces a build has made. It must not be repeated.
-pub async fn plan(pool: &Pool, job: Uuid, attempt: Uuid, keys: &[String]) -> Result<PiecesOutcome, StoreError> {
+pub async fn plan(
+    pool: &Pool,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
+    keys: &[String],
+) -> Result<PiecesOutcome, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::plan_pieces
            SELECT to_jsonb(plan_pieces($1, $2, $3)) AS "outcome!: Json<PiecesOutcome>""#,
@@ -74,8 +80,8 @@ pub async fn plan(pool: &Pool, job: Uuid, attempt: Uuid, keys: &[String]) -> Res
 /// Creates the next pieces of the plan.
 pub async fn add(
     pool: &Pool,
-    job: Uuid,
-    attempt: Uuid,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
     pieces: &[NewPiece],
     keep_seconds: u64,
 ) -> Result<PiecesOutcome, StoreError> {

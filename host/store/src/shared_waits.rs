@@ -4,6 +4,7 @@
 //! database.
 
 use uuid::Uuid;
+use waybill_rules::ids::DestinationId;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -40,7 +41,11 @@ pub async fn around(pool: &Pool, destination: Uuid) -> Result<Vec<Waiting>, Stor
 }
 
 /// Opens this destination's ledger question at the `other` destination too, so that it can be answered there now.
-pub async fn share_ledger_question(pool: &Pool, destination: Uuid, other: Uuid) -> Result<(), StoreError> {
+pub async fn share_ledger_question(
+    pool: &Pool,
+    DestinationId(destination): DestinationId,
+    DestinationId(other): DestinationId,
+) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::share_ledger_question
          SELECT FROM share_ledger_question($1, $2)",

@@ -24,6 +24,7 @@ use waybill_plugin::{Bundle, Destination, Registry, ServedDestination};
 use waybill_remote::{LoginLimiter, Names, ServerVisibility, Session, SessionCache, SessionLimits};
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::api::{ReplyFields, UncommittedUpload};
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Acknowledged, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
@@ -136,14 +137,14 @@ impl Inspector {
     pub(super) async fn inspect(
         &self,
         pool: &Pool,
-        job: Uuid,
-        attempt: Uuid,
+        JobId(job): JobId,
+        AttemptId(attempt): AttemptId,
         within: Duration,
     ) -> Result<Result<Inspection, NoInspection>, StoreError> {
         // The clock starts before the attempt is read, so that the elapsed time is never underestimated. Otherwise a
         // late check could seem to fall within the time for which the partner keeps files (`keeps`).
         let began = Instant::now();
-        let Some(attempt) = store::attempt_on_record(pool, job, attempt).await? else {
+        let Some(attempt) = store::attempt_on_record(pool, JobId(job), AttemptId(attempt)).await? else {
             return Ok(Err(NoInspection::NeverAuthorized));
         };
         let Some(expected) = attempt.expected.clone() else { return Ok(Err(NoInspection::NeverAuthorized)) };
@@ -207,7 +208,7 @@ impl Inspector {
         // Since the attempt was read, a person may have given the delivery up and removed its files. A missing trigger
         // is then not the partner's receipt.
         if observation.acknowledgments.iter().any(trigger_receipt::is_receipt) {
-            let now = store::attempt_on_record(pool, job, attempt.job.attempt).await?;
+            let now = store::attempt_on_record(pool, JobId(job), AttemptId(attempt.job.attempt)).await?;
             if now.is_none_or(|now| now.status == Status::Failed) {
                 observation.acknowledgments.retain(|answer| !trigger_receipt::is_receipt(answer));
             }
@@ -222,7 +223,7 @@ impl Inspector {
         if uncommitted_upload == Some(UncommittedUpload::Taken) {
             observation.conclusion = Some(WhyUnknown::TemporaryTaken.as_str().to_owned());
         }
-        let history = store::key_history(pool, job, attempt.job.attempt).await?;
+        let history = store::key_history(pool, JobId(job), AttemptId(attempt.job.attempt)).await?;
         let others = OtherAttempts { expected: &history.others, past_the_fence: history.past_fence };
         let facts = facts_after_look(&attempt, &recorded, &observation, others, began.elapsed());
         Ok(Ok(Inspection {

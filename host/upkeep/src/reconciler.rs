@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_attempt::{remove_temporary, remove_unless_published};
 use waybill_rules::api::UncommittedUpload;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::status::Status;
@@ -165,15 +166,16 @@ impl Reconciler {
         let _log_mask = waybill_telemetry::masking::LogMask::new(move |entry| masks.apply(entry));
         // The check must end before its reconciliation lease does.
         let within = self.settings.lease / 4 * 3;
-        let inspection = match self.inspector.inspect(&self.pool, look.job, look.attempt, within).await? {
-            Ok(inspection) => inspection,
-            // The bundle was removed after the check was claimed, or deliveries use all of the server's sessions.
-            Err(NoInspection::NotServed | NoInspection::NoFreeSession) => return self.settle_from_row(look).await,
-            Err(NoInspection::NeverAuthorized) => {
-                store::finish_look(&self.pool, look, None, NextLook::Never).await?;
-                return Ok(LookResult::NotOurs);
-            }
-        };
+        let inspection =
+            match self.inspector.inspect(&self.pool, JobId(look.job), AttemptId(look.attempt), within).await? {
+                Ok(inspection) => inspection,
+                // The bundle was removed after the check was claimed, or deliveries use all of the server's sessions.
+                Err(NoInspection::NotServed | NoInspection::NoFreeSession) => return self.settle_from_row(look).await,
+                Err(NoInspection::NeverAuthorized) => {
+                    store::finish_look(&self.pool, look, None, NextLook::Never).await?;
+                    return Ok(LookResult::NotOurs);
+                }
+            };
         let result = match inspection.attempt.status {
             Status::OutcomeUnknown => self.try_to_settle(look, &inspection).await,
             Status::Completed | Status::Failed => self.check_recorded_outcome(look, &inspection).await,
@@ -304,7 +306,8 @@ impl Reconciler {
             remove_unless_published(session, &inspection.expected.name, temporary, facts.publish_overwrites()).await;
         tracing::info!(job = %look.job, attempt = %look.attempt, temporary, ?answer, "removal of the temporary file");
         let evidence = Evidence::RemovalAnswered { temporary: temporary.clone(), answer };
-        let appended = store::append_evidence(&self.pool, look.job, look.attempt, run, &evidence).await?;
+        let appended =
+            store::append_evidence(&self.pool, JobId(look.job), AttemptId(look.attempt), run, &evidence).await?;
         if !appended.is_written() {
             tracing::error!(job = %look.job, attempt = %look.attempt, "the answer to a removal could not be recorded, so the absence of that temporary file proves nothing");
         }
@@ -323,7 +326,8 @@ impl Reconciler {
         let answer = remove_temporary(session, temporary).await;
         tracing::info!(job = %look.job, attempt = %look.attempt, temporary, ?answer, "removal of the temporary file of a settled attempt");
         let evidence = Evidence::RemovalAnswered { temporary: temporary.clone(), answer };
-        let appended = store::append_evidence(&self.pool, look.job, look.attempt, run, &evidence).await;
+        let appended =
+            store::append_evidence(&self.pool, JobId(look.job), AttemptId(look.attempt), run, &evidence).await;
         if !appended.as_ref().is_ok_and(Write::is_written) {
             tracing::error!(job = %look.job, attempt = %look.attempt, error = appended.err().map(tracing::field::display), "the removal of the temporary file could not be recorded");
         }
@@ -382,7 +386,9 @@ impl Reconciler {
                 "a check found something other than what was reported or recorded");
         }
         let evidence = Evidence::Observation(observation);
-        Ok(store::append_evidence(&self.pool, look.job, look.attempt, run, &evidence).await?.is_written())
+        Ok(store::append_evidence(&self.pool, JobId(look.job), AttemptId(look.attempt), run, &evidence)
+            .await?
+            .is_written())
     }
 
     async fn postpone(&self, look: &DueLook, inspection: &Inspection, wait: Duration) -> Result<(), StoreError> {

@@ -19,6 +19,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use tokio::time::Instant;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::verdict::{Conclusion, conclude};
 use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
@@ -238,19 +239,20 @@ impl Recovery {
         } else {
             None
         };
-        let inspection =
-            match why_no_look {
-                Some(why) => Err(why),
-                None => self.inspector.inspect(&self.pool, expired.job, expired.attempt, CHECK_TIMEOUT).await?.map_err(
-                    |why| match why {
-                        NoInspection::NotServed => {
-                            "this host does not serve its destination, and no running host reports that it does"
-                        }
-                        NoInspection::NoFreeSession => "all sessions that its server allows were in use",
-                        NoInspection::NeverAuthorized => "its authorization was not recorded",
-                    },
-                ),
-            };
+        let inspection = match why_no_look {
+            Some(why) => Err(why),
+            None => self
+                .inspector
+                .inspect(&self.pool, JobId(expired.job), AttemptId(expired.attempt), CHECK_TIMEOUT)
+                .await?
+                .map_err(|why| match why {
+                    NoInspection::NotServed => {
+                        "this host does not serve its destination, and no running host reports that it does"
+                    }
+                    NoInspection::NoFreeSession => "all sessions that its server allows were in use",
+                    NoInspection::NeverAuthorized => "its authorization was not recorded",
+                }),
+        };
         let inspection = match inspection {
             Ok(inspection) => inspection,
             Err(why) => {
@@ -269,7 +271,8 @@ impl Recovery {
         // The evidence is recorded first, so that the reconciler can use it if the takeover does not settle the
         // outcome.
         let observed = Evidence::Observation(inspection.observation.clone());
-        let appended = store::append_evidence(&self.pool, by.job, by.attempt, &by.run, &observed).await?;
+        let appended =
+            store::append_evidence(&self.pool, JobId(by.job), AttemptId(by.attempt), &by.run, &observed).await?;
         let resolution = match conclusion {
             // If the plugin's call failed, the outcome is left to the reconciler, which has more time.
             Some(Conclusion::Completed(proof)) if appended.is_written() && inspection.observation.call.is_none() => {

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 
 /// The address at which people reach the console. A host knows it from `[http] public_url`, or once it listens.
 #[derive(Debug, Clone, Default)]
@@ -21,7 +22,12 @@ impl ConsoleAddress {
     }
 
     /// The page of a job, or else that of its destination, or else that of the installation.
-    pub(crate) fn about(&self, tenant: Uuid, destination: Uuid, job: Option<Uuid>) -> Option<String> {
+    pub(crate) fn about(
+        &self,
+        TenantId(tenant): TenantId,
+        DestinationId(destination): DestinationId,
+        job: Option<Uuid>,
+    ) -> Option<String> {
         self.page(&match job {
             Some(job) => format!("/jobs/{job}"),
             None if destination.is_nil() => "/system".to_owned(),

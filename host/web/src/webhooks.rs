@@ -15,6 +15,7 @@ use url::Url;
 use uuid::Uuid;
 use waybill_broker::Published;
 use waybill_outbox::{DispatcherSettings, Drain, DrainPolicy, Emission, Emitter};
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::piece_content::PieceContent;
 use waybill_store::{ClaimedEntry, Pool, events};
 use waybill_telemetry::log::error_chain;
@@ -128,7 +129,11 @@ impl Sender {
     async fn send(&self, id: Uuid) -> Emission {
         let body = match events::of_message(&self.pool, id, self.pieces).await {
             Ok(mut event) => {
-                event.data.link = self.console.about(event.data.tenant, event.data.destination, event.data.job);
+                event.data.link = self.console.about(
+                    TenantId(event.data.tenant),
+                    DestinationId(event.data.destination),
+                    event.data.job,
+                );
                 json!(event).to_string()
             }
             Err(error) => return Emission::Failed { code: "event_unreadable", why: error_chain(&error) },

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use sqlx::{AssertSqlSafe, Executor as _};
 use waybill_embedded::postgres::Address;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_store as store;
 use waybill_tests::in_process_host::{DESTINATION, PlannedQuery, TENANT};
@@ -131,7 +132,7 @@ async fn lse_08_a_login_that_the_database_refuses_waits_for_a_person_and_no_othe
     let query =
         waybill_source::Query { sql: "SELECT :tenant".to_owned(), database: waybill_source::Database::Url(url) };
     waybill_source::Queries::new(TENANT, [("rows".to_owned(), query)].into()).open("rows", &[]).await?;
-    assert!(store::resume_destination(&host.api, TENANT, DESTINATION, "ada").await?.is_some());
+    assert!(store::resume_destination(&host.api, TenantId(TENANT), DestinationId(DESTINATION), "ada").await?.is_some());
     let job = host.until_woken(id).await?;
     assert_eq!((job.status, job.attempt_count), (Status::Completed, 2));
     assert_eq!(host.until_ended(other).await?.status, Status::Completed);

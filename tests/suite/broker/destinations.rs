@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, JobId, TenantId};
 use waybill_rules::job::status::Role;
 use waybill_rules::policy::growing_delay;
 use waybill_store::{
@@ -236,29 +237,41 @@ async fn clm_06_a_pause_grows_as_policy_computes_it_and_only_one_job_at_a_time_p
     let db = SeededDatabase::with_clock().await?;
     let (probing, waiting) = (db.queued().await?, db.queued().await?);
     let destination = db.destination;
-    assert!(!store::take_probe(&db.worker, destination, probing, PROBE).await?, "it is not paused");
+    assert!(
+        !store::take_probe(&db.worker, DestinationId(destination), JobId(probing), PROBE).await?,
+        "it is not paused"
+    );
     for failures in 1..=8 {
         let expected = growing_delay(failures, PAUSE_FIRST, PAUSE_CAP);
-        let pausing = store::pause_destination(&db.worker, destination, probing).await?;
+        let pausing = store::pause_destination(&db.worker, DestinationId(destination), JobId(probing)).await?;
         assert_eq!(pausing, PauseOutcome::Paused { failures: i32::try_from(failures)?, delay: expected });
-        let under_way = store::pause_destination(&db.worker, destination, waiting).await?;
+        let under_way = store::pause_destination(&db.worker, DestinationId(destination), JobId(waiting)).await?;
         assert_eq!(under_way, PauseOutcome::AlreadyPaused, "one outage counted twice");
         let pause = facts(&db, waiting, None).await?.pause.context("no pause")?;
         assert!(
             pause.left <= expected && pause.left + pause.since >= expected.saturating_sub(Duration::from_millis(1))
         );
-        assert!(!store::take_probe(&db.worker, destination, probing, PROBE).await?, "its delay is not over");
+        assert!(
+            !store::take_probe(&db.worker, DestinationId(destination), JobId(probing), PROBE).await?,
+            "its delay is not over"
+        );
 
         db.database.pass("15 minutes").await?;
-        assert!(store::take_probe(&db.worker, destination, probing, PROBE).await?);
-        assert!(!store::take_probe(&db.worker, destination, waiting, PROBE).await?, "two jobs probe at once");
+        assert!(store::take_probe(&db.worker, DestinationId(destination), JobId(probing), PROBE).await?);
+        assert!(
+            !store::take_probe(&db.worker, DestinationId(destination), JobId(waiting), PROBE).await?,
+            "two jobs probe at once"
+        );
         assert_eq!(facts(&db, waiting, None).await?.pause.context("no pause")?.probing, Some(probing));
         assert_eq!(facts(&db, probing, None).await?.pause.context("no pause")?.probing, None, "it waits for itself");
     }
     assert!(store::clear_pause(&db.worker, destination).await?);
     assert!(!store::clear_pause(&db.worker, destination).await?);
     assert_eq!(facts(&db, waiting, None).await?.pause, None);
-    assert_eq!(store::pause_destination(&db.worker, Uuid::new_v4(), probing).await?, PauseOutcome::Absent);
+    assert_eq!(
+        store::pause_destination(&db.worker, DestinationId(Uuid::new_v4()), JobId(probing)).await?,
+        PauseOutcome::Absent
+    );
     Ok(())
 }
 
@@ -266,14 +279,20 @@ async fn clm_06_a_pause_grows_as_policy_computes_it_and_only_one_job_at_a_time_p
 async fn clm_06_a_job_remains_the_probe_exactly_as_long_as_its_attempt_lives() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let (first, second) = (db.queued().await?, db.queued().await?);
-    let _ = store::pause_destination(&db.worker, db.destination, first).await?;
+    let _ = store::pause_destination(&db.worker, DestinationId(db.destination), JobId(first)).await?;
     db.database.pass("15 minutes").await?;
-    assert!(store::take_probe(&db.worker, db.destination, first, PROBE).await?);
+    assert!(store::take_probe(&db.worker, DestinationId(db.destination), JobId(first), PROBE).await?);
     let claimed = db.claimed(first).await?;
     db.database.pass("21 seconds").await?;
-    assert!(!store::take_probe(&db.worker, db.destination, second, PROBE).await?, "a build is under way");
+    assert!(
+        !store::take_probe(&db.worker, DestinationId(db.destination), JobId(second), PROBE).await?,
+        "a build is under way"
+    );
     db.expire(Attempt { job: first, attempt: claimed.attempt }).await?;
-    assert!(store::take_probe(&db.worker, db.destination, second, PROBE).await?, "a dead worker kept the probe");
+    assert!(
+        store::take_probe(&db.worker, DestinationId(db.destination), JobId(second), PROBE).await?,
+        "a dead worker kept the probe"
+    );
     let state = store::destination_state(&db.worker, db.destination).await?.context("it is gone")?;
     assert_eq!(state.pause.context("no pause")?.probing, Some(second));
     Ok(())
@@ -283,18 +302,18 @@ async fn clm_06_a_job_remains_the_probe_exactly_as_long_as_its_attempt_lives() -
 async fn clm_06_only_the_probing_jobs_own_running_attempt_keeps_the_probe() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let (first, second, stranger) = (db.queued().await?, db.queued().await?, db.queued().await?);
-    let probe = async |job| store::take_probe(&db.worker, db.destination, job, PROBE).await;
-    let _ = store::pause_destination(&db.worker, db.destination, first).await?;
+    let probe = async |job| store::take_probe(&db.worker, DestinationId(db.destination), job, PROBE).await;
+    let _ = store::pause_destination(&db.worker, DestinationId(db.destination), JobId(first)).await?;
     db.database.pass("15 minutes").await?;
-    assert!(probe(first).await?);
+    assert!(probe(JobId(first)).await?);
     db.claimed(stranger).await?;
     db.database.pass("21 seconds").await?;
-    assert!(probe(second).await?, "a stranger's attempt kept the probe");
+    assert!(probe(JobId(second)).await?, "a stranger's attempt kept the probe");
     let attempt = Attempt { job: second, attempt: db.claimed(second).await?.attempt };
     db.database.pass("21 seconds").await?;
-    assert!(!probe(first).await?, "a build is under way");
+    assert!(!probe(JobId(first)).await?, "a build is under way");
     assert_eq!(db.authorize(attempt).await?, Authorization::Authorized);
-    assert!(probe(first).await?, "past cutoff two it has reached the partner");
+    assert!(probe(JobId(first)).await?, "past cutoff two it has reached the partner");
     Ok(())
 }
 
@@ -315,7 +334,9 @@ async fn clm_06_attention_stays_until_someone_clears_it() -> anyhow::Result<()> 
     assert_eq!(state.attention.context("unmarked")?.since, since);
     store::clear_pause(&db.worker, db.destination).await?;
     assert!(facts(&db, job, None).await?.attention.is_some());
-    assert!(store::resume_destination(&db.api, db.tenant, db.destination, "rosa").await?.is_some());
+    assert!(
+        store::resume_destination(&db.api, TenantId(db.tenant), DestinationId(db.destination), "rosa").await?.is_some()
+    );
     assert_eq!(facts(&db, job, None).await?.attention, None);
     assert!(!store::mark_attention(&db.worker, Uuid::new_v4(), "nobody").await?);
     Ok(())
@@ -418,7 +439,9 @@ async fn plg_01_enabling_verifies_that_its_check_and_contract_are_still_current(
     let moved = JoinedDestination { digests: json!({ "checked": "moved" }), ..destination.clone() };
     assert_eq!(join(&db, &moved).await?, JoinOutcome::Joined, "the operator's part is free");
     assert_eq!(enable(&switch, &contract, second).await?, SwitchOutcome::Changed, "the check was another server's");
-    let agreed = store::agreement_in_force(&db.api, db.tenant, destination.id).await?.context("it is gone")?;
+    let agreed = store::agreement_in_force(&db.api, TenantId(db.tenant), DestinationId(destination.id))
+        .await?
+        .context("it is gone")?;
     assert_eq!(agreed.checked.as_deref(), Some("moved"));
     let of_the_other = FinishedCheck { checked: "moved".to_owned(), ..check_of(destination.id, "other", json!({})) };
     assert!(store::keep_check(&db.worker, of_the_other).await?);
@@ -434,8 +457,15 @@ async fn plg_01_enabling_verifies_that_its_check_and_contract_are_still_current(
     let others = format!("SELECT count(*) FROM destinations WHERE id <> '{}' AND NOT enabled", destination.id);
     assert_eq!(db.count(&others).await?, 0);
     let unknown = store::keep_check(&db.worker, check_of(Uuid::new_v4(), "openssh", json!({}))).await?;
-    assert!(!unknown && store::agreement_in_force(&db.api, Uuid::new_v4(), destination.id).await?.is_none());
-    let agreed = store::agreement_in_force(&db.api, db.tenant, destination.id).await?.context("it is gone")?;
+    assert!(
+        !unknown
+            && store::agreement_in_force(&db.api, TenantId(Uuid::new_v4()), DestinationId(destination.id))
+                .await?
+                .is_none()
+    );
+    let agreed = store::agreement_in_force(&db.api, TenantId(db.tenant), DestinationId(destination.id))
+        .await?
+        .context("it is gone")?;
     assert_eq!((agreed.contract, agreed.manifest), (contract, destination.manifest));
     Ok(())
 }

@@ -1,5 +1,6 @@
 use serde_json::json;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::facts::{FileFacts, Sha256};
 use waybill_rules::job::on_record::KeyHistory;
 use waybill_rules::job::status::{FailureReason, Role};
@@ -7,7 +8,7 @@ use waybill_store::{self as store, Authorization, DeliveryOutcome, FileToAuthori
 use waybill_tests::{Attempt, SeededDatabase};
 
 async fn history(db: &SeededDatabase, of: Attempt) -> anyhow::Result<KeyHistory> {
-    Ok(store::key_history(&db.worker, of.job, of.attempt).await?)
+    Ok(store::key_history(&db.worker, JobId(of.job), AttemptId(of.attempt)).await?)
 }
 
 /// A replacement as its creation writes it.
@@ -106,7 +107,7 @@ async fn rpl_07_under_a_reused_name_the_other_keys_count_and_the_last_delivery_i
     let of = db.running().await?;
     assert_eq!(history(&db, of).await?, KeyHistory::default(), "nothing says yet which name it is for");
     let place = FinalPlace { endpoint: "SFTP.partner.test:22", directory: "/UPLOAD/", last_part: "weekly.CSV" };
-    let before = store::key_history_at(&db.worker, of.job, of.attempt, place).await?;
+    let before = store::key_history_at(&db.worker, JobId(of.job), AttemptId(of.attempt), place).await?;
     assert_eq!(before.others, files);
     assert_eq!(before.last, files[1], "what was not delivered is not the last delivery");
     assert_eq!(before.past_fence, 0, "other keys' fences are not this key's");
@@ -115,7 +116,7 @@ async fn rpl_07_under_a_reused_name_the_other_keys_count_and_the_last_delivery_i
     assert_eq!(history(&db, of).await?, before);
     let another = FinalPlace { last_part: "monthly.csv", ..place };
     let fresh = claimed(&db, db.queued().await?).await?;
-    let none = store::key_history_at(&db.worker, fresh.job, fresh.attempt, another).await?;
+    let none = store::key_history_at(&db.worker, JobId(fresh.job), AttemptId(fresh.attempt), another).await?;
     assert_eq!(none, KeyHistory::default());
     Ok(())
 }
@@ -124,9 +125,15 @@ async fn rpl_07_under_a_reused_name_the_other_keys_count_and_the_last_delivery_i
 async fn ops_04_an_attempt_that_the_database_may_have_lost_counts_as_unknown_in_the_history() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let original = db.running().await?;
-    store::finish_failed(&db.worker, original.job, original.attempt, FailureReason::BuildFailed, "no rows")
-        .await?
-        .written();
+    store::finish_failed(
+        &db.worker,
+        JobId(original.job),
+        AttemptId(original.attempt),
+        FailureReason::BuildFailed,
+        "no rows",
+    )
+    .await?
+    .written();
     let replacement = claimed(&db, replacement(&db, original.job).await?).await?;
     assert_eq!(history(&db, replacement).await?, KeyHistory::default());
 

@@ -1,6 +1,7 @@
 //! Policy and cutoff 1, seen from outside the worker.
 
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::{self as store, Claim, Edit, NewJob, NewReplacement, TermsEdit, Write};
 use waybill_tests::in_process_host::{DESTINATION, TENANT};
@@ -45,7 +46,8 @@ async fn clm_05_a_key_that_the_partner_does_not_accept_is_rejected_and_a_replace
         digests: digests(),
     };
     anyhow::ensure!(store::claim(&pool, claim, None).await?.is_written(), "the claim was refused");
-    let failed = store::finish_failed(&pool, original, attempt, FailureReason::BuildFailed, "no rows").await?;
+    let failed =
+        store::finish_failed(&pool, JobId(original), AttemptId(attempt), FailureReason::BuildFailed, "no rows").await?;
     anyhow::ensure!(failed.is_written(), "the end was refused");
     let replacement = NewReplacement {
         id: Uuid::now_v7(),

@@ -1,5 +1,6 @@
 //! A server is checked once, and again when it has changed. A result that contradicts the contract stops the destination.
 
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::evidence::{Evidence, PublishForm};
 use waybill_rules::job::status::{EventKind, Status};
 use waybill_store as store;
@@ -70,7 +71,7 @@ async fn overwriting(server: &SftpServer, directory: &std::path::Path) -> anyhow
 
 /// Resumes the destination, as a person does after a fix.
 async fn resume(host: &InProcessHost) -> anyhow::Result<()> {
-    let resumed = store::resume_destination(&host.api, TENANT, DESTINATION, "ada").await?;
+    let resumed = store::resume_destination(&host.api, TenantId(TENANT), DestinationId(DESTINATION), "ada").await?;
     anyhow::ensure!(resumed.is_some_and(|found| found.attention_why.is_some()), "nothing had needed attention");
     sqlx::query("UPDATE wakeups SET ready_at = clock_timestamp()").execute(&host.admin).await?;
     Ok(())

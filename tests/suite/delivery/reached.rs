@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_store::{self as store, Cancellation};
 use waybill_tests::in_process_host::{DESTINATION, TENANT};
@@ -56,8 +57,11 @@ async fn del_08_a_fixed_destination_is_resumed_by_a_named_person_and_its_job_is_
     let id = host.create().await?;
     assert_one_attempt_then_deferred(&host, id).await?;
     std::fs::write(&file, right)?;
-    assert_eq!(store::resume_destination(&host.api, Uuid::new_v4(), DESTINATION, "ada").await?, None);
-    let found = store::resume_destination(&host.api, TENANT, DESTINATION, "ada").await?;
+    assert_eq!(
+        store::resume_destination(&host.api, TenantId(Uuid::new_v4()), DestinationId(DESTINATION), "ada").await?,
+        None
+    );
+    let found = store::resume_destination(&host.api, TenantId(TENANT), DestinationId(DESTINATION), "ada").await?;
     assert!(found.is_some_and(|found| found.attention_why.is_some_and(|why| why.contains("rejects the login"))));
     let recorded: (String, String) = sqlx::query_as(
         "SELECT actor, detail ->> 'attention_why' FROM audit WHERE action = 'resume_destination' AND target = $1",
@@ -66,7 +70,7 @@ async fn del_08_a_fixed_destination_is_resumed_by_a_named_person_and_its_job_is_
     .fetch_one(&host.admin)
     .await?;
     assert!(recorded.0 == "ada" && recorded.1.contains("rejects the login"), "{recorded:?}");
-    assert_eq!(store::wake_waiting(&host.api, TENANT, DESTINATION).await?, Some(1));
+    assert_eq!(store::wake_waiting(&host.api, TenantId(TENANT), DestinationId(DESTINATION)).await?, Some(1));
     let job = host.until(id, Status::Completed).await?;
     assert_eq!(job.attempt_count, 2);
     let states = store::destinations_of(&host.api, TENANT).await?;

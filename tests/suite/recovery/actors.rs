@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use serde_json::json;
 use sqlx::Executor;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::status::{EventKind, FailureReason, Role};
@@ -145,10 +146,16 @@ impl Actors {
     /// The host's own confirmation that the attempt's temporary file is gone.
     pub async fn confirm_removal(&self, of: Attempt) -> anyhow::Result<()> {
         let receipt = Receipt { temporary_removed: Some(true), ..Receipt::default() };
-        store::append_evidence(&self.reconciler, of.job, of.attempt, "reconciler-1", &Evidence::Observation(receipt))
-            .await?
-            .written()
-            .context("the attempt was never claimed")?;
+        store::append_evidence(
+            &self.reconciler,
+            JobId(of.job),
+            AttemptId(of.attempt),
+            "reconciler-1",
+            &Evidence::Observation(receipt),
+        )
+        .await?
+        .written()
+        .context("the attempt was never claimed")?;
         Ok(())
     }
 

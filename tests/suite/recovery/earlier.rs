@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::facts::Sha256;
 use waybill_store::take_over::Resolution;
 use waybill_store::{self as store, FenceRequest, ReconciledOutcome};
@@ -59,10 +60,16 @@ async fn rpl_09_only_one_caller_at_a_time_can_lease_the_check_of_an_earlier_atte
     assert_eq!((evidence(&actors, earlier).await?, evidence(&actors, bystander).await?), (1, 0));
     assert!(!fence(&actors, fencing(of, earlier)).await?, "the look is held");
     assert_eq!(evidence(&actors, earlier).await?, 1);
-    assert!(!store::give_back_look(&actors.worker, earlier.job, earlier.attempt, Uuid::new_v4()).await?);
-    assert!(!store::give_back_look(&actors.worker, bystander.job, earlier.attempt, first.token).await?);
-    assert!(!store::give_back_look(&actors.worker, earlier.job, bystander.attempt, first.token).await?);
-    assert!(store::give_back_look(&actors.worker, earlier.job, earlier.attempt, first.token).await?);
+    assert!(
+        !store::give_back_look(&actors.worker, JobId(earlier.job), AttemptId(earlier.attempt), Uuid::new_v4()).await?
+    );
+    assert!(
+        !store::give_back_look(&actors.worker, JobId(bystander.job), AttemptId(earlier.attempt), first.token).await?
+    );
+    assert!(
+        !store::give_back_look(&actors.worker, JobId(earlier.job), AttemptId(bystander.attempt), first.token).await?
+    );
+    assert!(store::give_back_look(&actors.worker, JobId(earlier.job), AttemptId(earlier.attempt), first.token).await?);
 
     let second = FenceRequest { lease: Duration::ZERO, ..fencing(of, earlier) };
     assert!(fence(&actors, second).await?);

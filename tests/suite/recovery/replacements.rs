@@ -1,6 +1,7 @@
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId, TenantId};
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::{
@@ -56,7 +57,10 @@ async fn rpl_01_only_what_may_not_have_been_delivered_is_replaced() -> anyhow::R
     let actors = Actors::new().await?;
     let failed = async |reason| {
         let of = actors.running().await?;
-        store::finish_failed(&actors.worker, of.job, of.attempt, reason, "cause").await?.written().context("failed")?;
+        store::finish_failed(&actors.worker, JobId(of.job), AttemptId(of.attempt), reason, "cause")
+            .await?
+            .written()
+            .context("failed")?;
         anyhow::Ok(of.job)
     };
     let exhausted = actors.silent(TakeOverKind::Exhaust).await?;
@@ -219,7 +223,10 @@ async fn bring(actors: &Actors, original: Uuid, status: Status, reason: FailureR
         Status::Stopped => {
             let of = running().await?;
             actors.cancel(of.job).await?;
-            store::finish_stopped(worker, of.job, of.attempt, "building").await?.written().context("stopped")?;
+            store::finish_stopped(worker, JobId(of.job), AttemptId(of.attempt), "building")
+                .await?
+                .written()
+                .context("stopped")?;
         }
         Status::Failed if reason == FailureReason::NotDelivered => finish(NOT_DELIVERED).await?,
         Status::Failed if reason == FailureReason::AttemptsExhausted => {
@@ -229,7 +236,10 @@ async fn bring(actors: &Actors, original: Uuid, status: Status, reason: FailureR
         }
         Status::Failed => {
             let of = running().await?;
-            store::finish_failed(worker, of.job, of.attempt, reason, "cause").await?.written().context("failed")?;
+            store::finish_failed(worker, JobId(of.job), AttemptId(of.attempt), reason, "cause")
+                .await?
+                .written()
+                .context("failed")?;
         }
         Status::Completed => finish(DeliveryOutcome::Completed).await?,
         Status::OutcomeUnknown => finish(DeliveryOutcome::OutcomeUnknown).await?,
@@ -384,8 +394,14 @@ async fn rpl_08_a_replacement_keeps_its_originals_destination_and_name() -> anyh
     let of = Attempt { job, attempt: actors.claimed(job).await?.attempt };
     let refused = actors.authorize(of).await?;
     assert!(matches!(refused, Authorization::DiffersFromEarlier { .. }), "a name of its own: {refused:?}");
-    let failed =
-        store::finish_failed(&actors.worker, job, of.attempt, FailureReason::BuildFailed, "another name").await?;
+    let failed = store::finish_failed(
+        &actors.worker,
+        JobId(job),
+        AttemptId(of.attempt),
+        FailureReason::BuildFailed,
+        "another name",
+    )
+    .await?;
     assert!(failed.is_written());
     Ok(())
 }
@@ -427,13 +443,13 @@ async fn rpl_09_an_attempt_is_closed_by_an_absent_fence_or_a_confirmed_removal()
     let wordless = |original| NewReplacement { cannot_upload: None, ..actors.new_replacement(original) };
 
     let never_fenced = actors.unknown(false).await?;
-    assert_eq!(store::open_attempts(&actors.api, actors.tenant, never_fenced.job).await?, []);
+    assert_eq!(store::open_attempts(&actors.api, TenantId(actors.tenant), JobId(never_fenced.job)).await?, []);
     assert_eq!(store::create_replacement(&actors.api, wordless(never_fenced.job), false).await?, Ok(()));
 
     let removed = actors.unknown(true).await?;
-    assert_eq!(store::open_attempts(&actors.api, actors.tenant, removed.job).await?.len(), 1);
+    assert_eq!(store::open_attempts(&actors.api, TenantId(actors.tenant), JobId(removed.job)).await?.len(), 1);
     actors.confirm_removal(removed).await?;
-    assert_eq!(store::open_attempts(&actors.api, actors.tenant, removed.job).await?, []);
+    assert_eq!(store::open_attempts(&actors.api, TenantId(actors.tenant), JobId(removed.job)).await?, []);
     assert_eq!(store::create_replacement(&actors.api, wordless(removed.job), false).await?, Ok(()));
 
     // An earlier replacement counts as well as the original.
@@ -455,9 +471,9 @@ async fn rpl_09_ops_04_a_lost_fence_leaves_an_attempt_open() -> anyhow::Result<(
     let actors = Actors::new().await?;
     let of = actors.unknown(false).await?;
     actors.forget_history(of.job).await?;
-    let open = store::open_attempts(&actors.api, actors.tenant, of.job).await?;
+    let open = store::open_attempts(&actors.api, TenantId(actors.tenant), JobId(of.job)).await?;
     assert!(matches!(open.as_slice(), [open] if open.job == of.job && !open.publish_intended), "{open:?}");
     actors.accept_loss(of.job, true).await?;
-    assert_eq!(store::open_attempts(&actors.api, actors.tenant, of.job).await?, []);
+    assert_eq!(store::open_attempts(&actors.api, TenantId(actors.tenant), JobId(of.job)).await?, []);
     Ok(())
 }

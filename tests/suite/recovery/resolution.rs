@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::take_over::{self, Resolution, Resolve};
@@ -121,8 +122,13 @@ async fn rec_05_an_attempt_that_was_never_authorized_does_not_prevent_completing
 -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let original = actors.running().await?;
-    let failed =
-        store::finish_failed(&actors.worker, original.job, original.attempt, FailureReason::BuildFailed, "no rows");
+    let failed = store::finish_failed(
+        &actors.worker,
+        JobId(original.job),
+        AttemptId(original.attempt),
+        FailureReason::BuildFailed,
+        "no rows",
+    );
     assert!(failed.await?.is_written());
     let replacement = actors.replacement_under_way(original.job, SAME).await?;
     actors.expire(replacement).await?;
@@ -139,7 +145,13 @@ async fn fen_02_a_takeover_waits_for_an_open_fence_and_never_becomes_not_deliver
     let intended = tokio::spawn({
         let pool = actors.worker.clone();
         async move {
-            store::intend_publish(&pool, of.job, of.attempt, waybill_rules::job::evidence::PublishForm::Rename).await
+            store::intend_publish(
+                &pool,
+                JobId(of.job),
+                AttemptId(of.attempt),
+                waybill_rules::job::evidence::PublishForm::Rename,
+            )
+            .await
         }
     });
     let intending = actors.blocked_by(held.pid).await?;
@@ -173,7 +185,13 @@ async fn fen_01_fen_02_a_fence_waits_for_an_open_takeover_and_is_then_refused() 
     let intended = tokio::spawn({
         let pool = actors.worker.clone();
         async move {
-            store::intend_publish(&pool, of.job, of.attempt, waybill_rules::job::evidence::PublishForm::Rename).await
+            store::intend_publish(
+                &pool,
+                JobId(of.job),
+                AttemptId(of.attempt),
+                waybill_rules::job::evidence::PublishForm::Rename,
+            )
+            .await
         }
     });
     actors.blocked_by(taking).await?;

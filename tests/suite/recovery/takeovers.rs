@@ -1,5 +1,6 @@
 use anyhow::Context;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::take_over::{self, TakeOver};
 use waybill_store::{self as store, Authorization, TakeOverKind, Write};
@@ -101,7 +102,7 @@ async fn rcv_01_rcv_02_rcv_03_a_takeover_requires_the_right_attempt_an_expired_l
         let refused = actors.take_over(case, of, "run-1").await?;
         assert!(matches!(&refused, Write::Refused(found) if !found.history_known), "{case:?}: {refused:?}");
 
-        assert!(store::renew(&actors.worker, of.job, of.attempt, LEASE).await?.is_written());
+        assert!(store::renew(&actors.worker, JobId(of.job), AttemptId(of.attempt), LEASE).await?.is_written());
         actors.accept_loss(of.job, false).await?;
         let refused = actors.take_over(case, of, "run-1").await?;
         assert!(
@@ -134,7 +135,7 @@ async fn rcv_05_if_the_takeover_comes_first_the_late_authorization_is_refused() 
     assert_eq!(actors.authorize(of).await?, Authorization::LeaseLapsed);
     let renewed = tokio::spawn({
         let pool = actors.worker.clone();
-        async move { store::renew(&pool, of.job, of.attempt, LEASE).await }
+        async move { store::renew(&pool, JobId(of.job), AttemptId(of.attempt), LEASE).await }
     });
     actors.blocked_by(requeuing).await?;
     held.roll_back().await?;
@@ -152,7 +153,7 @@ async fn rcv_05_if_the_authorization_comes_first_the_takeover_waits_and_is_refus
     let of = actors.running().await?;
     // The lease is long enough for the authorization to begin, and expires while the authorization is uncommitted.
     let short = std::time::Duration::from_secs(2);
-    assert!(store::renew(&actors.worker, of.job, of.attempt, short).await?.is_written());
+    assert!(store::renew(&actors.worker, JobId(of.job), AttemptId(of.attempt), short).await?.is_written());
     let held = actors.hold(Role::Worker, of, EventKind::DeliveryAuthorized).await?;
     let authorized = tokio::spawn({
         let (pool, delivery) = (actors.worker.clone(), SeededDatabase::delivery(of));
@@ -225,7 +226,7 @@ async fn lse_06_an_expired_lease_is_renewed_until_the_takeover_commits() -> anyh
     for case in [TakeOverKind::Requeue, TakeOverKind::Resolve] {
         let of = actors.silent(case).await?;
         assert!(
-            store::renew(&actors.worker, of.job, of.attempt, LEASE).await?.is_written(),
+            store::renew(&actors.worker, JobId(of.job), AttemptId(of.attempt), LEASE).await?.is_written(),
             "{case:?}: expiry ends nothing"
         );
         actors.expire(of).await?;
@@ -237,7 +238,7 @@ async fn lse_06_an_expired_lease_is_renewed_until_the_takeover_commits() -> anyh
         let taking = actors.blocked_by(held.pid).await?;
         let renewed = tokio::spawn({
             let pool = actors.worker.clone();
-            async move { store::renew(&pool, of.job, of.attempt, LEASE).await }
+            async move { store::renew(&pool, JobId(of.job), AttemptId(of.attempt), LEASE).await }
         });
         actors.blocked_by(taking).await?;
         held.roll_back().await?;
@@ -254,7 +255,7 @@ async fn lse_07_a_renewal_after_the_scan_prevents_the_takeover() -> anyhow::Resu
         let of = actors.silent(case).await?;
         let nominated = store::find_expired(&actors.recovery, None, 1).await?.pop().context("nominated")?;
         assert_eq!(nominated.case(MAX_ATTEMPTS), case);
-        assert!(store::renew(&actors.worker, of.job, of.attempt, LEASE).await?.is_written());
+        assert!(store::renew(&actors.worker, JobId(of.job), AttemptId(of.attempt), LEASE).await?.is_written());
         assert!(
             matches!(actors.take_over(case, of, "run-1").await?, Write::Refused(found) if found.attempt == Some(of.attempt)),
             "{case:?}"

@@ -3,6 +3,7 @@
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId, TenantId};
 use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::status::{EventKind, FailureReason, Role};
@@ -23,7 +24,11 @@ async fn evidence_is_appended_once_however_many_events_an_attempt_has() -> anyho
     let actors = Actors::new().await?;
     let of = bring(&actors, &actors.new_job(), Stage::Intended).await?;
     let receipt = Evidence::Receipt(Receipt::default());
-    assert!(store::append_evidence(&actors.worker, of.job, of.attempt, "worker-1", &receipt).await?.is_written());
+    assert!(
+        store::append_evidence(&actors.worker, JobId(of.job), AttemptId(of.attempt), "worker-1", &receipt)
+            .await?
+            .is_written()
+    );
     let kinds = actors.kinds(of.job).await?;
     assert_eq!(kinds.iter().filter(|kind| **kind == EventKind::DeliveryEvidence).count(), 1, "{kinds:?}");
     Ok(())
@@ -48,7 +53,13 @@ async fn rpl_08_a_replacements_name_is_compared_with_the_original_and_not_with_a
     let original = bring(&actors, &actors.new_job(), Stage::Unknown).await?;
     let first = actors.replacement(original.job).await?;
     let first = Attempt { job: first, attempt: actors.claimed(first).await?.attempt };
-    let failed = store::finish_failed(&actors.worker, first.job, first.attempt, FailureReason::BuildFailed, "no rows");
+    let failed = store::finish_failed(
+        &actors.worker,
+        JobId(first.job),
+        AttemptId(first.attempt),
+        FailureReason::BuildFailed,
+        "no rows",
+    );
     assert!(failed.await?.is_written());
     let second = actors.replacement(original.job).await?;
     let second = Attempt { job: second, attempt: actors.claimed(second).await?.attempt };
@@ -228,9 +239,15 @@ async fn rec_04_without_an_acknowledgment_period_a_settled_job_gets_no_check() -
 async fn an_attempt_that_failed_under_a_stop_request_is_not_stopped_as_well() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let of = bring(&actors, &actors.new_job(), Stage::Stopping).await?;
-    let failed = store::finish_failed(&actors.worker, of.job, of.attempt, FailureReason::BuildFailed, "no rows");
+    let failed = store::finish_failed(
+        &actors.worker,
+        JobId(of.job),
+        AttemptId(of.attempt),
+        FailureReason::BuildFailed,
+        "no rows",
+    );
     assert!(failed.await?.is_written());
-    let stopped = store::finish_stopped(&actors.worker, of.job, of.attempt, "building").await?;
+    let stopped = store::finish_stopped(&actors.worker, JobId(of.job), AttemptId(of.attempt), "building").await?;
     assert!(matches!(stopped, Write::Refused(_)), "{stopped:?}");
     Ok(())
 }
@@ -262,10 +279,10 @@ async fn ops_04_a_loss_that_was_accepted_before_a_job_was_created_does_not_conce
     assert_eq!(actors.run(Role::Corrector, lost).await?, 1);
     let [original, replacement] = replaced(&actors, actors.tenant, actors.destination, "spring").await?;
     let expected = store::find_job(&actors.worker, original.job).await?.context("the original")?.expected;
-    let history = store::key_history(&actors.worker, replacement.job, replacement.attempt).await?;
+    let history = store::key_history(&actors.worker, JobId(replacement.job), AttemptId(replacement.attempt)).await?;
     assert_eq!((history.others, history.past_fence), (vec![expected], 1));
     assert_eq!(actors.run(Role::Corrector, lost).await?, 1);
-    let history = store::key_history(&actors.worker, replacement.job, replacement.attempt).await?;
+    let history = store::key_history(&actors.worker, JobId(replacement.job), AttemptId(replacement.attempt)).await?;
     assert!(history.others.contains(&None), "what was lost since may be of this key: {history:?}");
     Ok(())
 }
@@ -369,6 +386,6 @@ async fn edits_are_told_apart_from_what_else_is_recorded_of_a_job() -> anyhow::R
         actors.tenant
     );
     sqlx::query(sqlx::AssertSqlSafe(recorded)).execute(&actors.database.admin().await?).await?;
-    assert_eq!(store::edits_of(&actors.api, actors.tenant, job).await?, []);
+    assert_eq!(store::edits_of(&actors.api, TenantId(actors.tenant), JobId(job)).await?, []);
     Ok(())
 }

@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use futures::future::BoxFuture;
 use serde_json::json;
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, JobId, TenantId};
 use waybill_store::{self as store, JoinOutcome, JoinedDestination, NewJob, PauseOutcome};
 use waybill_tests::seeded_database::{CHECKED, check_of};
 
@@ -26,18 +27,27 @@ async fn clm_06_a_write_about_one_destination_changes_no_other() -> anyhow::Resu
         }),
         ("pause_destination", |actors, destination, job| {
             Box::pin(async move {
-                let paused = store::pause_destination(&actors.worker, destination, job).await?;
+                let paused = store::pause_destination(&actors.worker, DestinationId(destination), JobId(job)).await?;
                 assert!(matches!(paused, PauseOutcome::Paused { .. }), "{paused:?}");
                 Ok(())
             })
         }),
         ("take_probe", |actors, destination, job| {
             Box::pin(async move {
-                assert!(!store::take_probe(&actors.worker, destination, job, SOON).await?, "the pause is not over");
+                assert!(
+                    !store::take_probe(&actors.worker, DestinationId(destination), JobId(job), SOON).await?,
+                    "the pause is not over"
+                );
                 actors.end_pauses().await?;
-                assert!(store::take_probe(&actors.worker, destination, job, SOON).await?);
-                assert!(store::take_probe(&actors.worker, destination, job, SOON).await?, "it is its own already");
-                assert!(!store::take_probe(&actors.worker, destination, Uuid::new_v4(), SOON).await?, "one at a time");
+                assert!(store::take_probe(&actors.worker, DestinationId(destination), JobId(job), SOON).await?);
+                assert!(
+                    store::take_probe(&actors.worker, DestinationId(destination), JobId(job), SOON).await?,
+                    "it is its own already"
+                );
+                assert!(
+                    !store::take_probe(&actors.worker, DestinationId(destination), JobId(Uuid::new_v4()), SOON).await?,
+                    "one at a time"
+                );
                 Ok(())
             })
         }),
@@ -70,7 +80,9 @@ async fn clm_06_a_write_about_one_destination_changes_no_other() -> anyhow::Resu
         }),
         ("resume_destination", |actors, destination, _| {
             Box::pin(async move {
-                let resumed = store::resume_destination(&actors.api, actors.tenant, destination, "rosa").await?;
+                let resumed =
+                    store::resume_destination(&actors.api, TenantId(actors.tenant), DestinationId(destination), "rosa")
+                        .await?;
                 assert!(resumed.is_some());
                 Ok(())
             })
@@ -83,7 +95,7 @@ async fn clm_06_a_write_about_one_destination_changes_no_other() -> anyhow::Resu
     let job = actors.queued().await?;
     for destination in [theirs, ours] {
         store::mark_attention(&actors.worker, destination, "the host key changed").await?;
-        store::pause_destination(&actors.worker, destination, Uuid::new_v4()).await?;
+        store::pause_destination(&actors.worker, DestinationId(destination), JobId(Uuid::new_v4())).await?;
         store::keep_check(&actors.worker, check_of(destination, "banner-1", json!({ "form": "rename" }))).await?;
     }
     for (name, act) in acts {
@@ -97,8 +109,14 @@ async fn clm_06_a_write_about_one_destination_changes_no_other() -> anyhow::Resu
         assert!([of(&actors, theirs).await?, of(&actors, ours).await?] == strangers, "{name}");
     }
     let before = everything(&actors).await?;
-    assert_eq!(store::resume_destination(&actors.api, tenant, actors.destination, "rosa").await?, None);
-    assert_eq!(store::resume_destination(&actors.api, actors.tenant, theirs, "rosa").await?, None);
+    assert_eq!(
+        store::resume_destination(&actors.api, TenantId(tenant), DestinationId(actors.destination), "rosa").await?,
+        None
+    );
+    assert_eq!(
+        store::resume_destination(&actors.api, TenantId(actors.tenant), DestinationId(theirs), "rosa").await?,
+        None
+    );
     assert!(everything(&actors).await? == before, "another tenant's is not found");
     Ok(())
 }
@@ -134,14 +152,16 @@ async fn del_08_only_the_jobs_that_wait_at_a_destination_that_is_ready_again_are
         bring(&actors, &new, Stage::Queued).await?;
     }
     let (before, destination) = (messages(&actors).await?, actors.destination);
-    let wake = async |tenant| store::wake_waiting(&actors.api, tenant, destination).await;
-    let resume = async || store::resume_destination(&actors.api, actors.tenant, destination, "rosa").await;
+    let wake = async |tenant| store::wake_waiting(&actors.api, tenant, DestinationId(destination)).await;
+    let resume = async || {
+        store::resume_destination(&actors.api, TenantId(actors.tenant), DestinationId(destination), "rosa").await
+    };
     // Nothing is woken while the destination needs attention, is paused or is disabled.
     store::mark_attention(&actors.worker, destination, "the host key changed").await?;
-    assert_eq!(wake(actors.tenant).await?, None);
+    assert_eq!(wake(TenantId(actors.tenant)).await?, None);
     resume().await?;
-    store::pause_destination(&actors.worker, destination, Uuid::new_v4()).await?;
-    assert_eq!(wake(actors.tenant).await?, None);
+    store::pause_destination(&actors.worker, DestinationId(destination), JobId(Uuid::new_v4())).await?;
+    assert_eq!(wake(TenantId(actors.tenant)).await?, None);
     resume().await?;
     let switch = store::Switch {
         tenant: actors.tenant,
@@ -157,11 +177,11 @@ async fn del_08_only_the_jobs_that_wait_at_a_destination_that_is_ready_again_are
         store::disable_destination(&actors.api, &switch).await?,
         store::SwitchOutcome::Switched { before: true }
     );
-    assert_eq!(wake(actors.tenant).await?, None);
+    assert_eq!(wake(TenantId(actors.tenant)).await?, None);
     on().await?;
-    assert_eq!(wake(tenant).await?, None, "another tenant's");
+    assert_eq!(wake(TenantId(tenant)).await?, None, "another tenant's");
     assert_eq!(messages(&actors).await?, before, "somebody was woken");
-    assert_eq!(wake(actors.tenant).await?, Some(1));
+    assert_eq!(wake(TenantId(actors.tenant)).await?, Some(1));
     let after = messages(&actors).await?;
     let new: Vec<_> = after.difference(&before).map(|(_, job, ready)| (*job, *ready)).collect();
     assert_eq!(new, waiting.into_iter().map(|job| (job, true)).collect::<Vec<_>>());

@@ -3,6 +3,7 @@
 use futures::future::BoxFuture;
 use serde_json::json;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId, TenantId};
 use waybill_rules::job::evidence::{Evidence, PublishForm, Receipt};
 use waybill_rules::job::status::FailureReason;
 use waybill_store::take_over::{self, Resolution, TakeOver};
@@ -44,14 +45,18 @@ const ACTS: &[Act] = &[
         "renew",
         &[Stage::Running, Stage::Stopping, Stage::Delivering, Stage::Intended],
         false,
-        |actors, tenant, of| store::renew(&actors.worker, of.job, of.attempt, LEASE).await?.is_written()
+        |actors, tenant, of| store::renew(&actors.worker, JobId(of.job), AttemptId(of.attempt), LEASE)
+            .await?
+            .is_written()
     ),
     act!("authorize_delivery", &[Stage::Running], false, |actors, tenant, of| {
         let answer = store::authorize_delivery(&actors.worker, delivery(actors, of).await?, None).await?;
         answer == store::Authorization::Authorized
     }),
     act!("intend_publish", &[Stage::Delivering], false, |actors, tenant, of| {
-        store::intend_publish(&actors.worker, of.job, of.attempt, PublishForm::Link).await?.is_written()
+        store::intend_publish(&actors.worker, JobId(of.job), AttemptId(of.attempt), PublishForm::Link)
+            .await?
+            .is_written()
     }),
     act!("finish_delivery", &[Stage::Delivering, Stage::Intended], false, |actors, tenant, of| {
         actors.finish(of, NOT_DELIVERED).await?.is_written()
@@ -61,10 +66,12 @@ const ACTS: &[Act] = &[
     }),
     act!("finish_failed", &[Stage::Running, Stage::Stopping], false, |actors, tenant, of| {
         let reason = FailureReason::BuildFailed;
-        store::finish_failed(&actors.worker, of.job, of.attempt, reason, "no rows").await?.is_written()
+        store::finish_failed(&actors.worker, JobId(of.job), AttemptId(of.attempt), reason, "no rows")
+            .await?
+            .is_written()
     }),
     act!("finish_stopped", &[Stage::Stopping], false, |actors, tenant, of| {
-        store::finish_stopped(&actors.worker, of.job, of.attempt, "building").await?.is_written()
+        store::finish_stopped(&actors.worker, JobId(of.job), AttemptId(of.attempt), "building").await?.is_written()
     }),
     act!("release", &[Stage::Running, Stage::Stopping], false, |actors, tenant, of| {
         store::release(&actors.worker, SeededDatabase::release(of), true).await?.is_written()
@@ -114,7 +121,14 @@ const ACTS: &[Act] = &[
         "request_look",
         &[Stage::Completed, Stage::Failed, Stage::Unknown, Stage::Unfenced],
         false,
-        |actors, tenant, of| store::request_look(&actors.corrector, tenant, of.job, of.attempt, "rosa").await?
+        |actors, tenant, of| store::request_look(
+            &actors.corrector,
+            TenantId(tenant),
+            JobId(of.job),
+            AttemptId(of.attempt),
+            "rosa"
+        )
+        .await?
     ),
     act!("correct to completed", &[Stage::Failed], false, |actors, tenant, of| {
         let correction = store::Correction { tenant, ..actors.correction(of, CorrectedOutcome::ToCompleted) };
@@ -317,19 +331,20 @@ async fn rec_02_a_check_can_be_requested_only_if_something_was_sent_and_no_check
     let actors = Actors::new().await?;
     let (sent, never) = (actors.unknown(true).await?, actors.silent(TakeOverKind::Exhaust).await?);
     assert!(actors.take_over(TakeOverKind::Exhaust, never, "run-1").await?.is_written());
-    let request =
-        async |tenant, of: Attempt| store::request_look(&actors.corrector, tenant, of.job, of.attempt, "rosa").await;
+    let request = async |tenant, of: Attempt| {
+        store::request_look(&actors.corrector, tenant, JobId(of.job), AttemptId(of.attempt), "rosa").await
+    };
     let claim = async |lease| store::claim_look(&actors.reconciler, "reconciler-1", &[actors.destination], lease).await;
     let before = everything(&actors).await?;
-    assert!(!request(actors.tenant, never).await?, "nothing was sent");
-    assert!(!request(Uuid::new_v4(), sent).await?, "another tenant's");
+    assert!(!request(TenantId(actors.tenant), never).await?, "nothing was sent");
+    assert!(!request(TenantId(Uuid::new_v4()), sent).await?, "another tenant's");
     assert!(everything(&actors).await? == before);
 
-    assert!(request(actors.tenant, sent).await?);
+    assert!(request(TenantId(actors.tenant), sent).await?);
     assert!(claim(std::time::Duration::ZERO).await?.is_some());
-    assert!(request(actors.tenant, sent).await?, "who looked is gone");
+    assert!(request(TenantId(actors.tenant), sent).await?, "who looked is gone");
     assert!(claim(SOON).await?.is_some());
-    assert!(!request(actors.tenant, sent).await?, "one is under way");
+    assert!(!request(TenantId(actors.tenant), sent).await?, "one is under way");
     Ok(())
 }
 
@@ -340,12 +355,14 @@ async fn rcv_08_evidence_is_appended_to_a_claimed_attempt_of_that_job() -> anyho
     let evidence = Evidence::Observation(Receipt::default());
     for (job, attempt) in [(one.job, other.attempt), (other.job, one.attempt), (one.job, Uuid::new_v4())] {
         let before = everything(&actors).await?;
-        let appended = store::append_evidence(&actors.worker, job, attempt, "worker-1", &evidence).await?;
+        let appended =
+            store::append_evidence(&actors.worker, JobId(job), AttemptId(attempt), "worker-1", &evidence).await?;
         assert!(!appended.is_written());
         assert!(everything(&actors).await? == before);
     }
     let theirs = of(&actors, other.job).await?;
-    let appended = store::append_evidence(&actors.worker, one.job, one.attempt, "worker-1", &evidence).await?;
+    let appended =
+        store::append_evidence(&actors.worker, JobId(one.job), AttemptId(one.attempt), "worker-1", &evidence).await?;
     assert!(appended.is_written());
     assert!(of(&actors, other.job).await? == theirs);
     Ok(())

@@ -3,6 +3,7 @@
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, JobId};
 use waybill_rules::job::status::Role;
 use waybill_store::{self as store, FinishedCheck, PublishedWakeup, Switch, SwitchOutcome};
 use waybill_tests::seeded_database::{CHECKED, check_of};
@@ -65,10 +66,10 @@ async fn clm_06_policy_reads_of_its_own_destination_and_counts_claims_only() -> 
         assert_eq!((facts.destination, facts.destination_name), (destination, state.name));
     }
     // Another job is reported as the probe while its time lasts or while it runs.
-    store::pause_destination(&actors.worker, actors.destination, first).await?;
+    store::pause_destination(&actors.worker, DestinationId(actors.destination), JobId(first)).await?;
     actors.end_pauses().await?;
     let prober = actors.queued().await?;
-    assert!(store::take_probe(&actors.worker, actors.destination, prober, SOON).await?);
+    assert!(store::take_probe(&actors.worker, DestinationId(actors.destination), JobId(prober), SOON).await?);
     let probing = async || {
         let facts = store::policy_facts(&actors.worker, first, None).await?.context("facts")?;
         anyhow::Ok(facts.pause.context("it is paused")?.probing)
@@ -124,9 +125,9 @@ async fn clm_06_a_destinations_state_is_its_own_and_an_expired_probe_is_not_repo
         assert_eq!(state.id, destination);
     }
     let job = actors.queued().await?;
-    store::pause_destination(&actors.worker, actors.destination, job).await?;
+    store::pause_destination(&actors.worker, DestinationId(actors.destination), JobId(job)).await?;
     actors.end_pauses().await?;
-    assert!(store::take_probe(&actors.worker, actors.destination, job, SOON).await?);
+    assert!(store::take_probe(&actors.worker, DestinationId(actors.destination), JobId(job), SOON).await?);
     let probing = async || {
         let state = store::destination_state(&actors.worker, actors.destination).await?.context("the destination")?;
         anyhow::Ok(state.pause.context("it is paused")?.probing)

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, DestinationId, JobId, TenantId};
 use waybill_rules::job::on_record::AttemptOnRecord;
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, Edit, FinalPlace, JobFilter, NewReplacement, PolicyFacts, TermsEdit, Write};
@@ -66,20 +67,26 @@ async fn readings(actors: &Actors, subject: &Subject) -> anyhow::Result<Vec<(&'s
         let name = format!("contacts-{}.csv", subject.key);
         let directory = format!("/{tenant}");
         let place = FinalPlace { endpoint: "sftp.partner.test:22", directory: &directory, last_part: &name };
-        let on_record = store::attempt_on_record(worker, of.job, of.attempt).await?;
+        let on_record = store::attempt_on_record(worker, JobId(of.job), AttemptId(of.attempt)).await?;
         all.push(("attempt_on_record", format!("{:?}", timeless(on_record))));
         all.push(("found", format!("{:?}", store::found(worker, of.job).await?)));
         all.push(("find_job", format!("{:?}", store::find_job(worker, of.job).await?)));
         all.push(("events_of", format!("{:?}", store::events_of(worker, of.job).await?)));
-        all.push(("key_history", format!("{:?}", store::key_history(worker, of.job, of.attempt).await?)));
-        let at = store::key_history_at(worker, of.job, of.attempt, place).await?;
+        all.push((
+            "key_history",
+            format!("{:?}", store::key_history(worker, JobId(of.job), AttemptId(of.attempt)).await?),
+        ));
+        let at = store::key_history_at(worker, JobId(of.job), AttemptId(of.attempt), place).await?;
         all.push(("key_history_at", format!("{at:?}")));
     }
-    all.push(("cancellations_of", format!("{:?}", store::cancellations_of(&reader, tenant, subject.canceled).await?)));
-    all.push(("edits_of", format!("{:?}", store::edits_of(&reader, tenant, subject.queued).await?)));
+    all.push((
+        "cancellations_of",
+        format!("{:?}", store::cancellations_of(&reader, TenantId(tenant), JobId(subject.canceled)).await?),
+    ));
+    all.push(("edits_of", format!("{:?}", store::edits_of(&reader, TenantId(tenant), JobId(subject.queued)).await?)));
     all.push((
         "open_attempts",
-        format!("{:?}", store::open_attempts(&actors.api, tenant, subject.original.job).await?),
+        format!("{:?}", store::open_attempts(&actors.api, TenantId(tenant), JobId(subject.original.job)).await?),
     ));
     let open = store::open_earlier_attempts(worker, subject.replacement.job).await?;
     all.push(("open_earlier_attempts", format!("{open:?}")));
@@ -114,9 +121,9 @@ async fn can_03_reads_of_a_job_are_not_changed_by_unrelated_jobs() -> anyhow::Re
     let alike = subject(&actors, tenant, theirs, "spring").await?;
     actors.remove_statement(alike.replacement.job).await?;
     store::mark_attention(&actors.worker, theirs, "the key was refused").await?;
-    store::pause_destination(&actors.worker, theirs, alike.queued).await?;
+    store::pause_destination(&actors.worker, DestinationId(theirs), JobId(alike.queued)).await?;
     actors.end_pauses().await?;
-    store::take_probe(&actors.worker, theirs, alike.queued, SOON).await?;
+    store::take_probe(&actors.worker, DestinationId(theirs), JobId(alike.queued), SOON).await?;
     actors.promise_acknowledgments(theirs).await?;
     // The tenant's own, of another key.
     let neighbour = subject(&actors, actors.tenant, actors.destination, "summer").await?;
@@ -154,15 +161,15 @@ async fn can_03_nothing_is_read_with_only_part_of_its_key() -> anyhow::Result<()
     subject(&actors, tenant, theirs, "spring").await?;
     let worker = &actors.worker;
     for (job, attempt) in [(one.original.job, other.original.attempt), (other.original.job, one.original.attempt)] {
-        assert_eq!(store::attempt_on_record(worker, job, attempt).await?, None);
+        assert_eq!(store::attempt_on_record(worker, JobId(job), AttemptId(attempt)).await?, None);
     }
     for job in [one.original.job, one.canceled, one.queued] {
-        assert_eq!(store::find_tenant_job(&actors.api, tenant, job).await?, None);
-        assert_eq!(store::cancellations_of(&actors.api, tenant, job).await?, []);
-        assert_eq!(store::edits_of(&actors.api, tenant, job).await?, []);
-        assert_eq!(store::open_attempts(&actors.api, tenant, job).await?, []);
+        assert_eq!(store::find_tenant_job(&actors.api, TenantId(tenant), JobId(job)).await?, None);
+        assert_eq!(store::cancellations_of(&actors.api, TenantId(tenant), JobId(job)).await?, []);
+        assert_eq!(store::edits_of(&actors.api, TenantId(tenant), JobId(job)).await?, []);
+        assert_eq!(store::open_attempts(&actors.api, TenantId(tenant), JobId(job)).await?, []);
     }
-    assert!(store::find_tenant_job(&actors.api, actors.tenant, one.queued).await?.is_some());
+    assert!(store::find_tenant_job(&actors.api, TenantId(actors.tenant), JobId(one.queued)).await?.is_some());
     let mut destinations: Vec<Uuid> =
         store::destinations_of(worker, tenant).await?.iter().map(|destination| destination.id).collect();
     destinations.sort();

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::facts::FileFacts;
 use waybill_store::{self as store, Authorization, FileToAuthorize, NewReplacement};
 use waybill_tests::Attempt;
@@ -94,7 +95,9 @@ async fn rpl_08_the_earlier_attempt_whose_name_differs_is_reported_among_unrelat
     actors.expire(replacement).await?;
     assert_eq!(store::authorize_delivery(&actors.worker, right.clone(), None).await?, Authorization::LeaseLapsed);
     let lease = Duration::from_secs(60);
-    assert!(store::renew(&actors.worker, replacement.job, replacement.attempt, lease).await?.is_written());
+    assert!(
+        store::renew(&actors.worker, JobId(replacement.job), AttemptId(replacement.attempt), lease).await?.is_written()
+    );
     assert_eq!(store::authorize_delivery(&actors.worker, right, None).await?, Authorization::Authorized);
     Ok(())
 }
@@ -104,11 +107,14 @@ async fn rcv_04_the_recorded_facts_of_an_attempt_are_its_own() -> anyhow::Result
     let actors = Actors::new().await?;
     replaced(&actors, actors.tenant, actors.destination, "winter").await?;
     let [original, replacement] = replaced(&actors, actors.tenant, actors.destination, "spring").await?;
-    let first = store::attempt_on_record(&actors.worker, original.job, original.attempt).await?.context("original")?;
+    let first = store::attempt_on_record(&actors.worker, JobId(original.job), AttemptId(original.attempt))
+        .await?
+        .context("original")?;
     assert_eq!(first.job.replacement, None);
     assert_eq!(first.job.created_at, actors.created_at(original.job).await?);
-    let second =
-        store::attempt_on_record(&actors.worker, replacement.job, replacement.attempt).await?.context("one")?;
+    let second = store::attempt_on_record(&actors.worker, JobId(replacement.job), AttemptId(replacement.attempt))
+        .await?
+        .context("one")?;
     let told = second.job.replacement.context("it is a replacement")?;
     assert_eq!((told.original, told.original_expected), (original.job, first.expected.clone()));
     assert_eq!(second.job.created_at, first.job.created_at, "the original's");
@@ -125,7 +131,9 @@ async fn rcv_04_the_recorded_facts_of_an_attempt_are_its_own() -> anyhow::Result
         (original.job, original.attempt, r#"{"evidence": "observation"}"#),
     ] {
         actors.record(job, attempt, detail).await?;
-        let record = store::attempt_on_record(&actors.worker, original.job, original.attempt).await?.context("it")?;
+        let record = store::attempt_on_record(&actors.worker, JobId(original.job), AttemptId(original.attempt))
+            .await?
+            .context("it")?;
         assert!(
             record.since_settled > Duration::from_secs(900),
             "{job} {attempt} {detail}: {:?}",
@@ -133,7 +141,9 @@ async fn rcv_04_the_recorded_facts_of_an_attempt_are_its_own() -> anyhow::Result
         );
     }
     actors.record(original.job, original.attempt, r#"{"evidence": "removal_answered"}"#).await?;
-    let record = store::attempt_on_record(&actors.worker, original.job, original.attempt).await?.context("it")?;
+    let record = store::attempt_on_record(&actors.worker, JobId(original.job), AttemptId(original.attempt))
+        .await?
+        .context("it")?;
     assert!(record.since_settled < Duration::from_secs(900), "{:?}", record.since_settled);
     Ok(())
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use sqlx::Row as _;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId, TenantId};
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::status::{FailureReason, Role, Status};
@@ -257,7 +258,16 @@ async fn rec_02_a_requested_check_of_a_delivered_file_adds_evidence_and_leaves_t
         if collected {
             scenario.server.collect(&scenario.name());
         }
-        assert!(store::request_look(&corrector, job.tenant, job.id, job.attempt.context("no attempt")?, "rosa").await?);
+        assert!(
+            store::request_look(
+                &corrector,
+                TenantId(job.tenant),
+                JobId(job.id),
+                AttemptId(job.attempt.context("no attempt")?),
+                "rosa"
+            )
+            .await?
+        );
         assert_eq!(scenario.host.reconciler().await?.run_once().await?, [LookResult::Quiet], "{found}");
         let evidence = scenario.evidence().await?;
         let Some(Evidence::Observation(seen)) = evidence.last() else { panic!("{evidence:?}") };

@@ -3,6 +3,7 @@
 
 use anyhow::Context;
 use uuid::Uuid;
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
@@ -241,7 +242,7 @@ async fn rpl_09_a_replacement_removes_the_temporary_file_of_an_open_attempt_and_
         .await?;
         assert!(delivered.is_some() && scenario.server.read(&scenario.name()) == delivered);
         assert_eq!(
-            store::open_attempts(&scenario.host.api, TENANT, scenario.job).await?.len(),
+            store::open_attempts(&scenario.host.api, TenantId(TENANT), JobId(scenario.job)).await?.len(),
             1,
             "only the replacement"
         );
@@ -330,10 +331,10 @@ async fn events_text(scenario: &Scenario, job: Uuid) -> anyhow::Result<String> {
 #[tokio::test]
 async fn rpl_09_a_removal_that_the_server_confirmed_closes_the_earlier_attempt() -> anyhow::Result<()> {
     let scenario = unknown_original(&format!("{ONE_STEP}\nsettle_seconds = 0"), 0).await?;
-    let open = store::open_attempts(&scenario.host.api, TENANT, scenario.job).await?;
+    let open = store::open_attempts(&scenario.host.api, TenantId(TENANT), JobId(scenario.job)).await?;
     assert_eq!(open.len(), 1);
     assert_eq!(scenario.looked().await?, [LookResult::Removed]);
-    let open = store::open_attempts(&scenario.host.api, TENANT, scenario.job).await?;
+    let open = store::open_attempts(&scenario.host.api, TenantId(TENANT), JobId(scenario.job)).await?;
     assert_eq!(open, []);
     Ok(())
 }

@@ -9,6 +9,7 @@ use waybill_operations::explain::{AnswerKind, DeliveryState, Story};
 use waybill_operations::owed::attention;
 use waybill_operations::{Action, JobRef, OperationError, jobs, rows, verbs};
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::rows::RowsWait;
 use waybill_store::owed::problems::FileState;
 use waybill_store::rows::decisions::RowsDecision;
@@ -119,8 +120,8 @@ impl World {
             let anyway = wait == RowsWait::Restored && self.partner.is_empty();
             rows::confirm(
                 &self.db.api,
-                self.db.tenant,
-                self.db.destination,
+                TenantId(self.db.tenant),
+                DestinationId(self.db.destination),
                 &rows::ConfirmRequest { is_yes, anyway, by, reason },
             )
             .await?;
@@ -188,7 +189,15 @@ impl World {
     /// Looks up the rows that the partner lacks, and returns those with this status.
     async fn lacking_with(&self, standing: RowStanding) -> Result<Vec<String>> {
         let keys: Vec<_> = self.lacking().iter().chain(&[0]).map(u32::to_string).collect();
-        let found = rows::look_up(&self.db.api, self.db.tenant, self.db.destination, None, &keys, None).await?;
+        let found = rows::look_up(
+            &self.db.api,
+            TenantId(self.db.tenant),
+            DestinationId(self.db.destination),
+            None,
+            &keys,
+            None,
+        )
+        .await?;
         Ok(found.into_iter().filter(|row| row.standing == standing).flat_map(|row| row.key).collect())
     }
 
@@ -215,8 +224,8 @@ impl World {
             if sends || self.lacking_with(RowStanding::Owed).await?.is_empty() {
                 let rows = rows::decide_balanced(
                     &self.db.api,
-                    self.db.tenant,
-                    self.db.destination,
+                    TenantId(self.db.tenant),
+                    DestinationId(self.db.destination),
                     sends,
                     "rosa",
                     "as advised",

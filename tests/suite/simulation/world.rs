@@ -10,6 +10,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_plugin::{CallError, Destination, FailureKind};
 use waybill_rows::{RowsError, TakenRows};
+use waybill_rules::ids::{AttemptId, DestinationId, JobId, TenantId};
 use waybill_rules::job::status::FailureReason;
 use waybill_source::{Origin, RowSecret};
 use waybill_spool::Spool;
@@ -120,8 +121,13 @@ impl World {
     }
 
     pub async fn digests(&self) -> Result<impl Fn(u32) -> Uuid + use<>> {
-        let record =
-            waybill_operations::rows::record_in_force(&self.db.api, self.db.tenant, self.db.destination, None).await?;
+        let record = waybill_operations::rows::record_in_force(
+            &self.db.api,
+            TenantId(self.db.tenant),
+            DestinationId(self.db.destination),
+            None,
+        )
+        .await?;
         let secret = RowSecret::new(&record.secret.0);
         Ok(move |id: u32| secret.key([id.to_string().as_str()]))
     }
@@ -151,10 +157,16 @@ impl World {
                 return self.db.cancel(job).await.map(drop);
             }
             Some(Err(CallError::Failed { text, .. })) => {
-                return store::finish_failed(&self.db.worker, job, of.attempt, FailureReason::BuildFailed, &text)
-                    .await?
-                    .written()
-                    .context("failure");
+                return store::finish_failed(
+                    &self.db.worker,
+                    JobId(job),
+                    AttemptId(of.attempt),
+                    FailureReason::BuildFailed,
+                    &text,
+                )
+                .await?
+                .written()
+                .context("failure");
             }
             Some(built) => built?,
         };
@@ -163,7 +175,7 @@ impl World {
             Luck::ArrivesUnseen | Luck::FailsUnseen => DeliveryOutcome::OutcomeUnknown,
             _ => DeliveryOutcome::Completed,
         };
-        store::journal_rows(&self.db.worker, job, of.attempt).await?;
+        store::journal_rows(&self.db.worker, JobId(job), AttemptId(of.attempt)).await?;
         self.db.publish(Build { of, taken: rows.keys().copied().collect() }, outcome).await?;
         match luck {
             Luck::Fails | Luck::FailsUnseen => return Ok(()),

@@ -3,6 +3,7 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId, TenantId};
 use waybill_rules::job::status::{CancellationOutcome as Outcome, FailureReason, Role, Status};
 use waybill_store::{self as store, Cancellation, CancellationRequest, DeliveryOutcome, Write};
 use waybill_tests::SeededDatabase;
@@ -19,7 +20,10 @@ async fn can_01_canceling_gives_the_right_outcome_for_each_status_and_records_th
     db.cancel(stopping).await?;
     let stopped = db.running().await?;
     db.cancel(stopped.job).await?;
-    store::finish_stopped(&db.worker, stopped.job, stopped.attempt, "building").await?.written().context("stopped")?;
+    store::finish_stopped(&db.worker, JobId(stopped.job), AttemptId(stopped.attempt), "building")
+        .await?
+        .written()
+        .context("stopped")?;
 
     let failed = db.ended(DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?.job;
     for (job, found, outcome) in [
@@ -54,7 +58,7 @@ async fn can_01_canceling_gives_the_right_outcome_for_each_status_and_records_th
                 assert_eq!(after, before, "{outcome} changes nothing");
             }
         }
-        let stored = store::cancellations_of(&db.api, db.tenant, job).await?;
+        let stored = store::cancellations_of(&db.api, TenantId(db.tenant), JobId(job)).await?;
         assert_eq!(stored.last(), Some(&answer));
     }
     Ok(())
@@ -188,7 +192,11 @@ async fn can_06_the_watcher_sees_a_stop_request_of_a_running_attempt() -> anyhow
     assert!(store::watch_stop(&db.worker, &attempts).await?.is_empty());
     db.cancel(stopping.job).await?;
     assert_eq!(store::watch_stop(&db.worker, &attempts).await?, [stopping.attempt]);
-    assert!(store::finish_stopped(&db.worker, stopping.job, stopping.attempt, "the build").await?.is_written());
+    assert!(
+        store::finish_stopped(&db.worker, JobId(stopping.job), AttemptId(stopping.attempt), "the build")
+            .await?
+            .is_written()
+    );
     assert!(store::watch_stop(&db.worker, &attempts).await?.is_empty(), "it has stopped");
     Ok(())
 }

@@ -1,4 +1,5 @@
 use serde_json::json;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::{FailureReason, Role, Status};
 use waybill_store::{self as store, DeliveryOutcome};
 use waybill_tests::SeededDatabase;
@@ -75,9 +76,15 @@ async fn rec_03_constraints_enforce_the_other_invariants_of_a_job_for_every_role
         assert_eq!(db.refused(role, &statement).await?, CHECK, "{change}");
     }
     let never_sent = db.running().await?;
-    store::finish_failed(&db.worker, never_sent.job, never_sent.attempt, FailureReason::BuildFailed, "no memory")
-        .await?
-        .written();
+    store::finish_failed(
+        &db.worker,
+        JobId(never_sent.job),
+        AttemptId(never_sent.attempt),
+        FailureReason::BuildFailed,
+        "no memory",
+    )
+    .await?
+    .written();
     let statement =
         format!("UPDATE export_jobs SET status = 'Completed', failure_reason = NULL WHERE id = '{}'", never_sent.job);
     assert_eq!(db.refused(Role::Corrector, &statement).await?, CHECK, "what was never authorized was never delivered");

@@ -1,6 +1,7 @@
 use anyhow::Context;
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::status::Role;
 use waybill_store::{self as store, Creation, NewJob};
 use waybill_tests::SeededDatabase;
@@ -14,9 +15,12 @@ async fn cre_01_the_job_its_delivery_key_and_its_wake_up_are_created_together() 
     for table in TABLES {
         assert_eq!(db.count(&format!("SELECT count(*) FROM {table}")).await?, 1, "{table}");
     }
-    let row = store::find_tenant_job(&db.api, db.tenant, job).await?.context("the job")?;
+    let row = store::find_tenant_job(&db.api, TenantId(db.tenant), JobId(job)).await?.context("the job")?;
     assert_eq!((row.version, row.attempt_count, row.created_by.as_str()), (1, 0, "olga"));
-    assert!(store::find_tenant_job(&db.api, Uuid::new_v4(), job).await?.is_none(), "another tenant's is missing");
+    assert!(
+        store::find_tenant_job(&db.api, TenantId(Uuid::new_v4()), JobId(job)).await?.is_none(),
+        "another tenant's is missing"
+    );
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::facts::{FileFacts, Sha256};
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::{self as store, Authorization, DeliveryOutcome, FileToAuthorize, NewJob, Write};
@@ -13,7 +14,9 @@ async fn aut_01_an_earlier_stop_request_makes_the_authorization_refuse() -> anyh
     let of = db.running().await?;
     db.cancel(of.job).await?;
     assert_eq!(db.authorize(of).await?, Authorization::StopRecorded);
-    assert!(store::finish_stopped(&db.worker, of.job, of.attempt, "before delivery").await?.is_written());
+    assert!(
+        store::finish_stopped(&db.worker, JobId(of.job), AttemptId(of.attempt), "before delivery").await?.is_written()
+    );
     assert_eq!(db.status(of.job).await?, Status::Stopped);
     assert_eq!(db.kinds(of.job).await?, [EventKind::Claimed, EventKind::Stopped]);
     assert_eq!(db.count("SELECT count(*) FROM final_names").await?, 0);
@@ -54,7 +57,7 @@ async fn aut_02_an_expired_lease_is_refused_until_it_is_renewed() -> anyhow::Res
     db.expire(of).await?;
     assert_eq!(db.authorize(of).await?, Authorization::LeaseLapsed);
     assert_eq!(db.status(of.job).await?, Status::Running);
-    assert!(store::renew(&db.worker, of.job, of.attempt, LEASE).await?.is_written());
+    assert!(store::renew(&db.worker, JobId(of.job), AttemptId(of.attempt), LEASE).await?.is_written());
     assert_eq!(db.authorize(of).await?, Authorization::Authorized);
     assert_eq!(db.kinds(of.job).await?, [EventKind::Claimed, EventKind::DeliveryAuthorized]);
     Ok(())
@@ -70,14 +73,16 @@ async fn aut_03_after_a_takeover_every_write_of_the_old_attempt_is_refused() -> 
     let new = Attempt { job: old.job, attempt: new.attempt };
     let events = db.kinds(old.job).await?;
 
-    assert!(!store::renew(&db.worker, old.job, old.attempt, LEASE).await?.is_written());
+    assert!(!store::renew(&db.worker, JobId(old.job), AttemptId(old.attempt), LEASE).await?.is_written());
     assert!(
         matches!(db.authorize(old).await?, Authorization::NotOwner(found) if found.is(Status::Running, new.attempt))
     );
     assert!(!store::release(&db.worker, SeededDatabase::release(old), true).await?.is_written());
-    assert!(!store::finish_stopped(&db.worker, old.job, old.attempt, "building").await?.is_written());
+    assert!(!store::finish_stopped(&db.worker, JobId(old.job), AttemptId(old.attempt), "building").await?.is_written());
     assert!(
-        !store::finish_failed(&db.worker, old.job, old.attempt, FailureReason::BuildFailed, "late").await?.is_written()
+        !store::finish_failed(&db.worker, JobId(old.job), AttemptId(old.attempt), FailureReason::BuildFailed, "late")
+            .await?
+            .is_written()
     );
 
     assert_eq!(db.authorize(new).await?, Authorization::Authorized);
@@ -109,9 +114,15 @@ async fn aut_03_after_a_takeover_while_delivering_the_old_attempt_can_only_appen
         matches!(db.finish(of, DeliveryOutcome::Completed).await?, Write::Refused(found) if found.status == Status::OutcomeUnknown)
     );
     let receipt = Evidence::Receipt(Receipt::default());
-    assert!(store::append_evidence(&db.worker, of.job, of.attempt, "worker-1", &receipt).await?.is_written());
     assert!(
-        !store::append_evidence(&db.worker, of.job, Uuid::new_v4(), "worker-1", &receipt).await?.is_written(),
+        store::append_evidence(&db.worker, JobId(of.job), AttemptId(of.attempt), "worker-1", &receipt)
+            .await?
+            .is_written()
+    );
+    assert!(
+        !store::append_evidence(&db.worker, JobId(of.job), AttemptId(Uuid::new_v4()), "worker-1", &receipt)
+            .await?
+            .is_written(),
         "there is no evidence of an attempt that was never claimed"
     );
     assert_eq!(db.status(of.job).await?, Status::OutcomeUnknown);
@@ -180,8 +191,8 @@ async fn aut_05_a_replacement_of_a_completed_original_is_refused() -> anyhow::Re
     assert_eq!(store::authorize_delivery(&db.worker, delivery, None).await?, Authorization::OriginalCompleted);
     let ended = store::finish_failed(
         &db.worker,
-        replacement.job,
-        replacement.attempt,
+        JobId(replacement.job),
+        AttemptId(replacement.attempt),
         FailureReason::OriginalDelivered,
         "the original was corrected",
     );
@@ -275,8 +286,14 @@ async fn aut_07_two_keys_never_get_one_final_name() -> anyhow::Result<()> {
     assert_eq!(db.status(second.job).await?, Status::Running, "the whole statement was taken back");
     assert_eq!(db.kinds(second.job).await?, [EventKind::Claimed]);
     let cause = "another delivery holds the name";
-    let ended =
-        store::finish_failed(&db.worker, second.job, second.attempt, FailureReason::FinalNameOccupied, cause).await?;
+    let ended = store::finish_failed(
+        &db.worker,
+        JobId(second.job),
+        AttemptId(second.attempt),
+        FailureReason::FinalNameOccupied,
+        cause,
+    )
+    .await?;
     assert!(ended.is_written());
 
     let tenant = Uuid::new_v4();

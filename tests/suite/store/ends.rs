@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use serde_json::json;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::{self as store, DeliveryOutcome, Finish};
 use waybill_tests::SeededDatabase;
@@ -10,10 +11,10 @@ use waybill_tests::SeededDatabase;
 async fn can_09_stopped_is_written_only_with_a_recorded_stop_request() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
-    assert!(!store::finish_stopped(&db.worker, of.job, of.attempt, "building").await?.is_written());
+    assert!(!store::finish_stopped(&db.worker, JobId(of.job), AttemptId(of.attempt), "building").await?.is_written());
     assert_eq!(db.status(of.job).await?, Status::Running);
     db.cancel(of.job).await?;
-    assert!(store::finish_stopped(&db.worker, of.job, of.attempt, "building").await?.is_written());
+    assert!(store::finish_stopped(&db.worker, JobId(of.job), AttemptId(of.attempt), "building").await?.is_written());
     let events = store::events_of(&db.worker, of.job).await?;
     assert_eq!(events.last().context("the event")?.detail, Some(json!({ "during": "building" })));
     Ok(())
@@ -23,7 +24,13 @@ async fn can_09_stopped_is_written_only_with_a_recorded_stop_request() -> anyhow
 async fn rec_03_a_build_that_failed_ends_with_its_code_and_cause() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
-    let failed = store::finish_failed(&db.worker, of.job, of.attempt, FailureReason::BuildFailed, "out of memory");
+    let failed = store::finish_failed(
+        &db.worker,
+        JobId(of.job),
+        AttemptId(of.attempt),
+        FailureReason::BuildFailed,
+        "out of memory",
+    );
     assert!(failed.await?.is_written());
     let found = db.found(of.job).await?;
     assert_eq!((found.status, found.failure_reason), (Status::Failed, Some(FailureReason::BuildFailed)));

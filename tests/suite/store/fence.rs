@@ -1,4 +1,5 @@
 use anyhow::Context;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::status::{EventKind, Role, Status};
@@ -38,7 +39,13 @@ async fn fen_01_fen_02_a_fence_waits_for_a_takeover_and_writes_nothing() -> anyh
     let fence = tokio::spawn({
         let pool = db.worker.clone();
         async move {
-            store::intend_publish(&pool, of.job, of.attempt, waybill_rules::job::evidence::PublishForm::Link).await
+            store::intend_publish(
+                &pool,
+                JobId(of.job),
+                AttemptId(of.attempt),
+                waybill_rules::job::evidence::PublishForm::Link,
+            )
+            .await
         }
     });
     db.blocked_by(takeover.pid).await?;
@@ -59,7 +66,13 @@ async fn fen_02_a_takeover_waits_for_a_fence_and_then_sees_it() -> anyhow::Resul
     let fence = tokio::spawn({
         let pool = db.worker.clone();
         async move {
-            store::intend_publish(&pool, of.job, of.attempt, waybill_rules::job::evidence::PublishForm::Link).await
+            store::intend_publish(
+                &pool,
+                JobId(of.job),
+                AttemptId(of.attempt),
+                waybill_rules::job::evidence::PublishForm::Link,
+            )
+            .await
         }
     });
     let fencing = db.blocked_by(held.pid).await?;
@@ -106,7 +119,11 @@ async fn fen_10_the_temporary_name_is_recorded_before_the_fence_and_no_attempt_i
         reported: None,
         contract: None,
     };
-    assert!(store::append_evidence(&db.worker, of.job, of.attempt, "worker-1", &baseline).await?.is_written());
+    assert!(
+        store::append_evidence(&db.worker, JobId(of.job), AttemptId(of.attempt), "worker-1", &baseline)
+            .await?
+            .is_written()
+    );
     db.intend(of).await?.written().context("the fence")?;
     let events = store::events_of(&db.worker, of.job).await?;
     let place = |kind| events.iter().position(|event| event.kind == kind);

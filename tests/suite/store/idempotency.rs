@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use uuid::Uuid;
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::status::Role;
 use waybill_store::{self as store, CreatedOnce, KeyedCreation, NewJob, RecordedCreation};
 use waybill_tests::SeededDatabase;
@@ -48,7 +49,7 @@ async fn cre_03_the_same_request_sent_twice_creates_one_job_and_gets_the_same_re
         );
     }
     assert_eq!(counts(&db).await?, [1; 5]);
-    let row = store::find_tenant_job(&db.api, db.tenant, made.job).await?.context("the job")?;
+    let row = store::find_tenant_job(&db.api, TenantId(db.tenant), JobId(made.job)).await?.context("the job")?;
     assert_eq!(row.delivery_key, made.delivery_key, "the answer names what was made");
     // The response stays the same after the job has been claimed.
     db.claimed(made.job).await?;

@@ -3,6 +3,7 @@ use std::time::Duration;
 use anyhow::Context;
 use futures::future::join_all;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::{self as store, DeliveryOutcome, Release, Released, StoreError, Write};
 use waybill_tests::proxy::{Fault, Moment};
@@ -14,11 +15,11 @@ use waybill_tests::{Attempt, Proxy, SeededDatabase, wait};
 async fn lse_04_a_renewal_that_updates_no_row_reports_why() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
-    assert!(store::renew(&db.worker, of.job, of.attempt, LEASE).await?.is_written());
+    assert!(store::renew(&db.worker, JobId(of.job), AttemptId(of.attempt), LEASE).await?.is_written());
     assert!(
-        matches!(store::renew(&db.worker, of.job, Uuid::new_v4(), LEASE).await?, Write::Refused(found) if found.is(Status::Running, of.attempt))
+        matches!(store::renew(&db.worker, JobId(of.job), AttemptId(Uuid::new_v4()), LEASE).await?, Write::Refused(found) if found.is(Status::Running, of.attempt))
     );
-    assert_eq!(store::renew(&db.worker, Uuid::new_v4(), of.attempt, LEASE).await?, Write::Absent);
+    assert_eq!(store::renew(&db.worker, JobId(Uuid::new_v4()), AttemptId(of.attempt), LEASE).await?, Write::Absent);
     Ok(())
 }
 
@@ -27,7 +28,7 @@ async fn lse_04_a_renewal_without_a_database_is_an_error_and_not_a_lost_lease() 
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
     db.worker.close().await;
-    let error = store::renew(&db.worker, of.job, of.attempt, LEASE).await.unwrap_err();
+    let error = store::renew(&db.worker, JobId(of.job), AttemptId(of.attempt), LEASE).await.unwrap_err();
     assert!(matches!(error, store::StoreError::NeverSent { .. }), "{error:?}");
     Ok(())
 }
@@ -43,13 +44,13 @@ async fn lse_04_renewals_that_are_never_answered_are_errors_and_keep_no_connecti
     // As many as the pool has connections.
     let renewals = (0..8).map(|_| {
         let _struck = line.at("renew", Fault::hold(Moment::After, Gate::default()));
-        store::renew(&pool, of.job, of.attempt, LEASE)
+        store::renew(&pool, JobId(of.job), AttemptId(of.attempt), LEASE)
     });
     let renewals = tokio::time::timeout(wait::BOUND, join_all(renewals)).await.context("they wait for ever")?;
     for renewal in renewals {
         assert!(matches!(renewal, Err(StoreError::MaybeCommitted { .. })), "{renewal:?}");
     }
-    assert!(store::renew(&pool, of.job, of.attempt, LEASE).await?.is_written());
+    assert!(store::renew(&pool, JobId(of.job), AttemptId(of.attempt), LEASE).await?.is_written());
     Ok(())
 }
 
@@ -58,14 +59,14 @@ async fn lse_06_an_expired_lease_is_renewed_until_a_takeover_commits() -> anyhow
     let db = SeededDatabase::new().await?;
     for of in [db.running().await?, db.delivering().await?] {
         db.expire(of).await?;
-        assert!(store::renew(&db.worker, of.job, of.attempt, LEASE).await?.is_written());
+        assert!(store::renew(&db.worker, JobId(of.job), AttemptId(of.attempt), LEASE).await?.is_written());
         assert_eq!(db.run(Role::Recovery, &SeededDatabase::takeover(of)).await?, 0, "its lease is current again");
 
         db.expire(of).await?;
         let takeover = db.hold(Role::Recovery, &SeededDatabase::takeover(of)).await?;
         let renewed = tokio::spawn({
             let pool = db.worker.clone();
-            async move { store::renew(&pool, of.job, of.attempt, LEASE).await }
+            async move { store::renew(&pool, JobId(of.job), AttemptId(of.attempt), LEASE).await }
         });
         db.blocked_by(takeover.pid).await?;
         takeover.commit().await?;
@@ -79,7 +80,7 @@ async fn lse_07_a_renewal_after_the_scan_prevents_the_takeover() -> anyhow::Resu
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
     db.expire(of).await?;
-    assert!(store::renew(&db.worker, of.job, of.attempt, LEASE).await?.is_written());
+    assert!(store::renew(&db.worker, JobId(of.job), AttemptId(of.attempt), LEASE).await?.is_written());
     assert_eq!(db.run(Role::Recovery, &SeededDatabase::takeover(of)).await?, 0);
     Ok(())
 }
@@ -149,7 +150,7 @@ async fn lse_05_after_a_job_has_ended_a_renewal_is_refused() -> anyhow::Result<(
     let db = SeededDatabase::new().await?;
     let of = db.ended(DeliveryOutcome::Completed).await?;
     assert!(
-        matches!(store::renew(&db.worker, of.job, of.attempt, LEASE).await?, Write::Refused(found) if found.is(Status::Completed, of.attempt))
+        matches!(store::renew(&db.worker, JobId(of.job), AttemptId(of.attempt), LEASE).await?, Write::Refused(found) if found.is(Status::Completed, of.attempt))
     );
     Ok(())
 }

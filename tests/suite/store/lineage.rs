@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use uuid::Uuid;
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::status::{CancellationOutcome, Role, Status};
 use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
 use waybill_store::{
@@ -207,7 +208,7 @@ async fn ops_04_a_fence_that_may_be_lost_stays_in_doubt_until_an_acceptance_name
         }
         says(LossOf::All { standing: true }, true).await?;
         assert!(!store::reconcile(&reconciler, never_fenced(lost)).await?.is_written(), "promoted again: {promoted}");
-        assert_eq!(store::open_attempts(&db.api, db.tenant, lost.job).await?.len(), 1);
+        assert_eq!(store::open_attempts(&db.api, TenantId(db.tenant), JobId(lost.job)).await?.len(), 1);
     }
     // A job that was written after the loss cannot have lost its fence.
     assert!(store::reconcile(&reconciler, never_fenced(later)).await?.is_written());

@@ -1,6 +1,7 @@
 //! A statement commits, but the database's reply is lost. The store then reads the row to learn what happened.
 
 use serde_json::json;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::evidence::{Evidence, PublishForm, Receipt};
 use waybill_rules::job::status::{CancellationOutcome, EventKind, Role, Status};
 use waybill_store::{
@@ -33,7 +34,7 @@ async fn lst_01_each_write_of_an_attempt_is_recognized_as_committed_after_its_re
     assert!(struck.has_happened());
 
     let struck = line.at("intend_publish", Fault::cut(Moment::After));
-    assert!(store::intend_publish(&worker, job, of.attempt, PublishForm::Link).await?.is_written());
+    assert!(store::intend_publish(&worker, JobId(job), AttemptId(of.attempt), PublishForm::Link).await?.is_written());
     assert!(struck.has_happened());
 
     let struck = line.at("finish_delivery", Fault::cut(Moment::After));
@@ -65,7 +66,11 @@ async fn lst_01_a_release_is_recognized_by_its_event_after_its_reply_is_lost() -
     let stopping = db.running().await?;
     db.cancel(stopping.job).await?;
     let struck = line.at("finish_stopped", Fault::cut(Moment::After));
-    assert!(store::finish_stopped(&worker, stopping.job, stopping.attempt, "building").await?.is_written());
+    assert!(
+        store::finish_stopped(&worker, JobId(stopping.job), AttemptId(stopping.attempt), "building")
+            .await?
+            .is_written()
+    );
     assert!(struck.has_happened());
     Ok(())
 }
@@ -91,7 +96,9 @@ async fn lst_04_a_fence_is_never_granted_twice() -> anyhow::Result<()> {
     let of = db.intended().await?;
     let line = Proxy::before(&db.database)?;
     let worker = line.store(&db.database, Role::Worker).await?;
-    assert!(!store::intend_publish(&worker, of.job, of.attempt, PublishForm::Link).await?.is_written());
+    assert!(
+        !store::intend_publish(&worker, JobId(of.job), AttemptId(of.attempt), PublishForm::Link).await?.is_written()
+    );
     Ok(())
 }
 
@@ -128,8 +135,11 @@ async fn lst_05_appending_evidence_is_reported_as_maybe_committed_after_a_lost_r
     let worker = line.store(&db.database, Role::Worker).await?;
     let struck = line.at("append_evidence", Fault::cut(Moment::After));
     let receipt = Evidence::Receipt(Receipt::default());
-    let error = store::append_evidence(&worker, of.job, of.attempt, "worker-1", &receipt).await.unwrap_err();
+    let error =
+        store::append_evidence(&worker, JobId(of.job), AttemptId(of.attempt), "worker-1", &receipt).await.unwrap_err();
     assert!(struck.has_happened() && matches!(error, StoreError::MaybeCommitted { .. }), "{error:?}");
-    assert!(store::append_evidence(&worker, of.job, of.attempt, "worker-1", &receipt).await?.is_written());
+    assert!(
+        store::append_evidence(&worker, JobId(of.job), AttemptId(of.attempt), "worker-1", &receipt).await?.is_written()
+    );
     Ok(())
 }

@@ -9,6 +9,7 @@ use waybill_operations::jobs::with_own_file;
 use waybill_operations::words::counted;
 use waybill_operations::{OperationError, destinations};
 use waybill_rules::access::AccessRole;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::status::Role;
 use waybill_store::answers::notices::AnswerNotice;
 use waybill_store::answers::read::{self, FetchedAnswer};
@@ -247,7 +248,7 @@ impl Operation for FetchAnswers {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
-        answers::fetch_now(&context.pool, context.tenant, destination).await?;
+        answers::fetch_now(&context.pool, TenantId(context.tenant), DestinationId(destination)).await?;
         let sentence = "A host will now fetch the destination's answers, and retry any that were unreadable.";
         Ok(Done::new("Due", sentence, RequestedFetch { destination }))
     }

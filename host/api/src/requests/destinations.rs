@@ -6,6 +6,7 @@ use uuid::Uuid;
 use waybill_operations::destinations::{DestinationSummary, SwitchRequest};
 use waybill_operations::{Action, OperationError, command_line, destination_profile, destinations, retirement};
 use waybill_rules::access::AccessRole;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::retirements::{self, StillOwed};
 
 use super::fields::{Done, Words};
@@ -99,7 +100,8 @@ impl Operation for RetireDestination {
                  this, resume it.";
             ("Retired", what, retirements::retire(pool, destination, &context.by(), &reason.0).await?)
         };
-        let sentence = format!("{what}\n{}", retirement::in_words(&owed, context.tenant, destination));
+        let sentence =
+            format!("{what}\n{}", retirement::in_words(&owed, TenantId(context.tenant), DestinationId(destination)));
         Ok(Done::new(outcome, sentence, Retirement { destination, owed }))
     }
 }

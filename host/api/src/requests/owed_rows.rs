@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use waybill_operations::rows::{self, BalancedRows, MissedRows};
 use waybill_operations::{destinations, row_words};
 use waybill_rules::access::AccessRole;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::status::Role;
 use waybill_rules::verbs::Sum;
 use waybill_store::rows::owed::{self, LookedUpRow, OwedRow};
@@ -91,7 +92,7 @@ impl Operation for DecideBalancedRows {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
         let (pool, reason) = (&context.pool, execution::reason(self.reason.as_ref(), self.dry_run)?);
-        let missed = MissedRows::read(pool, context.tenant, destination, self.send).await?;
+        let missed = MissedRows::read(pool, TenantId(context.tenant), DestinationId(destination), self.send).await?;
         let (planned, mut sentence) = (missed.all(), missed.in_words());
         let facts = serde_json::json!([self.send, planned, planned.digest]);
         let plan_code = execution::confirmed_code(&facts, self.confirm.as_deref(), &sentence)?;
@@ -101,8 +102,15 @@ impl Operation for DecideBalancedRows {
         } else if decided.rows == 0 {
             return Ok(Done::new("NothingToDecide", sentence, decided));
         }
-        decided.rows =
-            rows::decide_balanced(pool, context.tenant, destination, self.send, &context.by(), &reason.0).await?;
+        decided.rows = rows::decide_balanced(
+            pool,
+            TenantId(context.tenant),
+            DestinationId(destination),
+            self.send,
+            &context.by(),
+            &reason.0,
+        )
+        .await?;
         if decided.rows != planned.count {
             sentence += &format!(" The owed rows changed meanwhile, so the number decided is {}.", decided.rows);
         }
@@ -184,8 +192,8 @@ impl Operation for LookUpRows {
         let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
         let rows = rows::look_up(
             &context.pool,
-            context.tenant,
-            destination,
+            TenantId(context.tenant),
+            DestinationId(destination),
             self.query.as_deref(),
             &self.keys,
             self.key_file.as_deref(),

@@ -13,6 +13,7 @@ use waybill_operations::rows::{
 };
 use waybill_operations::{Message, OperationError, destinations, jobs, partners};
 use waybill_rules::access::AccessRole;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::status::Role;
 use waybill_store::audit::{self, NewEntry};
 
@@ -174,7 +175,13 @@ impl Operation for SkipRows {
 
     async fn for_worker(self, context: &Context) -> Result<Self> {
         let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
-        let record = rows::record_in_force(&context.pool, context.tenant, destination, self.query.as_deref()).await?;
+        let record = rows::record_in_force(
+            &context.pool,
+            TenantId(context.tenant),
+            DestinationId(destination),
+            self.query.as_deref(),
+        )
+        .await?;
         let key_digests = self.key_file.as_ref().map(|text| rows::digests_in_file(&record, text)).transpose()?;
         Ok(Self { query: Some(record.query), key_file: None, key_digests, ..self })
     }
@@ -200,8 +207,13 @@ pub(crate) fn finish_skip(context: &Context, input: Value, answer: Value) -> Box
         let mut done: Done<SkippedRows> = serde_json::from_value(answer)?;
         let skipped = &mut done.about;
         if let Some(file) = input.get("key_file").and_then(Value::as_str) {
-            let record =
-                rows::record_in_force(&context.pool, context.tenant, skipped.destination, Some(&skipped.query)).await?;
+            let record = rows::record_in_force(
+                &context.pool,
+                TenantId(context.tenant),
+                DestinationId(skipped.destination),
+                Some(&skipped.query),
+            )
+            .await?;
             skipped.name_keys(&record, file)?;
         }
         done.sentence =
@@ -327,12 +339,14 @@ impl Operation for ConfirmRows {
             by: context.by(),
             reason: self.reason.0,
         };
-        let (outcome, sentence) = match rows::confirm(&context.pool, context.tenant, destination, &request).await? {
-            Some(sentence) => ("Confirmed", sentence),
-            None => {
-                ("NotWaiting", "No job was waiting for the ledger to be confirmed, so nothing was recorded.".to_owned())
-            }
-        };
+        let (outcome, sentence) =
+            match rows::confirm(&context.pool, TenantId(context.tenant), DestinationId(destination), &request).await? {
+                Some(sentence) => ("Confirmed", sentence),
+                None => (
+                    "NotWaiting",
+                    "No job was waiting for the ledger to be confirmed, so nothing was recorded.".to_owned(),
+                ),
+            };
         Ok(Done::new(outcome, sentence, ConfirmedRows { destination }))
     }
 }

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use waybill_operations::verbs::wording;
 use waybill_operations::{Input, Message, OperationError, destination_profile, destinations, server_check};
 use waybill_rules::access::AccessRole;
+use waybill_rules::ids::DestinationId;
 use waybill_rules::job::read_back;
 use waybill_rules::rows::RowsWait;
 use waybill_rules::verbs::{self, Effect, Statement, Step, Waits};
@@ -156,7 +157,12 @@ impl Resume {
             }
             (_, None) => {
                 if step.subject != named {
-                    shared_waits::share_ledger_question(&context.pool, named, step.subject).await?;
+                    shared_waits::share_ledger_question(
+                        &context.pool,
+                        DestinationId(named),
+                        DestinationId(step.subject),
+                    )
+                    .await?;
                 }
                 take(context, ConfirmRows { destination, answer: self.answer, anyway: self.anyway, reason }).await
             }

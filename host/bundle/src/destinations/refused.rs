@@ -3,6 +3,7 @@
 use std::fmt;
 
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 
 use crate::error::BundleFault;
 
@@ -20,7 +21,7 @@ pub struct RefusedDestination {
 impl RefusedDestination {
     /// True if this may be another version of a known destination. The tenant and name are compared too, because the error
     /// may be in the id.
-    pub fn may_be(&self, id: Uuid, tenant: Uuid, name: &str) -> bool {
+    pub fn may_be(&self, DestinationId(id): DestinationId, TenantId(tenant): TenantId, name: &str) -> bool {
         self.id == Some(id) || (self.tenant == Some(tenant) && self.name.as_deref() == Some(name))
     }
 }

@@ -4,10 +4,11 @@ use maud::html;
 use serde_json::json;
 use uuid::Uuid;
 use waybill_api::requests::added_answers::{HandInAnswer, RecordAnswer};
+use waybill_rules::ids::DestinationId;
 
 use crate::widgets::form::{Form, optional};
 
-pub(super) fn hand_in(destination: Uuid, stands_for: Option<Uuid>) -> Form {
+pub(super) fn hand_in(DestinationId(destination): DestinationId, stands_for: Option<Uuid>) -> Form {
     let title = if stands_for.is_some() { "Upload a corrected copy" } else { "Upload an answer" };
     Form::new::<HandInAnswer>(title, json!({ "destination": destination, "answer": stands_for }))
         .means(

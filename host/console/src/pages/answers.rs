@@ -13,6 +13,7 @@ use waybill_operations::answers::{
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::words::counted;
+use waybill_rules::ids::DestinationId;
 use waybill_store::answers::notices::AnswerNotice;
 use waybill_store::answers::read::{AnswerPart, AnswerState, FetchedAnswer};
 
@@ -111,7 +112,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                 div.buttons {
                     @if answer.state == AnswerState::Unreadable {
                         (fetch("Read it again", answer.destination).button(visit))
-                        (answer_forms::hand_in(answer.destination, Some(answer.answer)).button(visit))
+                        (answer_forms::hand_in(DestinationId(answer.destination), Some(answer.answer)).button(visit))
                         (answer_forms::record_in_place_of(answer.answer).button(visit))
                     }
                     @if answer.has_records_to_review() { (notices_button(visit, answer.answer)) }
@@ -160,7 +161,7 @@ pub(super) async fn of_destination(visit: &Visit<'_>, profile: &DestinationProfi
         (table(visit, &latest).markup("No answer was fetched."))
         div.buttons {
             (fetch("Fetch now", id).button(visit))
-            (answer_forms::hand_in(id, None).button(visit))
+            (answer_forms::hand_in(DestinationId(id), None).button(visit))
             @if !latest.is_empty() { a href=(visit.link("/answers", &[("destination", &id.to_string())])) { "All answers" } }
         }
     };

@@ -14,6 +14,7 @@ use waybill_operations::row_words::money;
 use waybill_operations::rows::{ProblemLine, ProblemRows, ProblemTable};
 use waybill_operations::words::{bounded, sentence};
 use waybill_operations::{OperationError, Refusal, command_line};
+use waybill_rules::ids::DestinationId;
 use waybill_store::rows::owed::WhyOwed;
 
 use crate::layout::Page;
@@ -31,7 +32,12 @@ const ON_OWN_PAGE: u16 = 500;
 pub(super) const WAIT_SECONDS: u8 = 5;
 
 /// Links to a row's page. `words` are the identifiers of the row, which that page shows only if they really match it.
-pub(super) fn row_link(visit: &Visit<'_>, destination: Uuid, id: Uuid, words: &[String]) -> String {
+pub(super) fn row_link(
+    visit: &Visit<'_>,
+    DestinationId(destination): DestinationId,
+    id: Uuid,
+    words: &[String],
+) -> String {
     let destination = destination.to_string();
     let parameters = words.iter().map(|word| ("key", word.as_str())).chain([("destination", destination.as_str())]);
     visit.link(&format!("/rows/{id}"), &parameters.collect::<Vec<_>>())
@@ -149,7 +155,7 @@ fn recognizable_name(line: &ProblemLine) -> String {
 fn name(visit: &Visit<'_>, destination: Uuid, line: &ProblemLine) -> Cell {
     line.id.map_or_else(
         || Cell::text(&line.name),
-        |id| Cell::link(&line.name, &row_link(visit, destination, id, &line.key)),
+        |id| Cell::link(&line.name, &row_link(visit, DestinationId(destination), id, &line.key)),
     )
 }
 

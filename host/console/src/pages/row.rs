@@ -9,6 +9,7 @@ use waybill_operations::rows::{FoundRow, NextStep, RowValues, StoryEntry, StoryK
 use waybill_operations::titles::DEFAULT_QUERY;
 use waybill_operations::{Message, OperationError, command_line, row_words, words};
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::ids::DestinationId;
 use waybill_store::rows::owed::RowStanding;
 
 use super::problem_rows;
@@ -173,7 +174,7 @@ pub(super) async fn search(visit: &Visit<'_>, text: &str) -> Result<Search> {
         }
     }
     let summary = |(row, key): &(FoundRow, Vec<String>)| {
-        let page = problem_rows::row_link(visit, row.destination, row.id, key);
+        let page = problem_rows::row_link(visit, DestinationId(row.destination), row.id, key);
         html! { section.card.verdict.(state(row).0) {
             h2 { a href=(page) { (row.destination_name) ", " (name(row)) } " " (badge(row)) @if let Some(amount) = &row.amount { " " span.amount { (amount) } } }
             p { (prose(visit, &row.sentence)) @if let Some(reason) = latest_reason(row) { " " (reason) } }

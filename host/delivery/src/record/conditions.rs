@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use waybill_attempt::{AttemptEnd, ReleaseReason};
 use waybill_plugin::JobInputs;
 use waybill_rules::export_size::{self, MemberSizes, Size, SmallExport};
+use waybill_rules::ids::{AttemptId, DestinationId, JobId};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::FailureReason;
 use waybill_spool::Spool;
@@ -72,12 +73,16 @@ impl JobRecord {
                 Ok(())
             }
             Some(small) => {
-                store::export_sizes::hold(&self.pool, self.job, self.attempt, &small).await.map_err(try_again)?;
+                store::export_sizes::hold(&self.pool, JobId(self.job), AttemptId(self.attempt), &small)
+                    .await
+                    .map_err(try_again)?;
                 Err(AttemptEnd::Released(ReleaseReason::Withheld { why: small.why }))
             }
         };
         if !members.is_empty() {
-            store::export_sizes::note_members(&self.pool, self.job, self.attempt, &members).await.map_err(try_again)?;
+            store::export_sizes::note_members(&self.pool, JobId(self.job), AttemptId(self.attempt), &members)
+                .await
+                .map_err(try_again)?;
         }
         admitted
     }
@@ -91,7 +96,7 @@ impl JobRecord {
         let [built_before, mut last_members] = if members.is_empty() {
             Default::default()
         } else {
-            store::export_sizes::of_members(&self.pool, self.job, self.destination).await?
+            store::export_sizes::of_members(&self.pool, JobId(self.job), DestinationId(self.destination)).await?
         };
         if self
             .conditions

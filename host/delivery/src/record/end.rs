@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 use waybill_attempt::{AttemptEnd, DeliveryResult, LastWrite, ReleaseReason};
+use waybill_rules::ids::{AttemptId, DestinationId, JobId};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::job::verdict::{Conclusion, WhyUnknown};
@@ -43,12 +44,12 @@ impl JobRecord {
             AttemptEnd::Nothing { why } => LastWrite::Unwritten { why: why.clone() },
             AttemptEnd::Stopped { during } => last_write(
                 self.attempt,
-                store::finish_stopped(&self.pool, self.job, self.attempt, during).await,
+                store::finish_stopped(&self.pool, JobId(self.job), AttemptId(self.attempt), during).await,
                 |()| Status::Stopped,
             ),
             AttemptEnd::Failed { reason, cause } => last_write(
                 self.attempt,
-                store::finish_failed(&self.pool, self.job, self.attempt, *reason, cause).await,
+                store::finish_failed(&self.pool, JobId(self.job), AttemptId(self.attempt), *reason, cause).await,
                 |()| Status::Failed,
             ),
             AttemptEnd::Released(reason) => self.release(reason, is_asked_to_wait).await,
@@ -68,9 +69,12 @@ impl JobRecord {
                 (counts, backoff) = (false, Duration::ZERO);
             }
             ReleaseReason::Partner(error)
-                if self.health.met_session_limit(self.destination, self.job, self.began, error).await =>
+                if self
+                    .health
+                    .met_session_limit(DestinationId(self.destination), JobId(self.job), self.began, error)
+                    .await =>
             {
-                self.health.mark_unreachable(self.destination, self.job).await;
+                self.health.mark_unreachable(DestinationId(self.destination), JobId(self.job)).await;
                 "the server refused the login while we had another session with that account".clone_into(&mut why);
                 (counts, backoff) = (false, Duration::ZERO);
             }
@@ -83,7 +87,7 @@ impl JobRecord {
             ReleaseReason::Partner(_)
             | ReleaseReason::LookFailed { .. }
             | ReleaseReason::Host { remedy: Remedy::Reachable, .. } => {
-                self.health.mark_unreachable(self.destination, self.job).await;
+                self.health.mark_unreachable(DestinationId(self.destination), JobId(self.job)).await;
             }
             ReleaseReason::NameBusy { .. } | ReleaseReason::Host { remedy: Remedy::AnotherAttempt, .. } => {}
             ReleaseReason::Withheld { .. } if self.needs_delay.load(Ordering::SeqCst) => {}

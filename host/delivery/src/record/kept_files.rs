@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use uuid::Uuid;
 use waybill_attempt::{AttemptEnd, FilePlan, ReleaseReason};
 use waybill_plugin::{BuiltDelivery, OutgoingFile};
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::FailureReason;
 use waybill_rules::keeping::KeptFile;
 use waybill_rules::refusal::ComparisonWithRefused;
@@ -92,7 +93,7 @@ impl JobRecord {
     async fn why_it_waits(&self, built: &BuiltDelivery) -> Result<Option<String>, UploadError> {
         let mut reasons = Vec::from_iter(self.too_small.get().cloned());
         if let Some(digest) = built.given
-            && let Some(earlier) = kept_files::note_content(&self.pool, self.job, self.attempt, digest).await?
+            && let Some(earlier) = kept_files::note_content(&self.pool, JobId(self.job), AttemptId(self.attempt), digest).await?
             // Someone may have sent the data of a refused file as a new delivery.
             && (self.keeping.same_content_waits || self.conditions.refusal().is_some())
         {

@@ -6,6 +6,7 @@ use uuid::Uuid;
 use waybill_attempt::{AttemptEnd, ReleaseReason};
 use waybill_plugin::{BuiltDelivery, OutgoingFile};
 use waybill_rules::export_size::SmallExport;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::FailureReason;
 use waybill_rules::pieces::piece_key;
 use waybill_store::pieces::{self, NewPiece, PiecesOutcome};
@@ -61,13 +62,13 @@ impl JobRecord {
     async fn store_pieces(&self, files: &[OutgoingFile], begun: &mut Vec<Uuid>) -> Result<PiecesOutcome, UploadError> {
         if files.is_empty() && self.pieces_before().await? == 0 {
             let empty = SmallExport { size: 0, skip: true, why: "The export is empty.".to_owned(), approved_by: None };
-            store::export_sizes::hold(&self.pool, self.job, self.attempt, &empty).await?;
+            store::export_sizes::hold(&self.pool, JobId(self.job), AttemptId(self.attempt), &empty).await?;
             return Ok(PiecesOutcome::Done);
         }
         let all: Vec<_> = files.iter().filter_map(|file| Some((file, file.piece.as_ref()?))).collect();
         let (keys, sizes): (Vec<_>, Vec<_>) = all.iter().map(|(_, piece)| (piece.key.clone(), piece.rows)).unzip();
         let positions = self.taken_rows.get().map(|taken| taken.divide(&sizes)).unwrap_or_default();
-        let mut outcome = pieces::plan(&self.pool, self.job, self.attempt, &keys).await?;
+        let mut outcome = pieces::plan(&self.pool, JobId(self.job), AttemptId(self.attempt), &keys).await?;
         let mut rest = all.into_iter().zip(positions);
         while outcome == PiecesOutcome::Done && rest.len() > 0 {
             let (mut next, mut rows) = (Vec::new(), 0);
@@ -86,8 +87,14 @@ impl JobRecord {
                     file: self.store_file(file, begun).await?,
                 });
             }
-            outcome =
-                pieces::add(&self.pool, self.job, self.attempt, &next, self.keeping.keep_seconds.unwrap_or(0)).await?;
+            outcome = pieces::add(
+                &self.pool,
+                JobId(self.job),
+                AttemptId(self.attempt),
+                &next,
+                self.keeping.keep_seconds.unwrap_or(0),
+            )
+            .await?;
         }
         Ok(outcome)
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use uuid::Uuid;
 use waybill_broker::Wakeup;
 use waybill_plugin::ServedDestination;
+use waybill_rules::ids::{AttemptId, DestinationId};
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, Claim, PolicyFacts, SessionSlot, Write};
 
@@ -14,10 +15,11 @@ impl WakeupHandler {
     /// Claims the job, which is cutoff 1.
     pub(super) async fn claim(&self, wakeup: &Wakeup, facts: PolicyFacts, served: ServedDestination) -> WakeupAction {
         let (attempt, version) = (Uuid::now_v7(), facts.version);
-        let idle = self.limited_sessions.pass_to(facts.destination, attempt, self.lease).await;
+        let idle =
+            self.limited_sessions.pass_to(DestinationId(facts.destination), AttemptId(attempt), self.lease).await;
         // The claim's statement takes the session slot, and may do so even if the claim is refused.
         let new_slot = (facts.sessions_limited && idle.is_none())
-            .then(|| SessionSlot::keep(&self.pool, facts.destination, attempt, self.lease));
+            .then(|| SessionSlot::keep(&self.pool, DestinationId(facts.destination), attempt, self.lease));
         let claim = Claim {
             job: wakeup.job,
             version,

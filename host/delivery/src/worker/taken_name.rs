@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_plugin::Destination;
+use waybill_rules::ids::{DestinationId, JobId};
 use waybill_rules::job::facts::Found;
 use waybill_store::{self as store, PolicyFacts, SessionSlot};
 use waybill_telemetry::log::error_chain;
@@ -67,7 +68,9 @@ impl WakeupHandler {
                 why
             }
             Err(error) => {
-                if error.needs_attention() && !self.health.met_session_limit(destination.id, job, began, &error).await {
+                if error.needs_attention()
+                    && !self.health.met_session_limit(DestinationId(destination.id), JobId(job), began, &error).await
+                {
                     self.health.mark_needs_attention(destination.id, &error.to_string()).await;
                     return None;
                 }
@@ -75,7 +78,7 @@ impl WakeupHandler {
             }
         };
         tracing::info!(destination = %destination.id, why, "the destination cannot be reached; its jobs wait");
-        self.health.mark_unreachable(destination.id, job).await;
+        self.health.mark_unreachable(DestinationId(destination.id), JobId(job)).await;
         None
     }
 }

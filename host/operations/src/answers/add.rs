@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;
 use waybill_rules::answers::{AnswerResult, AnswerRules, MOST_REASON_CHARACTERS};
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::policy::Upload;
 use waybill_store::Pool;
 use waybill_store::answers::adding::{self, AddOutcome, NamedAnswer, NewAnswer, RefusedRow};
@@ -107,7 +108,8 @@ impl AnswerAddition<'_> {
                  without keys.";
             return Err(refusal("NoRowsOnRecord", why));
         };
-        let record = rows::record_in_force(self.pool, job.tenant, destination, Some(&query)).await?;
+        let record =
+            rows::record_in_force(self.pool, TenantId(job.tenant), DestinationId(destination), Some(&query)).await?;
         let named = rows::named_rows(&record, stated.refused, stated.key_file)?;
         Ok(named.into_iter().map(|(words, digest)| RefusedRow { digest, words }).collect())
     }

@@ -1,6 +1,7 @@
 //! Lets a person match an answer to a job (`answer tie`), dismiss an answer, or have the partner's answers fetched now.
 
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::Pool;
 use waybill_store::answers::decisions::{self, DismissOutcome, Tie, TieOutcome};
 
@@ -70,8 +71,9 @@ pub async fn dismiss(
     reason: &str,
 ) -> Result<(Uuid, u64), OperationError> {
     let answer = find(pool, tenant, typed).await?.answer;
-    let earlier = if and_earlier { decisions::dismiss_earlier(pool, tenant, answer, by, reason).await? } else { 0 };
-    let (code, text) = match decisions::dismiss(pool, tenant, answer, by, reason).await? {
+    let earlier =
+        if and_earlier { decisions::dismiss_earlier(pool, TenantId(tenant), answer, by, reason).await? } else { 0 };
+    let (code, text) = match decisions::dismiss(pool, TenantId(tenant), answer, by, reason).await? {
         DismissOutcome::Dismissed => return Ok((answer, earlier + 1)),
         DismissOutcome::NothingToDismiss | DismissOutcome::NoSuchAnswer => return Ok((answer, earlier)),
         DismissOutcome::ResultUnknown => (
@@ -88,7 +90,7 @@ pub async fn dismiss(
     Err(OperationError::conflict(code, Message::new(text)))
 }
 
-pub async fn fetch_now(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<(), OperationError> {
+pub async fn fetch_now(pool: &Pool, tenant: TenantId, destination: DestinationId) -> Result<(), OperationError> {
     if decisions::request_round(pool, tenant, destination).await? {
         return Ok(());
     }

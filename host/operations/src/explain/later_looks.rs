@@ -5,6 +5,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, ComingLook, LaterLooks, Pool, StoreError, Timestamp};
@@ -29,7 +30,7 @@ pub struct LooksInWords {
 pub(super) async fn read(pool: &Pool, job: &Job) -> Result<Option<LaterLooks>, StoreError> {
     let ended = matches!(job.status, Status::OutcomeUnknown | Status::Completed | Status::Failed);
     match job.attempt.filter(|_| ended && job.delivery_authorized_at.is_some()) {
-        Some(attempt) => Ok(Some(store::find_look(pool, job.id, attempt).await?)),
+        Some(attempt) => Ok(Some(store::find_look(pool, JobId(job.id), AttemptId(attempt)).await?)),
         None => Ok(None),
     }
 }

@@ -89,6 +89,7 @@ pub use step::{Condition, Consequence, OfferedStep, Step};
 use time::OffsetDateTime;
 pub use timeline::Line;
 pub use verb_facts::Reach;
+use waybill_rules::ids::{DestinationId, JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::{Conditions, WaitReason};
@@ -234,8 +235,8 @@ impl Record {
             member_in_the_way: None,
             purged_at: store::retention::purged_at(pool, job.id).await?,
             partner: read_partner_side(pool, &job, &family).await?,
-            cancellations: store::cancellations_of(pool, job.tenant, job.id).await?,
-            edits: store::edits_of(pool, job.tenant, job.id).await?,
+            cancellations: store::cancellations_of(pool, TenantId(job.tenant), JobId(job.id)).await?,
+            edits: store::edits_of(pool, TenantId(job.tenant), JobId(job.id)).await?,
             destination,
             zone: zone(pool, job.tenant, job.destination).await?,
             tenant_option: tenants::name_in_commands(pool, job.tenant).await?,
@@ -398,7 +399,7 @@ async fn problem_of(pool: &Pool, job: &Job, conditions: &Conditions) -> Result<O
 
 /// The destination's time zone, or UTC.
 pub(crate) async fn zone(pool: &Pool, tenant: uuid::Uuid, destination: uuid::Uuid) -> Result<Zone, StoreError> {
-    let terms = store::registered_terms(pool, tenant, destination).await?;
+    let terms = store::registered_terms(pool, TenantId(tenant), DestinationId(destination)).await?;
     let zone = terms.and_then(|terms| Zone::deserialize(terms.rules.get("time_zone")?).ok());
     Ok(zone.unwrap_or_default())
 }

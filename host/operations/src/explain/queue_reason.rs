@@ -4,6 +4,7 @@
 //! is unreachable is not recorded, so a general text is followed by the error of this job's last attempt.
 
 use time::OffsetDateTime;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::EventKind;
 use waybill_rules::policy::{Conditions, WaitReason};
@@ -153,7 +154,7 @@ impl QueueReason<'_> {
                 "Its destination {name} has needed attention since {}: {} After you fix that: {}",
                 at(attention.since),
                 stopped(&bounded(&attention.why, WORDS)),
-                resume(job.destination, job.tenant)
+                resume(DestinationId(job.destination), TenantId(job.tenant))
             ));
         }
         let pause = state.pause.as_ref()?;

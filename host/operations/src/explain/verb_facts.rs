@@ -4,6 +4,7 @@ use serde_json::Value;
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::file_set::FileSet;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::status::Status;
 use waybill_rules::verbs::{Delivery, File, Refusal, Rows, Stakes, Sum};
 use waybill_store::owed::problems::FileState;
@@ -47,7 +48,7 @@ impl Record {
         selected: Option<&[Uuid]>,
     ) -> Result<Delivery, StoreError> {
         let (job, set) = (&self.job, self.conditions.set.as_ref());
-        let terms = store::registered_terms(pool, job.tenant, job.destination).await?;
+        let terms = store::registered_terms(pool, TenantId(job.tenant), DestinationId(job.destination)).await?;
         let mut ids = self.related_files(pool, reach).await?;
         let has_more = self.conditions.pieces.is_some() && ids.len() > reach.most_pieces().into();
         ids.truncate(ids.len() - usize::from(has_more));

@@ -1,5 +1,6 @@
 //! Approves what a job waits for: its kept file, its small export, or a changed query.
 
+use waybill_rules::ids::JobId;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::policy::Conditions;
 use waybill_store::kept_files::{self, Approval};
@@ -65,7 +66,7 @@ async fn approve_kept_file(
 ) -> Result<String, OperationError> {
     let written = kept_files::approve(
         pool,
-        job.id,
+        JobId(job.id),
         &request.by,
         request.is_identified && request.is_approver,
         checksum,

@@ -1,6 +1,7 @@
 //! Lets a named person correct a recorded outcome, once per attempt.
 
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason};
 use waybill_store::{self as store, CorrectedOutcome, Correction, CorrectionRefused, Pool, StoreError};
@@ -61,31 +62,37 @@ async fn refusal(
     refused: &CorrectionRefused,
 ) -> Result<OperationError, StoreError> {
     let said = words::sentence(&refused.to_string());
-    let (code, message) = match (refused, decided_before(pool, job.id, attempt, EventKind::Corrected).await?) {
-        (CorrectionRefused::Absent, _) => return Ok(not_found(job.into())),
-        (CorrectionRefused::NotAsRecorded(found), None) => {
-            let message = Message::new(format!("The job is {}", words::state(found.status, found.failure_reason)));
-            let message = if found.attempt == Some(attempt) {
-                message.text(", which is not what ").input(Input::RecordedOutcome).text(" says")
-            } else {
-                message.text(format!(", and its current attempt is not {attempt}"))
-            };
-            ("NotAsRecorded", message.text("; nothing was changed."))
-        }
-        (CorrectionRefused::NotAsRecorded(_) | CorrectionRefused::AlreadyCorrected, by) => {
-            let said = words::sentence(&CorrectionRefused::AlreadyCorrected.to_string());
-            let by = by.as_deref().unwrap_or("by someone");
-            ("AlreadyCorrected", Message::new(format!("{said} It was corrected {by}; nothing was changed now.")))
-        }
-        (CorrectionRefused::NeverAuthorized, _) => ("NeverAuthorized", Message::new(said)),
-        (CorrectionRefused::NeverPublished, _) => ("NeverPublished", Message::new(said)),
-        (CorrectionRefused::SlotTaken, _) => {
-            let family = explain::Family::read(pool, job).await?;
-            let holder = job.replaces.and_then(|original| family.holder(original)).map_or_else(String::new, |holder| {
-                format!(" That one is {}, which is {}.", holder.id, words::state(holder.status, holder.failure_reason))
-            });
-            ("SlotTaken", Message::new(format!("{said}{holder} Nothing was changed.")))
-        }
-    };
+    let (code, message) =
+        match (refused, decided_before(pool, JobId(job.id), AttemptId(attempt), EventKind::Corrected).await?) {
+            (CorrectionRefused::Absent, _) => return Ok(not_found(job.into())),
+            (CorrectionRefused::NotAsRecorded(found), None) => {
+                let message = Message::new(format!("The job is {}", words::state(found.status, found.failure_reason)));
+                let message = if found.attempt == Some(attempt) {
+                    message.text(", which is not what ").input(Input::RecordedOutcome).text(" says")
+                } else {
+                    message.text(format!(", and its current attempt is not {attempt}"))
+                };
+                ("NotAsRecorded", message.text("; nothing was changed."))
+            }
+            (CorrectionRefused::NotAsRecorded(_) | CorrectionRefused::AlreadyCorrected, by) => {
+                let said = words::sentence(&CorrectionRefused::AlreadyCorrected.to_string());
+                let by = by.as_deref().unwrap_or("by someone");
+                ("AlreadyCorrected", Message::new(format!("{said} It was corrected {by}; nothing was changed now.")))
+            }
+            (CorrectionRefused::NeverAuthorized, _) => ("NeverAuthorized", Message::new(said)),
+            (CorrectionRefused::NeverPublished, _) => ("NeverPublished", Message::new(said)),
+            (CorrectionRefused::SlotTaken, _) => {
+                let family = explain::Family::read(pool, job).await?;
+                let holder =
+                    job.replaces.and_then(|original| family.holder(original)).map_or_else(String::new, |holder| {
+                        format!(
+                            " That one is {}, which is {}.",
+                            holder.id,
+                            words::state(holder.status, holder.failure_reason)
+                        )
+                    });
+                ("SlotTaken", Message::new(format!("{said}{holder} Nothing was changed.")))
+            }
+        };
     Ok(OperationError::conflict(code, message.see(Action::Explain(job.into()))))
 }

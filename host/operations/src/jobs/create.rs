@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::names::{NamePattern, Parts};
@@ -65,7 +66,7 @@ async fn create_new(
     if request.from.upload.is_none() {
         require_parameters(&request.scope, &terms.required_parameters, &terms.typed_parameters)?;
     }
-    let job = new_job(tenant, terms.destination, request);
+    let job = new_job(TenantId(tenant), DestinationId(terms.destination), request);
     let made = store::RecordedCreation { job: job.id, delivery_key: job.delivery_key.clone() };
     forbidden_key(request, &terms, &made.delivery_key)?.map_or(Ok(()), Err)?;
     let from =
@@ -111,13 +112,13 @@ pub(super) async fn first_answer(
         Some(destination) => destination,
         None => terms_of(pool, tenant, &request.destination).await?.destination,
     };
-    let keyed = keyed(new_job(tenant, destination, request), request);
+    let keyed = keyed(new_job(TenantId(tenant), DestinationId(destination), request), request);
     // If a purge has just removed the key, repeating the request creates a job.
     let created = store::created_before(pool, &keyed, &request.from, file).await?.unwrap_or(CreatedOnce::InFlight);
     answer(pool, request, &keyed, created).await
 }
 
-fn new_job(tenant: Uuid, destination: Uuid, request: &CreateRequest) -> NewJob {
+fn new_job(TenantId(tenant): TenantId, DestinationId(destination): DestinationId, request: &CreateRequest) -> NewJob {
     NewJob {
         id: Uuid::now_v7(),
         tenant,

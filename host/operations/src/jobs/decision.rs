@@ -2,6 +2,7 @@
 //! job.
 
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::EventKind;
 use waybill_store::{self as store, OutcomeDecision, Pool, StoreError};
 
@@ -66,8 +67,8 @@ pub async fn prepare_decision(
 /// Who recorded an earlier event of this kind for the attempt, and when.
 pub(super) async fn decided_before(
     pool: &Pool,
-    job: Uuid,
-    attempt: Uuid,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
     kind: EventKind,
 ) -> Result<Option<String>, StoreError> {
     let events = store::events_of(pool, job).await?;

@@ -2,6 +2,7 @@
 
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::FileTerms;
@@ -78,7 +79,7 @@ pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(
     }
     if destination != job.destination
         && job.replaces.is_none()
-        && let Some(pattern) = destinations::accepted_keys(pool, tenant, destination).await?
+        && let Some(pattern) = destinations::accepted_keys(pool, TenantId(tenant), DestinationId(destination)).await?
         && !pattern.accepts(&job.delivery_key)
     {
         let text = format!(

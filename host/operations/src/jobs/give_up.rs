@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use waybill_rules::ids::TenantId;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::verbs::{Delivery, Obstacle, Refusal};
@@ -179,9 +180,9 @@ async fn write_off_refusals(
     let has_both =
         state == Some(FileState::Contradicted) && facts.files().any(|file| file.refusal == Some(Refusal::SomeRows));
     for _ in 0..=usize::from(has_both) {
-        let done = problems::dismiss(pool, problem.tenant, problem.id, by, reason).await?;
+        let done = problems::dismiss(pool, TenantId(problem.tenant), problem.id, by, reason).await?;
         if let (DismissalOutcome::AnotherJob, Some(other)) = (done.outcome, done.found_job) {
-            problems::dismiss(pool, problem.tenant, other, by, reason).await?;
+            problems::dismiss(pool, TenantId(problem.tenant), other, by, reason).await?;
         }
     }
     Ok(())
@@ -279,7 +280,8 @@ fn checked_decision(
 /// Stops the delivery, waits until it has ended, and closes its problem.
 async fn end(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result<(), OperationError> {
     let dismiss = async |id| {
-        problems::dismiss(pool, job.tenant, id, &request.by, request.reason.as_deref().unwrap_or_default()).await
+        problems::dismiss(pool, TenantId(job.tenant), id, &request.by, request.reason.as_deref().unwrap_or_default())
+            .await
     };
     let status = find(pool, job).await?.status;
     // Dismiss before canceling. Otherwise a file that was sent and failed would be shown as "canceled".

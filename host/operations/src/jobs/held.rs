@@ -4,6 +4,7 @@
 use waybill_bundle::Manifest;
 use waybill_remote::{RemoteError, Session, SessionLimits};
 use waybill_rules::api::{ApiTerms, PartnerRoute};
+use waybill_rules::ids::{AttemptId, JobId, TenantId};
 use waybill_rules::job::contract::Acknowledgment;
 use waybill_rules::job::delivery_key::partner_key;
 use waybill_rules::job::facts::Found;
@@ -61,7 +62,8 @@ pub(super) async fn try_close(pool: &Pool, pending: &PendingDecision) -> Result<
     let job = &pending.record.job;
     // A failed attempt did not deliver the key. The nil id represents the attempt that did, which the restore erased.
     let attempt = job.attempt.filter(|_| !pending.record.key_in_doubt()).unwrap_or_default();
-    let closed = store::close_held(pool, job.tenant, job.id, attempt, &pending.decision).await;
+    let closed =
+        store::close_held(pool, TenantId(job.tenant), JobId(job.id), AttemptId(attempt), &pending.decision).await;
     closed.map_err(|error| OperationError::of_write(error, Action::Explain(job.into())))
 }
 

@@ -2,6 +2,7 @@
 //!
 //! This only makes the check due. A running host carries it out.
 
+use waybill_rules::ids::{AttemptId, JobId, TenantId};
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, ComingLook, Pool};
 
@@ -28,7 +29,15 @@ pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<(), Oper
         ));
     }
     // A job without an attempt has nothing to check.
-    match store::request_look(pool, job.tenant, job.id, before.job.attempt.unwrap_or_default(), by).await {
+    match store::request_look(
+        pool,
+        TenantId(job.tenant),
+        JobId(job.id),
+        AttemptId(before.job.attempt.unwrap_or_default()),
+        by,
+    )
+    .await
+    {
         Ok(true) => Ok(()),
         Ok(false) => Err(refusal(&record(pool, job).await?)),
         Err(error) => Err(OperationError::of_write(error, Action::Explain(job))),

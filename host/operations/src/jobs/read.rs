@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::pieces::Pieces;
@@ -130,7 +131,7 @@ pub async fn list(pool: &Pool, tenants: &[Uuid], query: JobQuery) -> Result<JobL
 pub async fn list_by_id(pool: &Pool, tenant: Uuid, ids: &[Uuid]) -> Result<Vec<JobSummary>, OperationError> {
     let mut jobs = Vec::new();
     for id in ids {
-        jobs.extend(store::find_tenant_job(pool, tenant, *id).await?);
+        jobs.extend(store::find_tenant_job(pool, TenantId(tenant), JobId(*id)).await?);
     }
     summaries(pool, &jobs).await
 }
@@ -222,7 +223,7 @@ pub async fn with_own_file(pool: &Pool, job: JobRef) -> Result<JobRef, Operation
 }
 
 pub async fn find(pool: &Pool, job: JobRef) -> Result<Job, OperationError> {
-    store::find_tenant_job(pool, job.tenant, job.id).await?.ok_or_else(|| not_found(job))
+    store::find_tenant_job(pool, TenantId(job.tenant), JobId(job.id)).await?.ok_or_else(|| not_found(job))
 }
 
 /// The refusal for a missing job. Another tenant's job gets the same refusal.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, Status};
 use waybill_store::{self as store, JobSnapshot, Pool, ReconciliationByHand, Write};
@@ -36,7 +37,7 @@ pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome)
         Ok(Write::Written(())) => Ok(()),
         Ok(Write::Absent) => Err(not_found(job.into())),
         Ok(Write::Refused(found)) => {
-            let settled = decided_before(pool, job.id, attempt, EventKind::Reconciled).await?;
+            let settled = decided_before(pool, JobId(job.id), AttemptId(attempt), EventKind::Reconciled).await?;
             Err(refusal(pending, outcome, &found, settled))
         }
         Err(error) => Err(OperationError::of_write(error, Action::Explain(job.into()))),

@@ -1,6 +1,7 @@
 //! Creates a replacement: a job that delivers the same delivery key again, on a named person's decision.
 
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
@@ -145,7 +146,7 @@ async fn create(
         notes.push(HELD.to_owned());
     }
     notes.extend(store::delivery_outlook(pool, job.id).await?.newer.as_ref().map(explain::older_over_newer));
-    let open_attempts = store::open_attempts(pool, job.tenant, original.id).await?;
+    let open_attempts = store::open_attempts(pool, TenantId(job.tenant), JobId(original.id)).await?;
     if request.cannot_upload.is_some() && !open_attempts.is_empty() {
         notes.push(format!("You confirm that these attempts can no longer upload:\n{}", listed(&open_attempts)));
     }
@@ -202,7 +203,7 @@ async fn check_it_can_send(
         return Ok(None);
     }
     if request.overwrite_agreement.is_some()
-        && let Some(checked) = cannot_overwrite(pool, job.tenant, job.destination).await?
+        && let Some(checked) = cannot_overwrite(pool, TenantId(job.tenant), DestinationId(job.destination)).await?
     {
         let text = format!(
             "The server cannot replace a file atomically (checked {checked}), so Waybill cannot overwrite files \

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::names::check_name;
 use waybill_rules::job::portable_name;
@@ -174,7 +175,7 @@ async fn other_name(pool: &Pool, job: &Job, typed: &str) -> Result<String, Opera
         None => typed.to_owned(),
     };
     check_name(&name).map_err(|error| OperationError::invalid(format!("the name cannot be used: {error}")))?;
-    let terms = store::registered_terms(pool, job.tenant, job.destination).await?;
+    let terms = store::registered_terms(pool, TenantId(job.tenant), DestinationId(job.destination)).await?;
     let takes_any = terms.is_some_and(|terms| terms.contract.get("any_names") == Some(&true.into()));
     match portable_name::problem(&name).filter(|_| !takes_any) {
         Some(why) => Err(OperationError::invalid(format!("the name {name:?} {why}; choose another"))),

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::names::fold_name;
 use waybill_rules::job::status::Status;
@@ -67,7 +68,7 @@ pub async fn run_now(pool: &Pool, tenant: Uuid, request: RunNowRequest) -> Resul
     all.retain(|state| state.destination == destination && !state.is_removed());
     let names = all.iter().map(|state| state.schedule.name.as_str()).collect::<Vec<_>>().join(", ");
     match (&request.schedule, all.as_slice()) {
-        (None, []) => unscheduled(pool, tenant, destination, request).await,
+        (None, []) => unscheduled(pool, TenantId(tenant), DestinationId(destination), request).await,
         (None, [only]) => scheduled(pool, tenant, only, request).await,
         (None, _) => {
             Err(OperationError::invalid(format!("the destination has the schedules {names}; name one of them")))
@@ -83,8 +84,8 @@ pub async fn run_now(pool: &Pool, tenant: Uuid, request: RunNowRequest) -> Resul
 
 async fn unscheduled(
     pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
+    TenantId(tenant): TenantId,
+    DestinationId(destination): DestinationId,
     request: RunNowRequest,
 ) -> Result<RunNowAnswer, OperationError> {
     if terms_of(pool, tenant, &request.destination).await?.needs_file {
@@ -92,7 +93,7 @@ async fn unscheduled(
             "This destination accepts only uploaded files, so there is nothing to run. Create a job with a file.";
         return Err(OperationError::conflict("NothingToBuild", Message::new(text)));
     }
-    let terms = store::registered_terms(pool, tenant, destination).await?;
+    let terms = store::registered_terms(pool, TenantId(tenant), DestinationId(destination)).await?;
     let rows = terms.map(|terms| RowRules::from_stored(&terms.rules)).transpose()?.unwrap_or_default();
     let contents = contents_by_ledger(&rows, &[]).unwrap_or(ALL_ROWS).to_owned();
     let answer = RunNowAnswer { contents, ..RunNowAnswer::default() };
@@ -135,7 +136,8 @@ async fn scheduled(
     } else if request.period_start.is_some_and(|shown| shown.0.unix_timestamp() != start.unix_timestamp()) {
         return Err(moved());
     }
-    let terms = store::registered_terms(pool, tenant, state.destination).await?.ok_or_else(moved)?;
+    let terms =
+        store::registered_terms(pool, TenantId(tenant), DestinationId(state.destination)).await?.ok_or_else(moved)?;
     let rules = DestinationRules::from_stored(&terms.rules)?;
     let is_reused = terms.contract.get("names_reused") == Some(&true.into());
     if let Some(setting) = terms.name_setting.as_ref().filter(|_| !is_reused) {

@@ -4,6 +4,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::{self as store, DeliveryOutlook, NewReplacement, Pool, UnsentDelivery};
 
 use crate::action::Action;
@@ -36,7 +37,7 @@ pub async fn replace_unsent(
 ) -> Result<Vec<BulkReplacement>, OperationError> {
     let destination = destinations::existing(pool, tenant, &request.destination).await?;
     let mut all = Vec::new();
-    for unsent in store::unsent_deliveries(pool, tenant, destination, request.since).await? {
+    for unsent in store::unsent_deliveries(pool, TenantId(tenant), DestinationId(destination), request.since).await? {
         let (id, original) = (Uuid::now_v7(), unsent.job);
         let refused = needs_its_own_decision(&store::delivery_outlook(pool, original).await?);
         let mut one = BulkReplacement { unsent, replacement: None, refused };

@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_store::health::Concern;
 use waybill_store::hosts::{self, HostRole};
 use waybill_store::owed::findings::{self, RecordedFinding};
@@ -156,7 +157,7 @@ fn for_tenant(finding: RecordedFinding, visible: &[DestinationState], tokens: &[
 
 async fn awaited_until(pool: &Pool, problem: &Problem) -> Result<Option<Timestamp>, StoreError> {
     let Some(id) = problem.job else { return Ok(None) };
-    let Some(job) = store::find_tenant_job(pool, problem.tenant, id).await? else { return Ok(None) };
+    let Some(job) = store::find_tenant_job(pool, TenantId(problem.tenant), JobId(id)).await? else { return Ok(None) };
     let partner = explain::read_partner_side(pool, &job, &explain::Family::read(pool, &job).await?).await?;
     Ok(partner.awaited.filter(|awaited| !awaited.over).map(|awaited| Timestamp(awaited.until)))
 }

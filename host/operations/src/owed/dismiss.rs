@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_store::owed::problems::{self, DismissalOutcome, FileState};
 use waybill_store::{self as store, Pool};
 
@@ -53,13 +54,15 @@ pub async fn dismiss(
         }
         Err(error) => return Err(error),
     };
-    if let Some(job) = store::find_tenant_job(pool, tenant, id).await?
+    if let Some(job) = store::find_tenant_job(pool, TenantId(tenant), JobId(id)).await?
         && let Some(why) = jobs::undecided_rows(pool, &job).await?
     {
         return Ok(answer(Some(job.delivery_key), "RowsOwed", command_line::message(&why)));
     }
-    let done = problems::dismiss(pool, tenant, id, person, reason).await?;
-    let key = store::find_tenant_job(pool, tenant, done.found_job.unwrap_or(id)).await?.map(|job| job.delivery_key);
+    let done = problems::dismiss(pool, TenantId(tenant), id, person, reason).await?;
+    let key = store::find_tenant_job(pool, TenantId(tenant), JobId(done.found_job.unwrap_or(id)))
+        .await?
+        .map(|job| job.delivery_key);
     let (outcome, sentence) = match (done.outcome, done.found_state) {
         (DismissalOutcome::Dismissed, Some(FileState::Overdue | FileState::Replacing)) => (
             "Dismissed",

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::zone::Zone;
@@ -81,7 +82,7 @@ impl Watcher {
 
     async fn announce(&self, problem: &Unannounced) -> Result<(), StoreError> {
         let job = match problem.job {
-            Some(job) => store::find_tenant_job(&self.pool, problem.tenant, job).await?,
+            Some(job) => store::find_tenant_job(&self.pool, TenantId(problem.tenant), JobId(job)).await?,
             None => None,
         };
         let masks = store::piece_content::Masks::read(&self.pool, problem.job.as_slice()).await?;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use waybill_bundle::{MANIFEST_FILE, Manifest, Protection};
 use waybill_plugin::Destination;
 use waybill_remote::{AccountKey, AccountKeyPurpose};
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::{self as store, Pool, Timestamp};
 
 use crate::error::OperationError;
@@ -128,7 +129,7 @@ pub async fn setup(
 /// Hosts may keep their credentials in different places, so those are not compared.
 async fn is_in_force(pool: &Pool, manifest: &Manifest, destination: &Destination) -> Result<bool, OperationError> {
     let state = store::destination_state(pool, destination.id).await?;
-    let terms = store::registered_terms(pool, destination.tenant, destination.id).await?;
+    let terms = store::registered_terms(pool, TenantId(destination.tenant), DestinationId(destination.id)).await?;
     let own = serde_json::to_value(destination.revision_digests(manifest))?;
     Ok(state.zip(terms).is_some_and(|(state, terms)| {
         store::differing_digests(&state.digests, &own).is_empty()

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use waybill_plugin::ServedDestination;
 use waybill_rules::answers::AnswerRules;
+use waybill_rules::ids::{DestinationId, TenantId};
 
 use super::Change;
 use super::report::{Action, DestinationPlan, Difference, Level};
@@ -17,7 +18,8 @@ pub(super) fn describe(change: &Change<'_>) -> DestinationPlan {
     let (new, bundle) = (&change.new.destination, &change.new.bundle);
     let action =
         if change.before.is_some_and(|known| known.is_served.is_some()) { Action::Change } else { Action::Add };
-    let mut plan = DestinationPlan::new(action, new.id, new.tenant, &bundle.partner, &new.name);
+    let mut plan =
+        DestinationPlan::new(action, DestinationId(new.id), TenantId(new.tenant), &bundle.partner, &new.name);
     plan.differences = of(change);
     of_readers(change, &mut plan);
     if action == Action::Add {

@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use waybill_plugin::{Plugins, ServedDestination};
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::Pool;
 use waybill_store::in_force::{self, InForce};
 use waybill_upkeep::Proposal;
@@ -87,7 +88,13 @@ pub async fn plan(pool: &Pool, plugins: &Plugins, request: &PlanRequest<'_>) -> 
     }
     let in_use = known.values().filter(|one| one.enabled || one.is_served == Some(true));
     for gone in in_use.filter(|one| !proposal.may_have(one)) {
-        let mut own = DestinationPlan::new(Action::Remove, gone.id, gone.tenant, &gone.partner, &gone.name);
+        let mut own = DestinationPlan::new(
+            Action::Remove,
+            DestinationId(gone.id),
+            TenantId(gone.tenant),
+            &gone.partner,
+            &gone.name,
+        );
         jobs::of_removal(gone, &mut own);
         plan.destinations.push(own);
     }

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 
 use super::next_file::NextFile;
 
@@ -93,7 +94,13 @@ impl Plan {
 }
 
 impl DestinationPlan {
-    pub fn new(action: Action, destination: Uuid, tenant: Uuid, partner: &str, name: &str) -> Self {
+    pub fn new(
+        action: Action,
+        DestinationId(destination): DestinationId,
+        TenantId(tenant): TenantId,
+        partner: &str,
+        name: &str,
+    ) -> Self {
         Self {
             action,
             destination,

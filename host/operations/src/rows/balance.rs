@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_plugin::{Destination, Registry};
 use waybill_rows::{Balance, BalancedQuery};
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::rows::SendRule;
 use waybill_spool::Spool;
 use waybill_store::Pool;
@@ -170,7 +171,7 @@ pub async fn balance(
     within: Duration,
 ) -> Result<BalancedRows, OperationError> {
     let (id, version) = (destination.id, destination.version());
-    let mut in_force = active_ledgers_of(pool, destination.tenant, id, None).await?;
+    let mut in_force = active_ledgers_of(pool, TenantId(destination.tenant), DestinationId(id), None).await?;
     in_force.retain(|record| record.send != SendRule::All);
     if in_force.is_empty() {
         return Err(OperationError::conflict(

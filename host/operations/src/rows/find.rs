@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::answers::identifiers::with_hyphens;
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::shown;
 use waybill_source::{RowLabel, RowSecret};
 use waybill_store::answers::read::{self as answers, UnmatchedRecords, VerdictOfRow};
@@ -96,7 +97,7 @@ pub struct RowSearch<'a> {
 
 /// Finds at least one row. A row that has never been in a file has an empty history.
 pub async fn find(pool: &Pool, wanted: &RowSearch<'_>) -> Result<Vec<FoundRow>, OperationError> {
-    let mut all = records::of_tenant(pool, wanted.tenant, wanted.destination).await?;
+    let mut all = records::of_tenant(pool, TenantId(wanted.tenant), wanted.destination).await?;
     all.retain(|record| wanted.query.is_none_or(|query| record.query == query));
     let columns = search::columns(pool, &all.iter().map(|record| record.id).collect::<Vec<_>>()).await?;
     let mut candidates = by_key(&all, wanted.words);
@@ -176,8 +177,8 @@ async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, O
     let jobs: Vec<_> = history.iter().filter_map(|event| event.job).collect();
     let (unmatched, mut verdicts) = (UnmatchedRecords::read(pool, &jobs, &[id]).await?, HashMap::new());
     for job in jobs.iter().copied() {
-        let verdict = answers::verdict_of_row(pool, job, id).await?;
-        verdicts.insert(job, VerdictOfRow { unmatched: unmatched.about(job, id).cloned(), ..verdict });
+        let verdict = answers::verdict_of_row(pool, JobId(job), id).await?;
+        verdicts.insert(job, VerdictOfRow { unmatched: unmatched.about(JobId(job), id).cloned(), ..verdict });
     }
     let sources = Sources {
         standing: now.standing,
@@ -207,7 +208,9 @@ async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, O
     }
     history::add_verdicts(&mut history, &verdicts);
     let amount = match jobs.last() {
-        Some(job) => search::amount_in_file(pool, *job, id).await?.map(|(amount, currency)| money(&amount, &currency)),
+        Some(job) => {
+            search::amount_in_file(pool, JobId(*job), id).await?.map(|(amount, currency)| money(&amount, &currency))
+        }
         None => None,
     };
     Ok(Some(FoundRow {

@@ -1,6 +1,6 @@
 //! Looks up the status of many rows at once, for a program that copies it into its own database.
 
-use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, JobId, TenantId};
 use waybill_store::Pool;
 use waybill_store::answers::read::UnmatchedRecords;
 use waybill_store::rows::owed::{self, LookedUpRow};
@@ -15,8 +15,8 @@ const MOST_KEYS: usize = 10_000;
 /// Answers in the order of the keys. Those of the file come last.
 pub async fn look_up(
     pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
+    tenant: TenantId,
+    destination: DestinationId,
     query: Option<&str>,
     typed: &[String],
     key_file: Option<&str>,
@@ -37,7 +37,7 @@ pub async fn look_up(
     let jobs: Vec<_> = found.iter().filter_map(|row| row.job).collect();
     let unmatched = UnmatchedRecords::read(pool, &jobs, &digests).await?;
     let rows = found.into_iter().zip(named).zip(digests).map(|((row, key), digest)| {
-        let unmatched_answer = row.job.and_then(|job| unmatched.about(job, digest)).map(|one| one.answer);
+        let unmatched_answer = row.job.and_then(|job| unmatched.about(JobId(job), digest)).map(|one| one.answer);
         LookedUpRow { key, unmatched_answer, ..row }
     });
     Ok(rows.collect())

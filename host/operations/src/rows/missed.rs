@@ -1,6 +1,6 @@
 //! Sends or writes off missed rows: those that a balance has found, and that no run would pick up.
 
-use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::verbs::Rows;
 use waybill_store::Pool;
 use waybill_store::rows::{decisions, records};
@@ -19,11 +19,16 @@ pub struct MissedRows {
 }
 
 impl MissedRows {
-    pub async fn read(pool: &Pool, tenant: Uuid, destination: Uuid, sends: bool) -> Result<Self, OperationError> {
+    pub async fn read(
+        pool: &Pool,
+        tenant: TenantId,
+        DestinationId(destination): DestinationId,
+        sends: bool,
+    ) -> Result<Self, OperationError> {
         if let Some(wait) = records::wait_of(pool, destination).await? {
             return Err(unanswered(pool, destination, wait).await?);
         }
-        active_ledgers_of(pool, tenant, destination, None).await?;
+        active_ledgers_of(pool, tenant, DestinationId(destination), None).await?;
         let [present, absent] = waybill_store::verbs::missed_rows(pool, destination, sends).await?;
         let is_retired = crate::destinations::is_retired(pool, destination).await?;
         Ok(Self { sends, is_retired, present, absent })
@@ -59,8 +64,8 @@ impl MissedRows {
 /// Sends or writes off those rows, and returns how many they are.
 pub async fn decide_balanced(
     pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
+    tenant: TenantId,
+    destination: DestinationId,
     sends: bool,
     by: &str,
     reason: &str,

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use waybill_plugin::Destination;
 use waybill_rows::RowValues;
 use waybill_rules::answers::codes;
+use waybill_rules::ids::{DestinationId, JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::rows::RowRules;
 use waybill_rules::verbs::{Effect, Plan, Step};
@@ -58,7 +59,8 @@ impl ProblemRows {
         let next = (items.len() > most.into()).then(|| skip.saturating_add(most.into()).to_string());
         items.truncate(most.into());
         for row in &mut items {
-            row.awaits_decision &= standings.of_file_in(job.id, row.job).is_some_and(Standing::can_decide_by_row);
+            row.awaits_decision &=
+                standings.of_file_in(JobId(job.id), row.job).is_some_and(Standing::can_decide_by_row);
         }
         let invalid = if skip == 0 { search::invalid_rows(pool, job.id).await? } else { Vec::new() };
         let values = kept_values(pool, uploads, &job, &items.iter().filter_map(|row| row.id).collect()).await?;
@@ -97,10 +99,10 @@ async fn kept_values(
         return Ok(Vec::new());
     }
     let tables = kept::rows_of_delivery(pool, uploads, job.id).await?;
-    let terms = store::registered_terms(pool, job.tenant, job.destination).await?;
+    let terms = store::registered_terms(pool, TenantId(job.tenant), DestinationId(job.destination)).await?;
     let rules = terms.map(|terms| RowRules::from_stored(&terms.rules)).transpose()?.unwrap_or_default();
     let mut all = Vec::new();
-    for record in records::of_tenant(pool, job.tenant, Some(job.destination)).await? {
+    for record in records::of_tenant(pool, TenantId(job.tenant), Some(job.destination)).await? {
         let own = tables.iter().filter(|table| table.query == record.query);
         all.extend(own.map(|table| RowValues::kept(&record, rules.queries.get(&record.query), table, wanted)));
     }
@@ -117,7 +119,7 @@ pub async fn current_values(
     within: Duration,
 ) -> Result<Vec<RowValues>, OperationError> {
     let refuse = |why: String| OperationError::conflict("SourceUnreadable", Message::new(why));
-    let records = records::of_tenant(pool, job.tenant, Some(destination.id)).await?;
+    let records = records::of_tenant(pool, TenantId(job.tenant), Some(destination.id)).await?;
     let (mut all, until) = (Vec::new(), tokio::time::Instant::now() + within);
     for wanted in search::by_ledger(pool, ids).await? {
         let Some(record) = records.iter().find(|one| one.id == wanted.record && !one.is_retired) else { continue };

@@ -1,6 +1,7 @@
 //! Finds the ledger (`Record`) that a person means, and records a person's confirmation that the ledgers are complete.
 
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::rows::{RowsWait, SendRule};
 use waybill_store::Pool;
 use waybill_store::rows::decisions;
@@ -13,8 +14,8 @@ use crate::message::Message;
 /// The destination's active ledgers, or only that of one query. There is at least one.
 pub(super) async fn active_ledgers_of(
     pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
+    tenant: TenantId,
+    DestinationId(destination): DestinationId,
     query: Option<&str>,
 ) -> Result<Vec<Record>, OperationError> {
     let mut all = records::of_tenant(pool, tenant, Some(destination)).await?;
@@ -35,8 +36,8 @@ pub(super) async fn active_ledgers_of(
 /// The ledger of the named query, or else the destination's only one.
 pub async fn record_in_force(
     pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
+    tenant: TenantId,
+    destination: DestinationId,
     query: Option<&str>,
 ) -> Result<Record, OperationError> {
     match active_ledgers_of(pool, tenant, destination, query).await?.as_slice() {
@@ -82,11 +83,11 @@ pub async fn check_answer(pool: &Pool, destination: Uuid, is_yes: bool) -> Resul
 /// Ends the wait of the destination's jobs, and says what follows from that. `None` if they did not wait.
 pub async fn confirm(
     pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
+    tenant: TenantId,
+    DestinationId(destination): DestinationId,
     request: &ConfirmRequest,
 ) -> Result<Option<String>, OperationError> {
-    let in_force = active_ledgers_of(pool, tenant, destination, None).await?;
+    let in_force = active_ledgers_of(pool, tenant, DestinationId(destination), None).await?;
     let wait = records::wait_of(pool, destination).await?;
     let mut said = match (wait, request.is_yes) {
         (Some(question), Some(is_yes)) if question.is_question() => {

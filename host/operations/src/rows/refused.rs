@@ -2,6 +2,7 @@
 
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_store::Pool;
 use waybill_store::answers::decisions::{self, RefusedRows, ReleaseOutcome};
 
@@ -28,7 +29,7 @@ pub(super) async fn release(
         .into_iter()
         .filter(|file| !only_own_file || *file == job.id)
     {
-        let done = decisions::release_refused_rows(pool, job.tenant, file, selected, decision).await?;
+        let done = decisions::release_refused_rows(pool, TenantId(job.tenant), JobId(file), selected, decision).await?;
         released += done.released;
         left_out.extend(not_released(&done));
     }

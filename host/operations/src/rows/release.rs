@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::Pool;
 use waybill_store::rows::decisions;
 use waybill_store::rows::records::{self, Fate, JobWithRow, Record};
@@ -89,7 +90,7 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
                 "to resend refused rows, specify only the job, without keys or a query",
             ));
         };
-        active_ledgers_of(pool, tenant, destination, None).await?;
+        active_ledgers_of(pool, TenantId(tenant), DestinationId(destination), None).await?;
         let decision = request.decision.as_ref().map(|(by, reason)| (by.as_str(), reason.as_str()));
         (answer.released, answer.left_out) =
             refused::release(pool, JobRef { tenant, id }, request.only_own_file, request.selected, decision).await?;
@@ -110,7 +111,7 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
     }
     match (job, names_no_keys) {
         (Some(_), true) => {
-            for record in active_ledgers_of(pool, tenant, destination, query).await? {
+            for record in active_ledgers_of(pool, TenantId(tenant), DestinationId(destination), query).await? {
                 let mut digests = Vec::new();
                 for file in &files {
                     digests.extend(if is_refused_part {
@@ -126,7 +127,7 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
             }
         }
         (None, false) => {
-            let record = record_in_force(pool, tenant, destination, query).await?;
+            let record = record_in_force(pool, TenantId(tenant), DestinationId(destination), query).await?;
             let (named, digests) = named_keys(&record, &request)?;
             let mut withheld = withheld(pool, tenant, &[], &digests, &mut answer).await?;
             withheld.extend(decisions::rows_awaiting_decision(pool, &digests).await?);

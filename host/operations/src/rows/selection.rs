@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::verbs::Plan;
 use waybill_store::Pool;
@@ -33,7 +34,7 @@ impl Selection {
         if typed.is_empty() && key_file.is_none() && ids.is_none() {
             return Ok(None);
         }
-        let records = active_ledgers_of(pool, job.tenant, job.destination, None).await?;
+        let records = active_ledgers_of(pool, TenantId(job.tenant), DestinationId(job.destination), None).await?;
         // With several queries, the keys are read as those of the first one that they fit.
         let mut readings = records.iter().map(|record| keys::named_rows(record, typed, key_file));
         let named = match (readings.next(), readings.find(Result::is_ok)) {

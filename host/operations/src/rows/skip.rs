@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_plugin::Destination;
 use waybill_rows::{NamedKeys, RowsError, Skip, SkipError};
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::rows::SendRule;
 use waybill_spool::Spool;
 use waybill_store::Pool;
@@ -143,7 +144,8 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
     let SkipRequest { query, scope, only, decision, within, all, anyway } = request;
     let [_, end] = waybill_rules::schedule::PERIOD;
     let has_own_end = scope.contains_key(end);
-    let record = record_in_force(pool, destination.tenant, destination.id, query.as_deref()).await?;
+    let record =
+        record_in_force(pool, TenantId(destination.tenant), DestinationId(destination.id), query.as_deref()).await?;
     let mut scope = Trial::read(pool, destination, TrialRequest { scope, ..TrialRequest::default() }).await?.scope;
     // The next run's period extends into the future, for which nothing can have been sent.
     if let Some(end) = scope.get_mut(end).filter(|_| !has_own_end && only.is_none()) {

@@ -8,6 +8,7 @@ use waybill_remote::{
     Finding, FindingInputs, FindingStatus, ServerProof, ServerVisibility, choose_form, contradictions,
     contradicts_read_back, findings,
 };
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::contract::Contract;
 use waybill_store::{self as store, Pool, RecordedCheck};
 
@@ -81,8 +82,14 @@ pub fn limits_of(manifest: &serde_json::Value) -> serde_json::Result<Limits> {
 
 /// The time of the server check that showed that the server cannot replace a file in one step. `None` if it can, or if that
 /// is not known.
-pub async fn cannot_overwrite(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<Option<String>, OperationError> {
-    let Some(agreement) = store::agreement_in_force(pool, tenant, destination).await? else { return Ok(None) };
+pub async fn cannot_overwrite(
+    pool: &Pool,
+    tenant: TenantId,
+    DestinationId(destination): DestinationId,
+) -> Result<Option<String>, OperationError> {
+    let Some(agreement) = store::agreement_in_force(pool, tenant, DestinationId(destination)).await? else {
+        return Ok(None);
+    };
     let Some(checked) = &agreement.checked else { return Ok(None) };
     let Some(check) = store::latest_check(pool, destination, checked).await? else { return Ok(None) };
     let proof: Option<ServerProof> = check.proof.and_then(|proof| serde_json::from_value(proof).ok());
@@ -114,8 +121,8 @@ pub fn findings_text(findings: &[Finding]) -> String {
 /// agree with the active contract.
 pub async fn agreeing_check(
     pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
+    TenantId(tenant): TenantId,
+    DestinationId(destination): DestinationId,
     agreement: &store::AgreementInForce,
 ) -> Result<Option<Uuid>, OperationError> {
     let contract: Contract = serde_json::from_value(agreement.contract.clone())?;

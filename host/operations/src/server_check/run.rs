@@ -11,6 +11,7 @@ use waybill_remote::{
     self as remote, Finding, FindingInputs, FindingStatus, ScratchNames, ServerFacts, ServerVisibility, SessionLimits,
     contradictions, findings,
 };
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_rules::job::read_back;
 use waybill_store::{self as store, CheckedServer, DestinationState, FinishedCheck, Pool, ServerFindings};
@@ -245,7 +246,10 @@ fn report(
         None => ("Agrees", None),
     };
     let partner = manifest.partner.clone();
-    let next = state.as_ref().filter(|state| waits(state).is_some()).map(|state| resume(state.id, state.tenant));
+    let next = state
+        .as_ref()
+        .filter(|state| waits(state).is_some())
+        .map(|state| resume(DestinationId(state.id), TenantId(state.tenant)));
     CheckReport {
         destination: destination.id,
         partner,

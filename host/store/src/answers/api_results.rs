@@ -8,6 +8,7 @@ use sqlx::types::Json;
 use uuid::Uuid;
 use waybill_rules::answers::AnswerRules;
 use waybill_rules::api::{KeptFields, ReplyFields};
+use waybill_rules::ids::{AttemptId, JobId};
 
 use super::fetching::Round;
 use super::verdicts::run_and_judge;
@@ -22,8 +23,8 @@ use crate::database::storable;
 /// their own to get there, which this statement adds.
 pub async fn keep_fields(
     pool: &Pool,
-    job: Uuid,
-    attempt: Uuid,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
     worker: &str,
     kept: &KeptFields,
 ) -> Result<Option<String>, StoreError> {
@@ -111,7 +112,7 @@ pub async fn next_awaited(
 }
 
 /// Records the stored content of a route's answer, with the length of each page.
-pub async fn add(pool: &Pool, job: Uuid, route: &str, upload: Uuid, pages: &[i64]) -> Result<(), StoreError> {
+pub async fn add(pool: &Pool, JobId(job): JobId, route: &str, upload: Uuid, pages: &[i64]) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::add_result
          SELECT FROM add_result($1, $2, $3, $4, NULL)",

@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use sqlx::types::Json;
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, JobId, TenantId};
 
 use super::verdicts::run_and_judge;
 use crate::database::error::StoreError;
@@ -65,7 +66,7 @@ pub enum DismissOutcome {
 
 pub async fn dismiss(
     pool: &Pool,
-    tenant: Uuid,
+    TenantId(tenant): TenantId,
     answer: Uuid,
     person: &str,
     reason: &str,
@@ -84,7 +85,7 @@ pub async fn dismiss(
 /// Dismisses the destination's answers from before this one, and counts them.
 pub async fn dismiss_earlier(
     pool: &Pool,
-    tenant: Uuid,
+    TenantId(tenant): TenantId,
     answer: Uuid,
     person: &str,
     reason: &str,
@@ -101,7 +102,11 @@ pub async fn dismiss_earlier(
 }
 
 /// Requests that a host poll the destination for answers. Returns false if the destination has no reader.
-pub async fn request_round(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<bool, StoreError> {
+pub async fn request_round(
+    pool: &Pool,
+    TenantId(tenant): TenantId,
+    DestinationId(destination): DestinationId,
+) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::request_answers
            SELECT request_answers($1, $2) AS "requested!""#,
@@ -147,8 +152,8 @@ pub enum ReleaseOutcome {
 /// Without it, the rows are only counted.
 pub async fn release_refused_rows(
     pool: &Pool,
-    tenant: Uuid,
-    job: Uuid,
+    TenantId(tenant): TenantId,
+    JobId(job): JobId,
     selected: Option<&[Uuid]>,
     decision: Option<(&str, &str)>,
 ) -> Result<RefusedRows, StoreError> {

@@ -12,6 +12,7 @@ use sqlx::types::Json;
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::answers::codes::ReasonCode;
+use waybill_rules::ids::JobId;
 use waybill_rules::policy::Upload;
 
 use super::summaries::Silence;
@@ -385,12 +386,12 @@ impl UnmatchedRecords {
         Ok(Self(rows.into_iter().map(|row| ((row.job, row.digest), row.described.0)).collect()))
     }
 
-    pub fn about(&self, job: Uuid, digest: Uuid) -> Option<&UnmatchedRecord> {
+    pub fn about(&self, JobId(job): JobId, digest: Uuid) -> Option<&UnmatchedRecord> {
         self.0.get(&(job, Some(digest))).or_else(|| self.0.get(&(job, None)))
     }
 }
 
-pub async fn verdict_of_row(pool: &Pool, job: Uuid, digest: Uuid) -> Result<VerdictOfRow, StoreError> {
+pub async fn verdict_of_row(pool: &Pool, JobId(job): JobId, digest: Uuid) -> Result<VerdictOfRow, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::verdict_of_row
            SELECT to_jsonb(verdict) || jsonb_build_object('silence', silence_about($1)) || coalesce((

@@ -3,7 +3,7 @@
 
 use std::future::ready;
 
-use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::evidence_codes;
 
@@ -19,8 +19,8 @@ const ACT: &str = "append_evidence";
 /// attempt. Repeating the call after a lost reply may store the evidence twice, which does not affect any verdict.
 pub async fn append_evidence(
     pool: &Pool,
-    job: Uuid,
-    attempt: Uuid,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
     observed_by: &str,
     evidence: &Evidence,
 ) -> Result<Write<i64>, StoreError> {

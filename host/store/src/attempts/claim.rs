@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::model::{ClaimedJob, Digests, Replacement};
 
 use crate::database::boundary::{AskTheRow, Boundary};
@@ -85,7 +86,7 @@ pub async fn claim_with_builder(
         })
         .await?;
     Ok(match answer {
-        Write::Written((job, attempt, row)) => Write::Written(claimed(job, attempt, row)?),
+        Write::Written((job, attempt, row)) => Write::Written(claimed(JobId(job), AttemptId(attempt), row)?),
         Write::Refused(found) => Write::Refused(found),
         Write::Absent => Write::Absent,
     })
@@ -106,7 +107,7 @@ struct Row {
     original_sha256: Option<Vec<u8>>,
 }
 
-fn claimed(job: Uuid, attempt: Uuid, row: Row) -> Result<ClaimedJob, StoreError> {
+fn claimed(JobId(job): JobId, AttemptId(attempt): AttemptId, row: Row) -> Result<ClaimedJob, StoreError> {
     let original_expected = file_facts(ACT, row.original_name, row.original_bytes, row.original_sha256)?;
     Ok(ClaimedJob {
         id: job,

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::evidence_codes;
 use waybill_rules::job::status::{FailureReason, Status};
@@ -100,7 +101,7 @@ pub async fn finish_delivery(pool: &Pool, finish: Finish, receipt: Option<&Evide
     if let Write::Written(outcome) = &mut write
         && let Some(outcome) = outcome.take()
     {
-        journal_outcome(pool, job, attempt, outcome).await;
+        journal_outcome(pool, JobId(job), AttemptId(attempt), outcome).await;
     }
     Ok(write.map(drop))
 }

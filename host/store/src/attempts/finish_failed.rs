@@ -1,6 +1,6 @@
 //! Running → Failed: the attempt ended before cutoff 2 for a reason that trying again would not change. Nothing was sent.
 
-use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::{FailureReason, Status};
 
 use crate::database::boundary::{AskTheRow, Boundary, landed_if};
@@ -12,8 +12,8 @@ use crate::database::write::Write;
 /// Ends an attempt as Failed with its code. The cause goes into the event; it is for operators and holds no personal data.
 pub async fn finish_failed(
     pool: &Pool,
-    job: Uuid,
-    attempt: Uuid,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
     reason: FailureReason,
     cause: &str,
 ) -> Result<Write<()>, StoreError> {

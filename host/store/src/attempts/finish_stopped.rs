@@ -1,6 +1,6 @@
 //! Running → Stopped: a recorded stop request ended the attempt before cutoff 2, and nothing was sent.
 
-use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::Status;
 
 use crate::database::boundary::{AskTheRow, Boundary, landed_if};
@@ -10,7 +10,12 @@ use crate::database::write::Write;
 
 /// Ends an attempt as Stopped. The statement requires a recorded stop request, so a lost lease, a shutdown or a
 /// builder's error can never be reported as an operator's stop.
-pub async fn finish_stopped(pool: &Pool, job: Uuid, attempt: Uuid, during: &str) -> Result<Write<()>, StoreError> {
+pub async fn finish_stopped(
+    pool: &Pool,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
+    during: &str,
+) -> Result<Write<()>, StoreError> {
     let detail = serde_json::json!({ "during": during });
     let boundary = Boundary {
         act: "finish_stopped",

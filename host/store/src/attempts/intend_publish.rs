@@ -7,8 +7,8 @@
 //! refused, nothing may be sent. That happens if a takeover came first, the job is in recovery mode, its delivery is
 //! known to have arrived, a newer file has its name, its `not_after` time has passed, or the fence was already passed.
 
-use uuid::Uuid;
 use waybill_rules::api::KeptFields;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::evidence::PublishForm;
 use waybill_rules::job::status::Status;
 
@@ -23,15 +23,20 @@ use crate::restores::witness::CommittedFence;
 
 /// Records that this attempt is about to publish in this form. After a lost reply, the job's row shows whether the
 /// write committed, because only this attempt can set the fence, and only once.
-pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: PublishForm) -> Result<Write<()>, StoreError> {
+pub async fn intend_publish(
+    pool: &Pool,
+    job: JobId,
+    attempt: AttemptId,
+    form: PublishForm,
+) -> Result<Write<()>, StoreError> {
     intend_publish_with(pool, job, attempt, form, &KeptFields::default()).await
 }
 
 /// Like [`intend_publish`]. What an API has replied so far goes into the event, and so into the journal.
 pub async fn intend_publish_with(
     pool: &Pool,
-    job: Uuid,
-    attempt: Uuid,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
     form: PublishForm,
     kept: &KeptFields,
 ) -> Result<Write<()>, StoreError> {
@@ -51,7 +56,7 @@ pub async fn intend_publish_with(
                 if !(found.is(Status::Delivering, attempt) && found.publish_intended) {
                     return Ok(None);
                 }
-                committed(connection, job, attempt).await.map(Some)
+                committed(connection, JobId(job), AttemptId(attempt)).await.map(Some)
             })
         }),
     };
@@ -96,8 +101,9 @@ pub async fn intend_publish_with(
 }
 
 /// Writes to the journal a fence that has committed, although its reply was lost.
-pub async fn witness_fence(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), StoreError> {
-    let Fenced { at, entry } = committed(&mut *pool.acquire("witness_fence").await?, job, attempt).await?;
+pub async fn witness_fence(pool: &Pool, JobId(job): JobId, AttemptId(attempt): AttemptId) -> Result<(), StoreError> {
+    let Fenced { at, entry } =
+        committed(&mut *pool.acquire("witness_fence").await?, JobId(job), AttemptId(attempt)).await?;
     journal_publish(pool, &CommittedFence { job, attempt, at }, entry).await
 }
 
@@ -106,7 +112,11 @@ struct Fenced {
     entry: Option<String>,
 }
 
-async fn committed(connection: &mut Connection, job: Uuid, attempt: Uuid) -> Result<Fenced, StoreError> {
+async fn committed(
+    connection: &mut Connection,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
+) -> Result<Fenced, StoreError> {
     sqlx::query_as!(
         Fenced,
         "-- store::witness_fence

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::{FailureReason, Status};
 
 use crate::database::boundary::{AskTheRow, Boundary};
@@ -59,7 +60,7 @@ pub async fn release(pool: &Pool, release: Release, counts: bool) -> Result<Writ
         ask: AskTheRow::AfterALostAnswer,
         landed: Box::new(move |connection, found| {
             let found = found.clone();
-            Box::pin(async move { released_before(connection, job, attempt, &found).await })
+            Box::pin(async move { released_before(connection, JobId(job), AttemptId(attempt), &found).await })
         }),
     };
     let answer = boundary
@@ -99,8 +100,8 @@ pub async fn release(pool: &Pool, release: Release, counts: bool) -> Result<Writ
 /// does not name the attempt, so in that case the event is the proof.
 async fn released_before(
     connection: &mut Connection,
-    job: Uuid,
-    attempt: Uuid,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
     found: &JobSnapshot,
 ) -> Result<Option<String>, StoreError> {
     let ended_here = found.is(Status::Stopped, attempt)

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 
 use crate::database::error::StoreError;
 use crate::database::found;
@@ -16,7 +16,12 @@ const ACT: &str = "renew";
 ///
 /// `Refused` or `Absent` means that the attempt has lost the job or has ended. An error says nothing about ownership,
 /// so try again at the next interval. A lost reply needs no special handling, because renewing twice is harmless.
-pub async fn renew(pool: &Pool, job: Uuid, attempt: Uuid, lease: Duration) -> Result<Write<()>, StoreError> {
+pub async fn renew(
+    pool: &Pool,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
+    lease: Duration,
+) -> Result<Write<()>, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
     let renewed = sqlx::query!(
         "-- store::renew
@@ -34,5 +39,5 @@ pub async fn renew(pool: &Pool, job: Uuid, attempt: Uuid, lease: Duration) -> Re
     if renewed == 1 {
         return Ok(Write::Written(()));
     }
-    Ok(found::read(&mut connection, job, None).await?.map_or(Write::Absent, Write::Refused))
+    Ok(found::read(&mut connection, JobId(job), None).await?.map_or(Write::Absent, Write::Refused))
 }

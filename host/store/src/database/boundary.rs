@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use uuid::Uuid;
+use waybill_rules::ids::JobId;
 
 use crate::database::connection::Connection;
 use crate::database::error::StoreError;
@@ -108,7 +109,9 @@ impl<T: Send + 'static> Boundary<T> {
     }
 
     async fn reread(self, connection: &mut Connection, ask_the_row: bool) -> Result<Write<T>, StoreError> {
-        let Some(found) = found::read(connection, self.job, self.tenant).await? else { return Ok(Write::Absent) };
+        let Some(found) = found::read(connection, JobId(self.job), self.tenant).await? else {
+            return Ok(Write::Absent);
+        };
         if ask_the_row && let Some(value) = (self.landed)(connection, &found).await? {
             return Ok(Write::Written(value));
         }

@@ -2,6 +2,7 @@
 //! when its reply was lost.
 
 use uuid::Uuid;
+use waybill_rules::ids::JobId;
 use waybill_rules::job::status::{FailureReason, Status};
 
 use crate::database::connection::Connection;
@@ -45,13 +46,13 @@ impl JobSnapshot {
 /// Reads state and ownership of a job; `None` if there is no such job.
 pub async fn found(pool: &Pool, job: Uuid) -> Result<Option<JobSnapshot>, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
-    read(&mut connection, job, None).await
+    read(&mut connection, JobId(job), None).await
 }
 
 /// Reads a job's snapshot on the given connection. With a `tenant`, another tenant's job counts as missing.
 pub(crate) async fn read(
     connection: &mut Connection,
-    job: Uuid,
+    JobId(job): JobId,
     tenant: Option<Uuid>,
 ) -> Result<Option<JobSnapshot>, StoreError> {
     let row = sqlx::query_file!("src/database/found.sql", job, tenant)

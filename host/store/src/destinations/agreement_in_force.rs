@@ -1,6 +1,7 @@
 //! Reads the manifest, contract and naming rules of a destination's active version from the database.
 
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -19,8 +20,8 @@ pub struct AgreementInForce {
 /// Reads a destination's agreement. Returns `None` if the tenant has no such destination.
 pub async fn agreement_in_force(
     pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
+    TenantId(tenant): TenantId,
+    DestinationId(destination): DestinationId,
 ) -> Result<Option<AgreementInForce>, StoreError> {
     const ACT: &str = "agreement_in_force";
     let mut connection = pool.acquire(ACT).await?;
@@ -91,8 +92,8 @@ pub struct RegisteredTerms {
 
 pub async fn registered_terms(
     pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
+    TenantId(tenant): TenantId,
+    DestinationId(destination): DestinationId,
 ) -> Result<Option<RegisteredTerms>, StoreError> {
     let query = sqlx::query_as!(
         RegisteredTerms,

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, JobId};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -30,7 +31,11 @@ pub enum PauseOutcome {
 }
 
 /// Records that this job could not reach the partner.
-pub async fn pause_destination(pool: &Pool, destination: Uuid, job: Uuid) -> Result<PauseOutcome, StoreError> {
+pub async fn pause_destination(
+    pool: &Pool,
+    DestinationId(destination): DestinationId,
+    JobId(job): JobId,
+) -> Result<PauseOutcome, StoreError> {
     const ACT: &str = "pause_destination";
     let mut connection = pool.acquire(ACT).await?;
     let row = sqlx::query!(

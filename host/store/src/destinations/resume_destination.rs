@@ -1,7 +1,7 @@
 //! Resumes a destination after a person has fixed it, so that its jobs run again. The same statement records in the
 //! audit what had been wrong.
 
-use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -19,8 +19,8 @@ pub struct Resumed {
 /// such destination.
 pub async fn resume_destination(
     pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
+    TenantId(tenant): TenantId,
+    DestinationId(destination): DestinationId,
     resumed_by: &str,
 ) -> Result<Option<Resumed>, StoreError> {
     const ACT: &str = "resume_destination";

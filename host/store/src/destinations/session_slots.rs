@@ -8,6 +8,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
+use waybill_rules::ids::DestinationId;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -38,7 +39,7 @@ struct Ticket {
 
 impl SessionSlot {
     /// Keeps the slot that this holder has taken.
-    pub fn keep(pool: &Pool, destination: Uuid, holder: Uuid, lease: Duration) -> Self {
+    pub fn keep(pool: &Pool, DestinationId(destination): DestinationId, holder: Uuid, lease: Duration) -> Self {
         let ticket = Ticket { pool: pool.clone(), destination, holder, turn: Arc::default() };
         Self { renewals: Some(ticket.renew(lease)), ticket: Some(ticket) }
     }

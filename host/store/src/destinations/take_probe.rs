@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, JobId};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -14,7 +14,12 @@ use crate::database::pools::Pool;
 /// lease. [`crate::pause_destination()`] and [`crate::clear_pause()`] end the probe.
 /// If the attempt ends in another way, another job may
 /// become the probe.
-pub async fn take_probe(pool: &Pool, destination: Uuid, job: Uuid, hold: Duration) -> Result<bool, StoreError> {
+pub async fn take_probe(
+    pool: &Pool,
+    DestinationId(destination): DestinationId,
+    JobId(job): JobId,
+    hold: Duration,
+) -> Result<bool, StoreError> {
     const ACT: &str = "take_probe";
     let mut connection = pool.acquire(ACT).await?;
     let taken = sqlx::query!(

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::evidence_codes;
 use waybill_rules::job::model::{ClaimedJob, Replacement};
 use waybill_rules::job::on_record::AttemptOnRecord;
@@ -18,9 +19,13 @@ use crate::history::events_of::events_of;
 const ACT: &str = "attempt_on_record";
 
 /// Returns `None` unless this is the job's current or last attempt.
-pub async fn attempt_on_record(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<Option<AttemptOnRecord>, StoreError> {
+pub async fn attempt_on_record(
+    pool: &Pool,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
+) -> Result<Option<AttemptOnRecord>, StoreError> {
     // The elapsed times are read before the events, so that the events cover at least the whole of those times.
-    let Some(row) = read(pool, job, attempt).await? else { return Ok(None) };
+    let Some(row) = read(pool, JobId(job), AttemptId(attempt)).await? else { return Ok(None) };
     let (mut evidence, mut weighed) = (Vec::new(), 0);
     let (mut folder, mut publish_intended, mut digests) = (None, None, None);
     for event in events_of(pool, job).await?.into_iter().filter(|event| event.attempt == attempt) {
@@ -110,7 +115,7 @@ struct Row {
     since_settled: Option<f64>,
 }
 
-async fn read(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<Option<Row>, StoreError> {
+async fn read(pool: &Pool, JobId(job): JobId, AttemptId(attempt): AttemptId) -> Result<Option<Row>, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
     sqlx::query_file_as!(Row, "src/history/attempt_on_record.sql", job, attempt)
         .fetch_optional(&mut *connection)

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::status::{CancellationOutcome, EventKind, Status};
 
 use crate::database::error::{StoreError, stored};
@@ -127,7 +128,11 @@ impl CancellationRow {
 }
 
 /// The cancellation requests for a tenant's job, oldest first.
-pub async fn cancellations_of(pool: &Pool, tenant: Uuid, job: Uuid) -> Result<Vec<RecordedCancellation>, StoreError> {
+pub async fn cancellations_of(
+    pool: &Pool,
+    TenantId(tenant): TenantId,
+    JobId(job): JobId,
+) -> Result<Vec<RecordedCancellation>, StoreError> {
     const ACT: &str = "cancellations_of";
     let mut connection = pool.acquire(ACT).await?;
     sqlx::query_as!(
@@ -158,7 +163,11 @@ pub struct RecordedEdit {
 }
 
 /// The edits of a tenant's job, oldest first.
-pub async fn edits_of(pool: &Pool, tenant: Uuid, job: Uuid) -> Result<Vec<RecordedEdit>, StoreError> {
+pub async fn edits_of(
+    pool: &Pool,
+    TenantId(tenant): TenantId,
+    JobId(job): JobId,
+) -> Result<Vec<RecordedEdit>, StoreError> {
     const ACT: &str = "edits_of";
     let mut connection = pool.acquire(ACT).await?;
     sqlx::query_as!(

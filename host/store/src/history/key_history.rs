@@ -4,7 +4,7 @@
 //! never authorized, so the file of every authorized attempt is in its job's row. If a restore may have lost part of a
 //! job's history, the job is assumed to have possibly passed cutoff 2 and the publish fence.
 
-use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::names::fold_name;
 use waybill_rules::job::on_record::KeyHistory;
 
@@ -26,21 +26,26 @@ pub struct FinalPlace<'a> {
 }
 
 /// Reads the history for an attempt that has crossed cutoff 2, which recorded where its final name lies.
-pub async fn key_history(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<KeyHistory, StoreError> {
+pub async fn key_history(pool: &Pool, job: JobId, attempt: AttemptId) -> Result<KeyHistory, StoreError> {
     read(pool, job, attempt, None).await
 }
 
 /// Reads the history for an attempt that is about to ask for this final name at cutoff 2.
 pub async fn key_history_at(
     pool: &Pool,
-    job: Uuid,
-    attempt: Uuid,
+    job: JobId,
+    attempt: AttemptId,
     place: FinalPlace<'_>,
 ) -> Result<KeyHistory, StoreError> {
     read(pool, job, attempt, Some(place)).await
 }
 
-async fn read(pool: &Pool, job: Uuid, attempt: Uuid, place: Option<FinalPlace<'_>>) -> Result<KeyHistory, StoreError> {
+async fn read(
+    pool: &Pool,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
+    place: Option<FinalPlace<'_>>,
+) -> Result<KeyHistory, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
     let rows = sqlx::query_file!(
         "src/history/key_history.sql",

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use uuid::Uuid;
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::model::Job;
 
 use crate::database::error::StoreError;
@@ -15,15 +16,15 @@ const ACT: &str = "find_job";
 /// Finds a job of any tenant. This is for workers and other background tasks. A tenant's request uses
 /// [`find_tenant_job`].
 pub async fn find_job(pool: &Pool, job: Uuid) -> Result<Option<Job>, StoreError> {
-    read(pool, job, None).await
+    read(pool, JobId(job), None).await
 }
 
 /// A tenant's job. Another tenant's looks exactly like a missing one.
-pub async fn find_tenant_job(pool: &Pool, tenant: Uuid, job: Uuid) -> Result<Option<Job>, StoreError> {
+pub async fn find_tenant_job(pool: &Pool, TenantId(tenant): TenantId, job: JobId) -> Result<Option<Job>, StoreError> {
     read(pool, job, Some(tenant)).await
 }
 
-async fn read(pool: &Pool, job: Uuid, tenant: Option<Uuid>) -> Result<Option<Job>, StoreError> {
+async fn read(pool: &Pool, JobId(job): JobId, tenant: Option<Uuid>) -> Result<Option<Job>, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
     sqlx::query_file_as!(JobRow, "src/jobs/find_job.sql", job, tenant)
         .fetch_optional(&mut *connection)

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::ids::TenantId;
 use waybill_rules::job::status::{CancellationOutcome, Status};
 
 use crate::database::boundary::{AskTheRow, Boundary};
@@ -61,7 +62,8 @@ pub async fn request_cancellation(pool: &Pool, request: CancellationRequest) -> 
         ask: AskTheRow::AfterALostAnswer,
         landed: Box::new(move |connection, _| {
             Box::pin(async move {
-                let row = recorded(connection, tenant, id).await.map_err(|error| StoreError::sort(ACT, error))?;
+                let row =
+                    recorded(connection, TenantId(tenant), id).await.map_err(|error| StoreError::sort(ACT, error))?;
                 Ok(row.map(Decided::Row))
             })
         }),
@@ -89,7 +91,9 @@ pub async fn request_cancellation(pool: &Pool, request: CancellationRequest) -> 
             // Another request recorded this id meanwhile, under the lock of another job.
             (Some(sqlstate::UNIQUE_VIOLATION), Some("pk_cancellation_requests")) => {
                 let mut connection = pool.acquire(ACT).await?;
-                let row = recorded(&mut connection, tenant, id).await.map_err(|error| StoreError::sort(ACT, error))?;
+                let row = recorded(&mut connection, TenantId(tenant), id)
+                    .await
+                    .map_err(|error| StoreError::sort(ACT, error))?;
                 row.map_or(Ok(Cancellation::Busy), |row| bound(row, &asked))
             }
             _ => Err(error),
@@ -117,7 +121,11 @@ fn bound(row: CancellationRow, asked: &CancellationRequest) -> Result<Cancellati
     Ok(Cancellation::Recorded(row.into_recorded(ACT)?))
 }
 
-async fn recorded(connection: &mut Connection, tenant: Uuid, id: Uuid) -> Result<Option<CancellationRow>, sqlx::Error> {
+async fn recorded(
+    connection: &mut Connection,
+    TenantId(tenant): TenantId,
+    id: Uuid,
+) -> Result<Option<CancellationRow>, sqlx::Error> {
     sqlx::query_as!(
         CancellationRow,
         "-- store::request_cancellation, an earlier submission
@@ -162,7 +170,7 @@ async fn decide(connection: &mut Connection, request: &CancellationRequest) -> R
     .fetch_optional(&mut *connection)
     .await?;
     let Some(found) = found else { return Ok(Decided::Nothing) };
-    if let Some(row) = recorded(connection, request.tenant, request.id).await? {
+    if let Some(row) = recorded(connection, TenantId(request.tenant), request.id).await? {
         return Ok(Decided::Row(row));
     }
     let status = found.status.parse::<Status>().map_err(|error| sqlx::Error::Decode(error.into()))?;

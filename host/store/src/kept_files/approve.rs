@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use uuid::Uuid;
+use waybill_rules::ids::JobId;
 use waybill_rules::job::facts::Sha256;
 
 use super::outcome::outcome;
@@ -30,7 +31,7 @@ pub enum Approval {
 /// Approves a job's kept file, or all files of its set. `is_identified` says that a token or a sign-in proves the name.
 pub async fn approve(
     pool: &Pool,
-    job: Uuid,
+    JobId(job): JobId,
     by: &str,
     is_identified: bool,
     checksum: Option<Sha256>,

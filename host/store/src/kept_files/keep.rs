@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, DestinationId, JobId};
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::keeping::KeepingRules;
 
@@ -70,8 +71,8 @@ pub struct EarlierContent {
 /// Records the digest of what a job's builder was given, and finds an earlier delivery with the same.
 pub async fn note_content(
     pool: &Pool,
-    job: Uuid,
-    attempt: Uuid,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
     digest: Sha256,
 ) -> Result<Option<EarlierContent>, StoreError> {
     let query = sqlx::query_as!(
@@ -93,7 +94,11 @@ pub struct FileOfLastSet {
 }
 
 /// Lists the files of the set that a destination has sent last, wholly or in part, apart from this job's own delivery.
-pub async fn files_of_last_set(pool: &Pool, destination: Uuid, job: Uuid) -> Result<Vec<FileOfLastSet>, StoreError> {
+pub async fn files_of_last_set(
+    pool: &Pool,
+    DestinationId(destination): DestinationId,
+    JobId(job): JobId,
+) -> Result<Vec<FileOfLastSet>, StoreError> {
     let query = sqlx::query_as!(
         FileOfLastSet,
         r#"-- store::files_of_last_set

@@ -1,7 +1,7 @@
 //! Reads when the partner's server is next checked for an attempt, and until when, for display to people.
 
 use time::OffsetDateTime;
-use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -30,7 +30,11 @@ pub enum ComingLook {
 }
 
 /// Reads the schedule of checks for an attempt. The caller must have verified that the job belongs to its tenant.
-pub async fn find_look(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<LaterLooks, StoreError> {
+pub async fn find_look(
+    pool: &Pool,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
+) -> Result<LaterLooks, StoreError> {
     const ACT: &str = "find_look";
     let mut connection = pool.acquire(ACT).await?;
     let row = sqlx::query!(

@@ -1,7 +1,7 @@
 //! Records a person's request to check the partner's server (a "look"). This only makes the check due. A reconciler
 //! carries it out.
 
-use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId, TenantId};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -13,9 +13,9 @@ use crate::database::pools::Pool;
 /// the call after a lost reply is safe.
 pub async fn request_look(
     pool: &Pool,
-    tenant: Uuid,
-    job: Uuid,
-    attempt: Uuid,
+    TenantId(tenant): TenantId,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
     requested_by: &str,
 ) -> Result<bool, StoreError> {
     const ACT: &str = "request_look";

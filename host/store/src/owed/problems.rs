@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
+use waybill_rules::ids::TenantId;
 pub use waybill_rules::status::delivery::FileState;
 
 use crate::database::error::StoreError;
@@ -169,7 +170,13 @@ pub enum DismissalOutcome {
 }
 
 /// Dismisses the problem that has this id, or that of the job with this id.
-pub async fn dismiss(pool: &Pool, tenant: Uuid, id: Uuid, person: &str, reason: &str) -> Result<Dismissal, StoreError> {
+pub async fn dismiss(
+    pool: &Pool,
+    TenantId(tenant): TenantId,
+    id: Uuid,
+    person: &str,
+    reason: &str,
+) -> Result<Dismissal, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::dismiss_problem
            SELECT to_jsonb(dismissal) AS "dismissal!: Json<Dismissal>" FROM dismiss_problem($1, $2, $3, $4) AS dismissal"#,

@@ -2,6 +2,7 @@
 //! deliveries that provably were not sent.
 
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -17,8 +18,8 @@ pub struct StandingOrder {
 /// Stores a destination's new setting for automatic retries. Does nothing if the tenant has no such destination.
 pub async fn give_standing_order(
     pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
+    TenantId(tenant): TenantId,
+    DestinationId(destination): DestinationId,
     order: &StandingOrder,
 ) -> Result<(), StoreError> {
     const ACT: &str = "give_standing_order";

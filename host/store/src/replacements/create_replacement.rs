@@ -7,6 +7,7 @@
 //! Nothing checks whether a duplicate would harm the partner. That is the person's judgment, which the reason records.
 
 use uuid::Uuid;
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::status::{FailureReason, Status};
 
 use crate::database::boundary::{AskTheRow, Boundary, landed_if};
@@ -115,7 +116,9 @@ pub async fn create_replacement(
     match answer {
         Ok(Write::Written(())) => Ok(Ok(())),
         // After a refusal the new job does not exist, so the reason has to be read from the original.
-        Ok(Write::Refused(_) | Write::Absent) => Ok(Err(refusal(pool, tenant, original, has_confirmation).await?)),
+        Ok(Write::Refused(_) | Write::Absent) => {
+            Ok(Err(refusal(pool, TenantId(tenant), JobId(original), has_confirmation).await?))
+        }
         Err(error) if error.code() == Some(sqlstate::UNIQUE_VIOLATION) => match error.constraint() {
             Some("uq_export_jobs_one_replacement" | "uq_export_jobs_none_after_found") => {
                 Ok(Err(ReplacementRefused::SlotTaken))
@@ -128,7 +131,11 @@ pub async fn create_replacement(
 
 /// Returns the earlier attempts of a delivery that may still deliver its file. Before a retry, a person must confirm
 /// that they have stopped.
-pub async fn open_attempts(pool: &Pool, tenant: Uuid, original: Uuid) -> Result<Vec<OpenAttempt>, StoreError> {
+pub async fn open_attempts(
+    pool: &Pool,
+    TenantId(tenant): TenantId,
+    JobId(original): JobId,
+) -> Result<Vec<OpenAttempt>, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
     let rows = sqlx::query!(
         r#"-- store::open_attempts
@@ -159,8 +166,8 @@ pub async fn open_attempts(pool: &Pool, tenant: Uuid, original: Uuid) -> Result<
 
 async fn refusal(
     pool: &Pool,
-    tenant: Uuid,
-    job: Uuid,
+    TenantId(tenant): TenantId,
+    JobId(job): JobId,
     has_confirmation: bool,
 ) -> Result<ReplacementRefused, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
@@ -196,7 +203,7 @@ async fn refusal(
     if row.slot_taken {
         return Ok(ReplacementRefused::SlotTaken);
     }
-    let open = open_attempts(pool, tenant, job).await?;
+    let open = open_attempts(pool, TenantId(tenant), JobId(job)).await?;
     if !has_confirmation && !open.is_empty() {
         return Ok(ReplacementRefused::EarlierAttemptsOpen(open));
     }

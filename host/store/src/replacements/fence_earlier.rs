@@ -11,6 +11,7 @@ use std::future::ready;
 use std::time::Duration;
 
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::evidence::Evidence;
 
 use crate::database::boundary::{AskTheRow, Boundary};
@@ -72,7 +73,12 @@ pub async fn fence_earlier(pool: &Pool, fencing: FenceRequest) -> Result<Write<(
 }
 
 /// Gives back the reconciliation lease of an earlier attempt. Returns false if somebody else held it by then.
-pub async fn give_back_look(pool: &Pool, job: Uuid, attempt: Uuid, token: Uuid) -> Result<bool, StoreError> {
+pub async fn give_back_look(
+    pool: &Pool,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
+    token: Uuid,
+) -> Result<bool, StoreError> {
     const ACT: &str = "give_back_look";
     let mut connection = pool.acquire(ACT).await?;
     let written = sqlx::query!(

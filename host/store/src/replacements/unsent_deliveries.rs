@@ -1,6 +1,7 @@
 //! The failed deliveries of a destination of which nothing can have reached the partner.
 
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -17,8 +18,8 @@ pub struct UnsentDelivery {
 /// Returns the unsent deliveries whose original job was created at `since` or later, oldest first.
 pub async fn unsent_deliveries(
     pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
+    TenantId(tenant): TenantId,
+    DestinationId(destination): DestinationId,
     since: Option<time::OffsetDateTime>,
 ) -> Result<Vec<UnsentDelivery>, StoreError> {
     const ACT: &str = "unsent_deliveries";

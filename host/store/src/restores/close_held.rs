@@ -1,6 +1,6 @@
 //! Records a named person's confirmation that the partner has the file of a job in recovery mode.
 
-use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId, TenantId};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -10,9 +10,9 @@ use crate::outcomes::decision::OutcomeDecision;
 /// if the job is not one that a restore has affected.
 pub async fn close_held(
     pool: &Pool,
-    tenant: Uuid,
-    job: Uuid,
-    attempt: Uuid,
+    TenantId(tenant): TenantId,
+    JobId(job): JobId,
+    AttemptId(attempt): AttemptId,
     decision: &OutcomeDecision,
 ) -> Result<bool, StoreError> {
     const ACT: &str = "close_held";

@@ -6,6 +6,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::value::RawValue;
 use sqlx::types::Json;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 
 use super::journal::Line;
 use super::witness::CommittedFence;
@@ -19,7 +20,7 @@ const FEWEST_IN_FULL_PAGE: usize = 15;
 
 /// Writes the digests of the rows in a job's file. Call this before the publish fence, so that nothing slow lies
 /// between the fence and the publish.
-pub async fn journal_rows(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), StoreError> {
+pub async fn journal_rows(pool: &Pool, JobId(job): JobId, attempt: AttemptId) -> Result<(), StoreError> {
     let Some(witness) = pool.witness() else { return Ok(()) };
     let parts = sqlx::query!(
         r#"-- store::journal_row_parts
@@ -37,7 +38,7 @@ pub async fn journal_rows(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), S
             part.chunk
         );
         let rows = run!(pool, "journal_rows", query.fetch_one)?;
-        witness.journal.append(&[line(job, attempt, &part.name, rows)?]).await
+        witness.journal.append(&[line(JobId(job), attempt, &part.name, rows)?]).await
     });
     written.await
 }
@@ -51,15 +52,19 @@ pub(crate) async fn journal_publish(
     let Some((witness, entry)) = pool.witness().zip(entry) else { return Ok(()) };
     witness
         .journal
-        .append(&[Line { at: Some(fence.at.into()), ..line(fence.job, fence.attempt, "publish", entry)? }])
+        .append(&[Line {
+            at: Some(fence.at.into()),
+            ..line(JobId(fence.job), AttemptId(fence.attempt), "publish", entry)?
+        }])
         .await?;
     witness.remember(fence);
     Ok(())
 }
 
-pub(crate) async fn journal_outcome(pool: &Pool, job: Uuid, attempt: Uuid, outcome: String) {
+pub(crate) async fn journal_outcome(pool: &Pool, JobId(job): JobId, attempt: AttemptId, outcome: String) {
     let Some(witness) = pool.witness() else { return };
-    if let Err(error) = async { witness.journal.append(&[line(job, attempt, "outcome", outcome)?]).await }.await {
+    if let Err(error) = async { witness.journal.append(&[line(JobId(job), attempt, "outcome", outcome)?]).await }.await
+    {
         tracing::warn!(%job, ?error, "the journal lacks this outcome, so a restore would make it unknown");
     }
 }
@@ -99,7 +104,7 @@ async fn copy_requests(pool: &Pool, journal: Uuid) -> Result<bool, StoreError> {
     run!(pool, "note_copied_requests", query.execute).map(|_| next.lines.len() >= FEWEST_IN_FULL_PAGE)
 }
 
-fn line(job: Uuid, attempt: Uuid, part: &str, content: String) -> Result<Line, StoreError> {
+fn line(JobId(job): JobId, AttemptId(attempt): AttemptId, part: &str, content: String) -> Result<Line, StoreError> {
     let content = RawValue::from_string(content).map_err(|error| StoreError::unreadable("journal", error))?;
     Ok(Line { job, attempt, part: part.to_owned(), at: None, content: Some(content) })
 }

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use uuid::Uuid;
+use waybill_rules::ids::TenantId;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::rows::{RowsWait, SendRule};
 
@@ -27,7 +28,11 @@ pub struct Record {
 
 /// Lists the ledgers of a tenant, or of one of its destinations. Only the database roles of the API, of workers and of
 /// the corrector can call this, because it reads the ledgers' secrets.
-pub async fn of_tenant(pool: &Pool, tenant: Uuid, destination: Option<Uuid>) -> Result<Vec<Record>, StoreError> {
+pub async fn of_tenant(
+    pool: &Pool,
+    TenantId(tenant): TenantId,
+    destination: Option<Uuid>,
+) -> Result<Vec<Record>, StoreError> {
     const ACT: &str = "row_records";
     let query = sqlx::query_scalar!(
         r#"-- store::row_records

@@ -6,6 +6,7 @@ use sqlx::types::Json;
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::ids::JobId;
 
 use super::owed::WhyOwed;
 use crate::database::error::StoreError;
@@ -112,7 +113,7 @@ pub async fn facts(pool: &Pool, key: Uuid) -> Result<RowFacts, StoreError> {
 }
 
 /// The amount and the currency that a row had in a job's file.
-pub async fn amount_in_file(pool: &Pool, job: Uuid, key: Uuid) -> Result<Option<(String, String)>, StoreError> {
+pub async fn amount_in_file(pool: &Pool, JobId(job): JobId, key: Uuid) -> Result<Option<(String, String)>, StoreError> {
     let query = sqlx::query!(
         "-- store::row_in_file
          SELECT amount, currency FROM row_in_file($1, $2)",

@@ -4,7 +4,7 @@
 //! An extra wake-up is harmless, because only a queued job can be claimed. If one is lost, the job only waits for the
 //! rest of its delay.
 
-use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -15,7 +15,11 @@ const MOST: i64 = 1000;
 
 /// Returns how many jobs were woken. Returns `None`, and writes nothing, if the destination is still blocked or the
 /// tenant has no such destination.
-pub async fn wake_waiting(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<Option<i64>, StoreError> {
+pub async fn wake_waiting(
+    pool: &Pool,
+    TenantId(tenant): TenantId,
+    DestinationId(destination): DestinationId,
+) -> Result<Option<i64>, StoreError> {
     const ACT: &str = "wake_waiting";
     let mut connection = pool.acquire(ACT).await?;
     sqlx::query_file_scalar!("src/wakeups/wake_waiting.sql", tenant, destination, MOST)

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, DestinationId, JobId};
 use waybill_rules::job::evidence::{Acknowledged, Answer, AuxiliaryPut, Evidence, Receipt};
 use waybill_rules::job::status::{FailureReason, Role};
 use waybill_rules::policy::{DestinationFacts, DestinationRules, Load, PolicyInput, State};
@@ -11,7 +12,7 @@ use waybill_tests::{Attempt, CommandOutput, SeededDatabase};
 /// A job whose worker released it with the reason `why`, and whose destination is paused.
 async fn handed_back(db: &SeededDatabase, why: &str) -> anyhow::Result<Uuid> {
     let of = db.running().await?;
-    store::pause_destination(&db.worker, db.destination, of.job).await?;
+    store::pause_destination(&db.worker, DestinationId(db.destination), JobId(of.job)).await?;
     let backoff = std::time::Duration::from_secs(30);
     let release = Release { why: why.to_owned(), backoff, max_attempts: 5, ..SeededDatabase::release(of) };
     anyhow::ensure!(store::release(&db.worker, release, true).await?.is_written(), "the release was refused");
@@ -25,7 +26,11 @@ async fn without_trigger(db: &SeededDatabase, says: Option<&str>) -> anyhow::Res
     let put = AuxiliaryPut { name: format!("contacts-{}.csv.done", of.job), trigger: true, answer: refused };
     let code = Some("trigger_not_confirmed".to_owned());
     let receipt = Evidence::Receipt(Receipt { auxiliary: vec![put], conclusion: code.clone(), ..Receipt::default() });
-    assert!(store::append_evidence(&db.worker, of.job, of.attempt, "worker-1", &receipt).await?.is_written());
+    assert!(
+        store::append_evidence(&db.worker, JobId(of.job), AttemptId(of.attempt), "worker-1", &receipt)
+            .await?
+            .is_written()
+    );
     let proof = json!({ "code": code, "because": "A trigger file that was agreed with the partner is not confirmed." });
     let finish = Finish { proof, ..SeededDatabase::ending(of, DeliveryOutcome::OutcomeUnknown) };
     assert!(store::finish_delivery(&db.worker, finish, None).await?.is_written());
@@ -40,9 +45,15 @@ async fn without_trigger(db: &SeededDatabase, says: Option<&str>) -> anyhow::Res
         };
         let seen = Receipt { acknowledgments: vec![says], conclusion: code, ..Receipt::default() };
         assert!(
-            store::append_evidence(&db.worker, of.job, of.attempt, "run-9", &Evidence::Observation(seen))
-                .await?
-                .is_written()
+            store::append_evidence(
+                &db.worker,
+                JobId(of.job),
+                AttemptId(of.attempt),
+                "run-9",
+                &Evidence::Observation(seen)
+            )
+            .await?
+            .is_written()
         );
     }
     Ok(of)
@@ -198,7 +209,9 @@ async fn rpl_01_the_advice_for_a_failed_build_says_that_another_scope_needs_a_ne
     let of = db.running().await?;
     let cause = "the query \"rows\" has a parameter :country that nothing binds";
     assert!(
-        store::finish_failed(&db.worker, of.job, of.attempt, FailureReason::BuildFailed, cause).await?.is_written()
+        store::finish_failed(&db.worker, JobId(of.job), AttemptId(of.attempt), FailureReason::BuildFailed, cause)
+            .await?
+            .is_written()
     );
     let told = db.explain(of.job)?;
     let parts = [
@@ -264,7 +277,7 @@ async fn cli_01_quoted_text_that_ends_in_punctuation_gets_no_second_punctuation_
     let seen =
         Receipt { differences: vec![alert], conclusion: Some("It is Completed.".to_owned()), ..Receipt::default() };
     assert!(
-        store::append_evidence(&db.worker, of.job, of.attempt, "run-9", &Evidence::Observation(seen))
+        store::append_evidence(&db.worker, JobId(of.job), AttemptId(of.attempt), "run-9", &Evidence::Observation(seen))
             .await?
             .is_written()
     );

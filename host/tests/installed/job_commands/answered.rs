@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, DestinationId, JobId};
 use waybill_rules::job::evidence::{Acknowledged, Evidence, Receipt};
 use waybill_rules::job::facts::{Entry, Found, Listing, Sha256};
 use waybill_rules::job::status::{FailureReason, Role};
@@ -31,7 +32,8 @@ async fn seen(db: &SeededDatabase, of: Attempt, says: Option<&str>, named: Uuid,
     });
     let acknowledgments = acknowledgments.into_iter().collect();
     let observation = Evidence::Observation(Receipt { look: Some(look), acknowledgments, ..Receipt::default() });
-    let appended = store::append_evidence(&db.worker, of.job, of.attempt, "run-9", &observation).await?;
+    let appended =
+        store::append_evidence(&db.worker, JobId(of.job), AttemptId(of.attempt), "run-9", &observation).await?;
     anyhow::ensure!(appended.is_written(), "the evidence was refused");
     Ok(())
 }
@@ -130,8 +132,13 @@ async fn rpl_03_the_text_for_the_partner_stays_true_when_a_replacement_finds_the
     let of = db.unknown(true).await?;
     let replacement = db.attempt(db.replaced(of.job, &["--cannot-upload", "its host was scrapped"])?).await?;
     let cause = "the original's file is at the partner";
-    let ended =
-        store::finish_failed(&db.worker, replacement.job, replacement.attempt, FailureReason::OriginalDelivered, cause);
+    let ended = store::finish_failed(
+        &db.worker,
+        JobId(replacement.job),
+        AttemptId(replacement.attempt),
+        FailureReason::OriginalDelivered,
+        cause,
+    );
     assert!(ended.await?.is_written());
     // The file was published only once, so neither job may say otherwise.
     for job in [of.job, replacement.job] {
@@ -199,7 +206,7 @@ async fn cli_01_a_destination_that_needs_attention_shows_the_command_that_resume
 async fn cli_01_a_single_failure_is_described_in_the_singular() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
-    store::pause_destination(&db.worker, db.destination, job).await?;
+    store::pause_destination(&db.worker, DestinationId(db.destination), JobId(job)).await?;
     db.explain(job)?.says(0, &["last try"]);
     db.program("partner", &["list", "--tenant", &db.tenant.to_string()])?.says(0, &["last try"]);
     Ok(())

@@ -1,5 +1,6 @@
 //! `waybill job settle --anyway`, and the superseded `waybill job correct`.
 
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::FailureReason;
 use waybill_store::{self as store, DeliveryOutcome};
 use waybill_tests::SeededDatabase;
@@ -72,7 +73,13 @@ async fn cor_03_a_failed_replacement_cannot_be_corrected_to_completed_while_anot
 async fn cor_01_a_job_that_was_never_authorized_cannot_be_corrected() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.running().await?;
-    let failed = store::finish_failed(&db.worker, of.job, of.attempt, FailureReason::BuildFailed, "no such column");
+    let failed = store::finish_failed(
+        &db.worker,
+        JobId(of.job),
+        AttemptId(of.attempt),
+        FailureReason::BuildFailed,
+        "no such column",
+    );
     assert!(failed.await?.is_written());
     let id = of.job.to_string();
     let refused = db.waybill(&[&["settle", &id, "--outcome", "delivered", "--anyway"], &WORDS[..]].concat())?;

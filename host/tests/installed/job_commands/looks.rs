@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use serde_json::Value;
 use uuid::Uuid;
+use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::status::{FailureReason, Role};
@@ -72,7 +73,9 @@ async fn rec_02_a_person_can_request_a_check_now_and_is_told_what_it_found() -> 
     let look = wait::until("the look to be due", async || taken(&db).await).await?;
     let found = Listing { at: "contacts.csv".to_owned(), found: Found::Absent, sha256: None, hashed_by: None };
     let seen = Evidence::Observation(Receipt { look: Some(found), ..Receipt::default() });
-    assert!(store::append_evidence(&db.worker, of.job, of.attempt, "run-9", &seen).await?.is_written());
+    assert!(
+        store::append_evidence(&db.worker, JobId(of.job), AttemptId(of.attempt), "run-9", &seen).await?.is_written()
+    );
     looked(&db, &look, NextLook::After(SOON)).await?;
     let mut said = String::new();
     asking.stdout.take().context("no output")?.read_to_string(&mut said)?;
@@ -120,7 +123,8 @@ async fn rec_02_no_check_is_requested_for_a_job_that_has_sent_nothing_or_has_not
     assert!(db.finish(of, DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?.is_written());
     let unbuilt = db.running().await?;
     let reason = FailureReason::BuildFailed;
-    let ended = store::finish_failed(&db.worker, unbuilt.job, unbuilt.attempt, reason, "no rows").await?;
+    let ended =
+        store::finish_failed(&db.worker, JobId(unbuilt.job), AttemptId(unbuilt.attempt), reason, "no rows").await?;
     assert!(ended.is_written());
     look(unbuilt.job)?.says(4, &["NothingSent", "Failed/BuildFailed"]);
     let canceled = db.queued().await?;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 use waybill_bundle::{BundleError, BundleFault, UncheckedBundle};
 use waybill_plugin::{Bundle, Destination};
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::status::Role;
 use waybill_store::versions::Occasion;
 use waybill_store::{self as store, JoinOutcome, PresentedVersion};
@@ -74,7 +75,9 @@ impl Registrar {
         }
         // Jobs that the old version's rules deferred may be able to start now.
         for destination in changed.iter().flat_map(|bundle| &bundle.destinations) {
-            if let Err(error) = store::wake_waiting(&self.pool, destination.tenant, destination.id).await {
+            if let Err(error) =
+                store::wake_waiting(&self.pool, TenantId(destination.tenant), DestinationId(destination.id)).await
+            {
                 run.fail(error.into());
             }
         }
@@ -207,7 +210,8 @@ fn serve(state: &mut State, run: &mut RunReport, Candidate { directory, contents
     let old = state.known.remove(&directory);
     let accepted: HashSet<Uuid> = bundle.destinations.iter().map(|one| one.id).collect();
     let is_version_of = |refused: &waybill_bundle::RefusedDestination, one: &Destination| {
-        refused.may_be(one.id, one.tenant, &one.name) || (refused.id.is_none() && refused.file == one.version().file)
+        refused.may_be(DestinationId(one.id), TenantId(one.tenant), &one.name)
+            || (refused.id.is_none() && refused.file == one.version().file)
     };
     let stays = |one: &Arc<Destination>| {
         !accepted.contains(&one.id) && bundle.refused.iter().any(|refused| is_version_of(refused, one))

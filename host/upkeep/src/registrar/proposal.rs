@@ -7,6 +7,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 use waybill_bundle::{BundleError, MANIFEST_FILE, Manifest, read_text};
 use waybill_plugin::{Bundle, PluginError, Plugins, Registry, Scanner, ServedDestination};
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::facts::Sha256;
 use waybill_store::Pool;
 use waybill_store::in_force::InForce;
@@ -60,7 +61,7 @@ impl Proposal {
             || self.bundles().any(|bundle| {
                 bundle.destination(known.id).is_some()
                     || bundle.refused.iter().any(|one| {
-                        one.may_be(known.id, known.tenant, &known.name)
+                        one.may_be(DestinationId(known.id), TenantId(known.tenant), &known.name)
                             || (one.id.is_none() && bundle.partner == known.partner)
                     })
             })

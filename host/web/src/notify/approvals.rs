@@ -2,6 +2,7 @@
 //! an approval is not a problem.
 
 use waybill_operations::row_words::sums_and_rows;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::events::Event;
 use waybill_store::owed::incidents::AwaitedApproval;
 
@@ -33,7 +34,11 @@ pub(super) fn request(event: &Event, console: &ConsoleAddress) -> Option<Message
     };
     let line = |one: &AwaitedApproval| {
         let file = &one.file;
-        let link = console.about(file.tenant.unwrap_or(event.data.tenant), file.destination, file.job);
+        let link = console.about(
+            TenantId(file.tenant.unwrap_or(event.data.tenant)),
+            DestinationId(file.destination),
+            file.job,
+        );
         let why = one.waits_because.as_ref().map(|why| format!(" {why}")).unwrap_or_default();
         let command = file.job.filter(|_| link.is_none()).map(|job| format!(" (waybill job explain {job})"));
         paragraph(&format!("{}.{why}{}", with_total(subject(file, event), one), command.unwrap_or_default()), link)

@@ -3,6 +3,7 @@
 use waybill_operations::owed::states::{FileState, detail, label};
 use waybill_operations::titles;
 use waybill_operations::words::{bounded, counted};
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::zone::Zone;
 use waybill_store::events::Event;
 use waybill_store::owed::incidents::{Incident, IncidentFile};
@@ -130,7 +131,11 @@ fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (St
         _ => ["was not delivered", "were not delivered"],
     };
     let line = |file: &IncidentFile| {
-        let link = console.about(file.tenant.unwrap_or(event.data.tenant), file.destination, file.job);
+        let link = console.about(
+            TenantId(file.tenant.unwrap_or(event.data.tenant)),
+            DestinationId(file.destination),
+            file.job,
+        );
         let command = file.job.filter(|_| link.is_none()).map(|job| format!(" (waybill job explain {job})"));
         let outcome = file.outcome.map(|outcome| format!("{}: ", label(outcome))).unwrap_or_default();
         let how = file.outcome.and_then(detail).map(|detail| format!(". {detail}")).unwrap_or_default();

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use futures::{StreamExt as _, TryStreamExt as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::status::Status;
 use waybill_rules::keeping::{KeptFile, RowTable, Upload};
@@ -126,7 +127,7 @@ pub async fn preview(
     request: PreviewRequest,
 ) -> Result<Previews, OperationError> {
     let (job, kept) = chosen(pool, job, request.file.as_deref()).await?;
-    let terms = store::registered_terms(pool, job.tenant, job.destination).await?;
+    let terms = store::registered_terms(pool, TenantId(job.tenant), DestinationId(job.destination)).await?;
     let of_bundle = terms.as_ref().and_then(|terms| terms.manifest.pointer("/options/encoding")?.as_str());
     let encodings = Encodings::new(request.encoding.as_deref(), of_bundle).map_err(OperationError::invalid)?;
     let mut files = Vec::new();
