@@ -4,14 +4,15 @@
 
 CREATE FUNCTION without_value(words text, value text) RETURNS text LANGUAGE sql IMMUTABLE
 RETURN CASE
-    -- A short number is masked only where it stands alone. If the value is 2, masking the 2 in a date as well would
-    -- reveal the value.
+    -- If a short number stands alone somewhere in the text, it is masked only there. If the value is 2, masking the 2
+    -- in a date as well would reveal the value. Otherwise it is part of a longer number, such as the padded 0002, and
+    -- every occurrence is masked.
     WHEN value ~ '^[0-9]{1,3}$' AND value = ANY (regexp_split_to_array(words, '[^0-9]+'))
         THEN regexp_replace(words, '(?<![0-9])' || value || '(?![0-9])', '***', 'g')
     ELSE replace(words, value, '***')
 END;
 COMMENT ON FUNCTION without_value IS
-    'Returns the text in words with each occurrence of a piece''s value replaced by ***.';
+    'Returns the text in words with a piece''s value replaced by ***.';
 GRANT EXECUTE ON FUNCTION without_value TO PUBLIC;
 
 CREATE FUNCTION piece_masks(ids uuid[], except_tenants uuid[]) RETURNS TABLE (clear text, masked text)

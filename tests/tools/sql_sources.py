@@ -34,6 +34,13 @@ LAYERS = "| layer | folders, highest first | subject |\n"
 TOKEN = re.compile(r"--[^\n]*|'[^']*'|(\$\w*\$).*?\1|BEGIN ATOMIC.*?^END|;", re.DOTALL | re.MULTILINE)
 LEADING_COMMENTS = re.compile(r"\A(?:\s|--[^\n]*)*")
 CREATE = re.compile(r"CREATE (?:(FUNCTION|VIEW) (\w+)|(?:CONSTRAINT )?TRIGGER (\w+)\s.*?\bON (\w+))", re.DOTALL)
+PARAMETERS = re.compile(r"CREATE FUNCTION \w+\(((?:[^()]|\([^()]*\))*)\)")
+# The signature, name and input parameters of each function.
+INPUTS = """
+SELECT jsonb_agg(jsonb_build_array(oid::regprocedure, proname, ARRAY(
+    SELECT name FROM unnest(proargnames, proargmodes) AS parameter (name, mode) WHERE coalesce(mode, 'i') IN ('i', 'b', 'v'))))
+FROM pg_proc WHERE pronamespace = 'public'::regnamespace;
+"""
 
 # Each object as `DROP` names it, with the transaction that last defined it, its text and its privileges.
 OBJECTS = """
@@ -72,6 +79,13 @@ class Source:
         if text.startswith("CREATE CONSTRAINT"):
             return f"DROP {self.name.replace(' ', ' IF EXISTS ', 1)};\n{text}"
         return text.replace("CREATE", "CREATE OR REPLACE", 1)
+
+    def inputs(self) -> list[str]:
+        """Returns the names of a function's input parameters."""
+        head = PARAMETERS.match(re.sub(r"--[^\n]*|'[^']*'", "", self.statements[0]))
+        parameters = re.sub(r"\([^()]*\)", "", head[1] if head else "").split(",")
+        words = [parameter.split() for parameter in parameters if parameter.strip()]
+        return [next(word for word in each if word not in ("IN", "INOUT", "VARIADIC")) for each in words if each[0] != "OUT"]
 
 
 @dataclass
@@ -166,10 +180,21 @@ def run(url: str, script: str, end: str) -> list[str]:
     return lines
 
 
-def snapshots(url: str, *steps: str) -> list[dict[str, Stored]]:
-    """Returns the catalog after each step. Nothing stays changed."""
+def set_aside(url: str, sources: list[Source]) -> str:
+    """Renames the functions whose input parameters change, which `OR REPLACE` refuses.
+
+    Each then counts as removed and its source as new, and whatever depends on it is defined again.
+    """
+    inputs = {source.name: source.inputs() for source in sources}
+    stored = sorted(json.loads(run(url, INPUTS, "ROLLBACK")[-1]))
+    changed = [(signature, name) for signature, name, old in stored if inputs.get(f"FUNCTION {name}", old) != old]
+    return "".join(f"ALTER FUNCTION {signature} RENAME TO {name}_replaced;\n" for signature, name in changed)
+
+
+def snapshots(url: str, first: str, *steps: str) -> list[dict[str, Stored]]:
+    """Runs `first`, and returns the catalog after each step. Nothing stays changed."""
     # A savepoint gives each step a transaction id of its own.
-    script = UNCHECKED + OBJECTS + "".join(f"SAVEPOINT step;\n{step}{SNAPSHOT}" for step in steps)
+    script = UNCHECKED + OBJECTS + first + "".join(f"SAVEPOINT step;\n{step}{SNAPSHOT}" for step in steps)
     found = [json.loads(line) for line in run(url, script, "ROLLBACK") if line.startswith("{")]
     return [{name: Stored(**stored) for name, stored in snapshot.items()} for snapshot in found]
 
@@ -192,10 +217,10 @@ def drop_together(names: list[str]) -> str:
 def difference(url: str) -> str:
     """Returns the statements that make the database match the sources."""
     sources = read_sources()
-    [before] = snapshots(url, "")
+    aside = set_aside(url, sources)
     # Only a definition shows which signatures still have a source. Grants need the others to be gone.
     definitions = [Source(source.name, source.file, source.statements[:1]) for source in sources]
-    [defined] = snapshots(url, located(definitions))
+    before, defined = snapshots(url, aside, "", located(definitions))
     gone = [name for name in before if before[name].defined_by == defined[name].defined_by]
     gone.sort(key=lambda name: (name.startswith("FUNCTION"), name))
     names = {source.name for source in sources}
@@ -203,10 +228,10 @@ def difference(url: str) -> str:
     first = [name for name in gone if name.startswith("TRIGGER") or name.partition("(")[0] in names]
     early = "".join(f"DROP {name};\n" for name in first)
     late = drop_together([name for name in gone if name not in first])
-    [after] = snapshots(url, "".join(as_new(*item) for item in before.items()) + early + located(sources) + late)
+    [after] = snapshots(url, aside, "".join(as_new(*item) for item in before.items()) + early + located(sources) + late)
 
     signatures = {name.partition("(")[0]: name for name in after}
-    parts = [early]
+    parts = [aside + early]
     for source in sources:
         name = signatures[source.name]
         old, new = before.get(name), after[name]
