@@ -4,6 +4,13 @@
 --
 -- An added answer can replace an unreadable one, whose id is then in `stands_for`. The parameter `given` is a partly
 -- filled row of `answers` with the person's input.
+--
+-- `listed_at` is when Waybill first saw an answer, which cannot be about a file that was sent later. An added answer
+-- takes the time of the one that it replaces. `outcome` is null until the answer has been read, and then 'read',
+-- 'unreadable', or 'other_kind' (the file is not an answer). `needs_person` means that it needs attention.
+--
+-- A part (`answer_parts`) holds what an answer says about one delivery, and `answer_rows` has its findings about single
+-- rows. A row is identified by a digest, which is a hash of its key. `row_records` lists the ledgers.
 
 CREATE FUNCTION add_answer_file(given answers, OUT outcome text, OUT answer uuid)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -34,24 +41,26 @@ COMMENT ON FUNCTION answered_query IS
 GRANT EXECUTE ON FUNCTION answered_query TO waybill_corrector;
 
 CREATE FUNCTION record_answer(
-    given answers, of_job uuid, said text, their_reason text, refused jsonb, OUT outcome text, OUT answer uuid,
-    OUT stranger uuid
+    given answers, of_job uuid, result_for_file text, their_reason text, refused jsonb, OUT outcome text,
+    OUT answer uuid, OUT stranger uuid
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job AND destination_id = given.destination_id);
-    written_by timestamptz := coalesce((SELECT listed_at FROM answers WHERE id = given.stands_for), clock_timestamp());
+    written_before timestamptz := coalesce(
+        (SELECT listed_at FROM answers WHERE id = given.stands_for), clock_timestamp()
+    );
     recorded_code text := 'as recorded by ' || given.added_by;
     part bigint;
 BEGIN
-    IF NOT coalesce(job.delivery_authorized_at < written_by AND may_have_arrived(job), false) THEN
+    IF NOT coalesce(job.delivery_authorized_at < written_before AND may_have_arrived(job), false) THEN
         outcome := 'NotSentBefore';
         RETURN;
     ELSIF refused <> '[]' THEN
         -- An added answer cannot be removed, so reject a mistyped key that is not in the file.
         stranger := (
             SELECT digest
-            FROM jsonb_to_recordset(refused) AS named (digest uuid)
+            FROM jsonb_to_recordset(refused) AS refused_row (digest uuid)
             EXCEPT
             SELECT entry.key
             FROM rows_in_file_of(job) AS one
@@ -67,20 +76,25 @@ BEGIN
     IF outcome <> 'Added' THEN
         RETURN;
     END IF;
+    -- The statement has a single part, which the person has matched to the job (`tied_by`).
     INSERT INTO answer_parts (
         answer_id, number, grouped_by, job_id, tied_by, decided_by, decided_because, file_result, file_code,
         file_reason, named_rows, refusals
     )
     VALUES (
-        answer, 1, 'person', of_job, 'person', given.added_by, given.added_because, said,
-        CASE WHEN said IS NOT NULL THEN recorded_code END, CASE WHEN refused = '[]' THEN their_reason END,
+        answer, 1, 'person', of_job, 'person', given.added_by, given.added_because, result_for_file,
+        CASE WHEN result_for_file IS NOT NULL THEN recorded_code END,
+        CASE WHEN refused = '[]' THEN their_reason END,
         jsonb_array_length(refused), jsonb_array_length(refused)
     )
     RETURNING id
     INTO part;
     INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
     SELECT part, row_number() OVER (), false, digest, 'refused', recorded_code, words, their_reason
-    FROM jsonb_to_recordset(refused) AS named (digest uuid, words text[]);
+    FROM jsonb_to_recordset(refused) AS refused_row (digest uuid, words text[]);
+    -- No reader supplies rules for a statement, so they are set here. Its content is kept for 90 days, which is the
+    -- default for readers. If it refuses rows without a result for the whole file, and the destination has a reader of
+    -- returns, those rows count as returned payments.
     UPDATE answers
     SET read_at = clock_timestamp(), outcome = 'read',
         rules = jsonb_build_object(
@@ -89,39 +103,46 @@ BEGIN
             'keep_seconds', 90 * 86400
         ) || (
             SELECT CASE
-                WHEN said IS NULL AND own.rules @? '$.answers.**.reads_returns' THEN jsonb '{"reads_returns": true}'
+                WHEN result_for_file IS NULL AND destination.rules @? '$.answers.**.reads_returns'
+                    THEN jsonb '{"reads_returns": true}'
                 ELSE '{}'
             END
-            FROM destinations AS own
-            WHERE own.id = job.destination_id
+            FROM destinations AS destination
+            WHERE destination.id = job.destination_id
         )
     WHERE id = answer;
     PERFORM refresh_answer_status(answer);
 END $$;
 COMMENT ON FUNCTION record_answer IS
-    'Records a person''s statement of the partner''s answer to a job, which counts at once and needs no reader. `said` '
-    'is the result for the whole file, if any, and `refused` is a JSON array of the refused rows. The outcome is '
-    'NotSentBefore if the file cannot have reached the partner before the answer, NotInFile if it lacks a refused row '
-    '(`stranger` is that row''s digest), and otherwise that of insert_added_answer.';
+    'Records a person''s statement of the partner''s answer to a job, which counts at once and needs no reader. '
+    '`result_for_file` is the result for the whole file, if any, and `their_reason` is the partner''s reason. '
+    '`refused` is a JSON array of the refused rows, each with the `digest` of its key and the key''s values as text '
+    '(`words`). The outcome is NotSentBefore if the file cannot have reached the partner before the answer, NotInFile '
+    'if it lacks a refused row (`stranger` is that row''s digest), and otherwise that of insert_added_answer.';
 GRANT EXECUTE ON FUNCTION record_answer TO waybill_corrector;
 
-CREATE FUNCTION insert_added_answer(given answers, stated_of text, OUT result text, OUT answer uuid)
+CREATE FUNCTION insert_added_answer(given answers, of_delivery_key text, OUT result text, OUT answer uuid)
 LANGUAGE plpgsql AS $$
 DECLARE
     content public.uploads := (SELECT one FROM public.uploads AS one WHERE id = given.upload_id);
     original public.answers;
     added public.answers;
 BEGIN
+    -- Add one answer at a time to a destination, so that two requests cannot both miss the duplicate. The seed 101 only
+    -- sets this lock apart from other advisory locks.
     PERFORM pg_advisory_xact_lock(hashtextextended(given.destination_id::text, 101));
     SELECT * INTO original FROM public.answers WHERE id = given.stands_for AND destination_id = given.destination_id;
+    -- If the answer to be replaced was itself added in place of another, refer to that first one.
     given.stands_for := coalesce(original.stands_for, original.id);
     -- Look for a duplicate. An uploaded file must also have the same name, because its name may identify the delivery.
-    -- A statement has its job in its content, so the checksum is enough.
+    -- A statement has its job in its content, so the checksum is enough. A copy that was not read successfully is a
+    -- duplicate only if it is neither dismissed nor of another kind. When an answer is being replaced, the copy must
+    -- also be that answer or an earlier replacement of it. Rows with `rereads` are temporary (see rereading.sql).
     SELECT * INTO added
     FROM public.answers
     WHERE destination_id = given.destination_id
       AND sha256 = content.sha256
-      AND (name = given.name OR stated_of IS NOT NULL)
+      AND (name = given.name OR of_delivery_key IS NOT NULL)
       AND rereads IS NULL
       AND (
           outcome = 'read'
@@ -141,6 +162,8 @@ BEGIN
         given.id := added.id;
         PERFORM public.dismiss_replaced_answers(given) WHERE added.outcome = 'read';
     ELSE
+        -- A destination's answers are unique by name, size and `listed_modified`. An added answer has no time from a
+        -- listing, so it gets the current microsecond.
         INSERT INTO public.answers (
             id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, upload_id, bytes, sha256,
             added_by, added_because, stands_for, about_job
@@ -156,15 +179,15 @@ BEGIN
         INSERT INTO public.audit (tenant_id, actor, action, target, detail)
         VALUES (
             added.tenant_id, added.added_by, 'add_answer', added.id::text,
-            jsonb_strip_nulls(to_jsonb(added) || jsonb_build_object('about', stated_of))
+            jsonb_strip_nulls(to_jsonb(added) || jsonb_build_object('about', of_delivery_key))
         );
         SELECT 'Added', added.id INTO result, answer;
     END IF;
 END $$;
 COMMENT ON FUNCTION insert_added_answer IS
-    'Inserts an answer that a person adds. `stated_of` is the delivery key for a statement, and null for an uploaded '
-    'file. The result is Added, AlreadyAdded (the destination has this answer), AlreadyRead (the answer to be replaced '
-    'is readable), or Held (Waybill is in recovery mode).';
+    'Inserts an answer that a person adds. `of_delivery_key` is the delivery key for a statement, and null for an '
+    'uploaded file. The result is Added, AlreadyAdded (the destination has this answer), AlreadyRead (the answer to be '
+    'replaced is readable), or Held (Waybill is in recovery mode).';
 
 CREATE FUNCTION has_unknown_age(answer answers) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -177,7 +200,7 @@ COMMENT ON FUNCTION has_unknown_age IS
 
 CREATE FUNCTION dismiss_replaced_answers(added answers) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- The outcome may also be null, because a host may be trying to read one of them again.
+    -- Their `outcome` may also be null, because a host may be trying to read one of them again.
     UPDATE public.answers
     SET needs_person = false, dismissed_by = added.added_by, dismissed_at = clock_timestamp(),
         dismissed_because = format('The answer %s replaces it.', added.id)

@@ -1,14 +1,31 @@
--- An API's id belongs to one job.
--- A delivered job awaits its result until that is stored, or a person is told why it is not.
+-- Results of imports at a partner's API. They are stored as answers that are about one known job (`answers.about_job`).
+--
+-- A route is a request, named in the manifest, that gives such a result. The route 'commit' stands for the API's reply
+-- to the commit itself. A round is one poll of a destination for answers, and `answer_folders.tried_at` is when the
+-- latest one began.
+--
+-- `reply_fields` has the values that Waybill keeps from the API's replies during a delivery. Some are ids, such as an
+-- import id, by which the result is requested. An id belongs to only one job.
+--
+-- A delivered job stays in `awaited_results` until each route has an answer. A result that cannot be obtained is stored
+-- as an unreadable answer, which needs attention (`needs_person`) and has the reason in `problem`.
+--
+-- A part (`answer_parts`) holds what an answer says about one delivery. `tied_by` says how it was matched to its job,
+-- and `why_untied` why it was not. A part with `tied_by = 'person'` and a `file_result` means that a person has
+-- supplied the result for the whole file.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
 
-CREATE FUNCTION keep_reply_fields(of_job uuid, attempt uuid, kept jsonb) RETURNS text[]
+CREATE FUNCTION keep_reply_fields(of_job uuid, attempt uuid, reply jsonb) RETURNS text[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     job export_jobs;
-    place text;
+    id_scope text;
 BEGIN
     SELECT * INTO STRICT job FROM export_jobs WHERE id = of_job AND attempt_id = attempt;
-    place := concat(
+    -- An id is unique only within a destination and the address to which the file was sent. A unique index on
+    -- `reply_fields` enforces that through `id_at`, which is null for the fields that are not ids.
+    id_scope := concat(
         job.destination_id,
         (
             SELECT concat(' ', detail ->> 'endpoint', detail ->> 'directory')
@@ -18,20 +35,21 @@ BEGIN
     );
     INSERT INTO awaited_results (job_id, destination_id)
     SELECT of_job, job.destination_id
-    WHERE kept @> '{"awaits_result": true}'
+    WHERE reply @> '{"awaits_result": true}'
     ON CONFLICT DO NOTHING;
     BEGIN
         INSERT INTO reply_fields
-        SELECT of_job, key, value, CASE WHEN kept -> 'ids' ? key THEN place END
-        FROM jsonb_each_text(kept -> 'fields')
+        SELECT of_job, key, value, CASE WHEN reply -> 'ids' ? key THEN id_scope END
+        FROM jsonb_each_text(reply -> 'fields')
         ON CONFLICT (job_id, name) DO UPDATE
         SET value = excluded.value;
     EXCEPTION WHEN unique_violation THEN
         RETURN coalesce(
             (
                 SELECT ARRAY[other.name, other.value, other.job_id::text]
-                FROM jsonb_each_text(kept -> 'fields') AS own
-                JOIN reply_fields AS other ON (other.value, other.name, other.id_at) = (own.value, own.key, place)
+                FROM jsonb_each_text(reply -> 'fields') AS field
+                JOIN reply_fields AS other
+                    ON (other.value, other.name, other.id_at) = (field.value, field.key, id_scope)
                 WHERE other.job_id <> of_job
                 LIMIT 1
             ),
@@ -41,8 +59,10 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION keep_reply_fields IS
-    'Records the fields of a reply. If an id among them is another job''s, it records none, and returns the field, the '
-    'id and that job, or an empty array if that job is gone.';
+    'Stores the fields of an API''s reply, and returns null. `reply` has `fields` (names and values), `ids` (the names '
+    'of those that are ids), and `awaits_result` (a result must be fetched for the job). If one of the ids belongs to '
+    'another job, it stores no field, and returns the field''s name, the id and that job, or an empty array if that '
+    'job is gone.';
 GRANT EXECUTE ON FUNCTION keep_reply_fields TO waybill_worker;
 
 CREATE FUNCTION result_name(job export_jobs, route text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
@@ -50,7 +70,8 @@ BEGIN
     RETURN route || '/' || replace(job.delivery_key, '/', '-') || '-' || right(job.id::text, 12);
 END $$;
 COMMENT ON FUNCTION result_name IS
-    'The name of the answer that a route gives about a job. Its first part chooses the reader.';
+    'Returns the name of the answer that holds a route''s result for a job. The route comes first, like a folder, '
+    'because it selects the reader. The end of the job''s id tells the jobs of one delivery apart.';
 
 CREATE FUNCTION await_unread_results(destination uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -62,7 +83,8 @@ BEGIN
     UPDATE awaited_results SET next_at = '-infinity' WHERE destination_id = destination;
 END $$;
 COMMENT ON FUNCTION await_unread_results IS
-    'For a round that a person has asked for: makes every result due that is missing or unreadable.';
+    'Makes every missing or unreadable result of a destination due at once. Called for a round that a person has '
+    'requested.';
 GRANT EXECUTE ON FUNCTION await_unread_results TO waybill_worker;
 
 CREATE FUNCTION next_awaited_result(destination uuid, routes text[], pause interval) RETURNS jsonb
@@ -77,6 +99,8 @@ BEGIN
         SELECT * FROM awaited_results WHERE destination_id = destination AND next_at < round_began ORDER BY next_at
     LOOP
         SELECT * INTO job FROM export_jobs WHERE id = awaited.job_id;
+        -- Find the routes without an answer. An open unreadable answer from before this wait began is requested again,
+        -- except for the reply to the commit, which cannot be repeated.
         missing := ARRAY(
             SELECT route
             FROM unnest(routes) AS route
@@ -91,17 +115,20 @@ BEGIN
                 OFFSET 0
             )
         );
-        -- A person may yet correct a failed job whose commit was sent.
+        -- Stop waiting if nothing is missing, or if the job has failed for good. A failed job that passed the publish
+        -- fence keeps waiting until it is purged, because a person may yet correct it to Completed.
         IF missing = '{}' OR job.status = 'Failed' AND (job.publish_intended_at IS NULL OR job.purged_at IS NOT NULL)
         THEN
             DELETE FROM awaited_results WHERE job_id = job.id;
             CONTINUE;
         END IF;
-        -- This comes before the request, so that a job at which the API fails does not go before the others again.
+        -- Postpone the job before its result is requested. Otherwise a job for which the API keeps failing would come
+        -- before the others in every round.
         UPDATE awaited_results
         SET next_at = round_began + greatest(pause, least((round_began - since) / 10, '1 hour'))
         WHERE job_id = job.id;
-        -- An import that was never committed has no refused rows either.
+        -- Ask only about delivered jobs. An import that was never committed has no refused rows either, so its result
+        -- would look like an acceptance.
         IF job.status = 'Completed' THEN
             RETURN jsonb_build_object(
                 'job', job.id,
@@ -127,12 +154,15 @@ BEGIN
             );
         END IF;
     END LOOP;
+    -- Nothing more is due. For an API, that corresponds to a complete listing of the answer folder.
     UPDATE answer_folders SET listed_at = clock_timestamp() WHERE destination_id = destination;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION next_awaited_result IS
-    'The next delivered job that this round asks about, with the routes that have not answered. The pause grows to a '
-    'tenth of the wait, and at most to an hour.';
+    'Returns the next delivered job whose result the current round should request, or null if none is due. The keys '
+    'are `job`, `routes` (those of `routes` that lack an answer), `waited_seconds`, `server` (where the file was '
+    'sent), and `values` (the file name, key and ids that fill the routes'' placeholders). The job is due again after '
+    'a tenth of the time that it has waited, up to an hour, but never sooner than `pause`.';
 GRANT EXECUTE ON FUNCTION next_awaited_result TO waybill_worker;
 
 CREATE FUNCTION answer_for_result(of_job uuid, route text) RETURNS answers LANGUAGE plpgsql AS $$
@@ -140,6 +170,7 @@ DECLARE
     job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = of_job);
     answer public.answers;
 BEGIN
+    -- The size and the modification time are -1 (unknown), because the answer comes from no listing.
     INSERT INTO public.answers AS known (
         id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, about_job
     )
@@ -154,8 +185,8 @@ BEGIN
     RETURN answer;
 END $$;
 COMMENT ON FUNCTION answer_for_result IS
-    'The answer that is to hold what a route says about a job: a new one, or an unreadable one. It is null if the '
-    'route has answered already, because no other answer is ever replaced.';
+    'Returns the answer in which to store a route''s result for a job: a new one, or the existing one if that is '
+    'unreadable. Null if the route has any other answer, because that must not be overwritten.';
 
 CREATE FUNCTION add_result(of_job uuid, route text, upload uuid, pages bigint[], why_missing text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -170,6 +201,7 @@ BEGIN
             reading = NULL, read_at = NULL, outcome = NULL, dismissed_by = NULL, dismissed_because = NULL,
             dismissed_at = NULL
         WHERE id = answer.id;
+    -- A failure to fetch the result again must not overwrite the error of content that was fetched earlier.
     ELSIF answer.upload_id IS NULL THEN
         UPDATE answers
         SET read_at = clock_timestamp(), outcome = 'unreadable', problem = why_missing
@@ -184,13 +216,16 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION add_result IS
-    'Stores what a route has answered about a job, or lets a person know why there is no answer.';
+    'Stores a route''s result for a job as an answer that is yet to be read. `upload` is its content, and `pages` has '
+    'the length in bytes of each page in it. If `upload` is null, it stores an unreadable answer with the reason '
+    '`why_missing` instead, and announces that it needs attention.';
 GRANT EXECUTE ON FUNCTION add_result TO waybill_worker;
 
 CREATE FUNCTION add_failed_import(of_job uuid, why text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- An empty list of errors would not mean that the rows were accepted.
+    -- Do not fetch the result. After a failed import, an empty list of errors would not mean that the rows were
+    -- accepted.
     DELETE FROM awaited_results WHERE job_id = of_job;
     IF NOT EXISTS (SELECT FROM answers WHERE about_job = of_job AND outcome = 'unreadable')
        AND NOT EXISTS (
@@ -201,11 +236,12 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION add_failed_import IS
-    'Asks a person which rows the partner has kept of an import that the status route reports as failed, unless that '
-    'was asked or answered before.';
+    'Called when the API''s status request reports that an import has failed. Adds an unreadable answer, so that a '
+    'person finds out which rows the partner has kept. It adds none if the job already has an unreadable answer, or a '
+    'person has supplied the result.';
 GRANT EXECUTE ON FUNCTION add_failed_import TO waybill_reconciler, waybill_recovery;
 
-CREATE FUNCTION add_refused_result(of_job uuid, route text, with_rules jsonb, words text) RETURNS void
+CREATE FUNCTION add_refused_result(of_job uuid, route text, with_rules jsonb, their_reason text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     answer answers := answer_for_result(of_job, route);
@@ -220,11 +256,13 @@ BEGIN
         reading = NULL, dismissed_by = NULL, dismissed_because = NULL, dismissed_at = NULL
     WHERE id = answer.id;
     part := part_for_own_job(answer, NULL);
-    UPDATE answer_parts SET file_result = 'refused', file_code = 'import failed', file_reason = words WHERE id = part;
+    UPDATE answer_parts SET file_result = 'refused', file_code = 'import failed', file_reason = their_reason
+    WHERE id = part;
     PERFORM refresh_answer_status(answer.id);
 END $$;
 COMMENT ON FUNCTION add_refused_result IS
-    'Records that the import of a job has failed and that the partner has kept nothing, as a refusal of its file.';
+    'Records that the import of a job has failed and that the partner has kept nothing, as a refusal of its file. '
+    '`with_rules` has the settings of the route''s reader.';
 GRANT EXECUTE ON FUNCTION add_refused_result TO waybill_worker;
 
 CREATE FUNCTION reason_of_refused_result(of_job uuid) RETURNS text
@@ -238,14 +276,15 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION reason_of_refused_result IS
-    'The partner''s words that add_refused_result has stored. What a reader finds may quote a row, and is left out.';
+    'Returns the partner''s reason that add_refused_result has stored for a job, or null. Reasons that a reader has '
+    'found are left out, because they may quote a row.';
 GRANT EXECUTE ON FUNCTION reason_of_refused_result TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
-CREATE FUNCTION part_for_own_job(answer answers, word text) RETURNS bigint LANGUAGE plpgsql AS $$
+CREATE FUNCTION part_for_own_job(answer answers, identifier text) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
-    is_own boolean := word IS NULL
-        OR word IN (
+    is_about_job boolean := identifier IS NULL
+        OR identifier IN (
             SELECT value
             FROM public.reply_fields
             WHERE job_id = answer.about_job
@@ -254,15 +293,16 @@ DECLARE
             FROM public.quotes
             WHERE job_id = answer.about_job
         );
-    label text := CASE WHEN is_own THEN 'request' ELSE 'word ' || word END;
-    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = answer.id AND grouped_by = label);
+    grouping_key text := CASE WHEN is_about_job THEN 'request' ELSE 'word ' || identifier END;
+    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = answer.id AND grouped_by = grouping_key);
 BEGIN
     IF part IS NULL THEN
         INSERT INTO public.answer_parts (answer_id, number, grouped_by, quote, job_id, tied_by, why_untied)
         VALUES (
             answer.id, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = answer.id),
-            label, word, CASE WHEN is_own THEN answer.about_job END, CASE WHEN is_own THEN 'request' END,
-            CASE WHEN NOT is_own THEN 'fits_none' END
+            grouping_key, identifier, CASE WHEN is_about_job THEN answer.about_job END,
+            CASE WHEN is_about_job THEN 'request' END,
+            CASE WHEN NOT is_about_job THEN 'fits_none' END
         )
         RETURNING id
         INTO part;
@@ -270,8 +310,9 @@ BEGIN
     RETURN part;
 END $$;
 COMMENT ON FUNCTION part_for_own_job IS
-    'Finds or creates a part of an API''s answer. It is about the job that was asked for, unless it quotes something '
-    'else.';
+    'Returns the id of the part of an API''s answer for findings that quote `identifier`, and creates it if necessary. '
+    'The part is matched to the job whose result was requested if `identifier` is null, or is one of that job''s reply '
+    'fields or identifiers (`quotes`). Otherwise it is left to a person.';
 
 CREATE VIEW unread_results AS
 SELECT answer.id AS answer_id, about_job AS job_id,
@@ -289,7 +330,8 @@ WHERE needs_person
   );
 COMMENT ON VIEW unread_results IS
     'The delivered jobs whose import may have failed: the API''s result is missing or unreadable, or says that the '
-    'import failed halfway, and no person has said what became of the rows.';
+    'import failed halfway, and no person has said what became of the rows. `run_id` is the run, if the job is a piece '
+    'or replaces one.';
 GRANT SELECT ON unread_results TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
@@ -298,7 +340,7 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 BEGIN
     RETURN QUERY
     SELECT CASE WHEN read_at IS NULL THEN listed_at END,
-           (SELECT said.result FROM job_answers AS said WHERE job_id = sent.id),
+           (SELECT verdict.result FROM job_answers AS verdict WHERE job_id = sent.id),
            NOT needs_person
                OR (
                    outcome IS DISTINCT FROM 'unreadable'
@@ -326,6 +368,9 @@ BEGIN
          ) AS reply;
 END $$;
 COMMENT ON FUNCTION commit_replies IS
-    'What has become of the API''s replies to the commits of a job, its pieces and its members.';
+    'Returns a row for each stored reply to the commit of a job, of its pieces, or of the members of its set. '
+    '`unread_since` is set while the reply has not been read. `result` is the combined result of all answers to that '
+    'job. `is_understood` is false if the reply needs attention because it is unreadable or has an unmatched part. '
+    'Parts that only list rows which the reader has skipped or not reported do not count for that.';
 GRANT EXECUTE ON FUNCTION commit_replies TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -32,6 +32,8 @@ CREATE FUNCTION index_job_identifiers(job export_jobs) RETURNS void LANGUAGE plp
 DECLARE
     file_name text := regexp_replace(job.expected_file_name, '^.*/', '');
 BEGIN
+    -- A member of a set or a resend has a `partner_key`, which is the delivery key as the partner knows it. Members and
+    -- replacements have the serial number of their set or original, unless their kept file has one.
     INSERT INTO public.quotes (job_id, kind, quote, destination_id, authorized_at)
     SELECT job.id, kind, quote, job.destination_id, job.delivery_authorized_at
     FROM (
@@ -77,6 +79,7 @@ COMMENT ON FUNCTION index_job_identifiers IS
 CREATE FUNCTION serial_was_reused(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
+    -- The file was sent with a serial number, but its position in the delivery order has none any more.
     RETURN EXISTS (SELECT FROM quotes WHERE job_id = of_job AND kind = 'serial')
         AND EXISTS (
             SELECT FROM turns
@@ -127,7 +130,7 @@ CREATE TRIGGER quote_earlier_jobs AFTER UPDATE OF rules, contract ON destination
 FOR EACH ROW
 EXECUTE FUNCTION index_identifiers_for_new_reader();
 
-CREATE FUNCTION delivery_with_identifier(destination uuid, words text[], digests uuid[]) RETURNS text
+CREATE FUNCTION delivery_with_identifier(destination uuid, identifiers text[], key_digests uuid[]) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN (
@@ -138,14 +141,15 @@ BEGIN
               (
                   SELECT job_id
                   FROM quotes
-                  WHERE destination_id = destination AND quote = ANY (words)
+                  WHERE destination_id = destination AND quote = ANY (identifiers)
                   ORDER BY authorized_at DESC LIMIT 1
               ),
-              (SELECT jobs[cardinality(jobs)] FROM jobs_with_rows(digests, 'infinity') LIMIT 1)
+              (SELECT jobs[cardinality(jobs)] FROM jobs_with_rows(key_digests, 'infinity') LIMIT 1)
           )
     );
 END $$;
 COMMENT ON FUNCTION delivery_with_identifier IS
-    'Returns the key of a delivery that has one of the identifiers in `words`, or else of one whose file had a row '
-    'with one of the key digests in `digests`. Null if there is none.';
+    'Returns the key of a delivery that has one of `identifiers`, or else of one whose file had a row with one of '
+    '`key_digests` (hashes of row keys). Null if there is none. The host uses it to notice that a file which no reader '
+    'recognizes is about one of our deliveries.';
 GRANT EXECUTE ON FUNCTION delivery_with_identifier TO waybill_worker;

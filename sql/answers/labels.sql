@@ -5,19 +5,28 @@
 -- The same label can mean different rows in different files. So a finding in `answer_rows` keeps the label's digest
 -- until its part (the findings about one delivery) is matched to a job, and then gets the digest of the row's key. If
 -- the file has no such label, the finding keeps the label's digest, and counts as a row that the file did not have.
+--
+-- A digest is a hash. `row_labels.file` identifies a file by its checksum (see labeled_file), and `member` tells the
+-- files within an archive apart. In `answer_rows`, `words` is the partner's identifier as text, and `is_group` marks a
+-- finding about several rows that the partner names only together.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup. In the
+-- same way, `batch_id + 0` keeps it from using the index on the batch instead of the one on the label. Several
+-- functions turn sequential scans off, because a plan cached while the tables were small would scan a whole table for
+-- each row.
 
 CREATE FUNCTION uses_of_label(wanted uuid) RETURNS SETOF row_labels LANGUAGE sql STABLE AS $$
     SELECT * FROM public.row_labels WHERE label = wanted ORDER BY batch_id + 0 DESC OFFSET 0
 $$;
 COMMENT ON FUNCTION uses_of_label IS 'Returns every use of a label (batch, file and position), latest batch first.';
 
-CREATE FUNCTION jobs_with_labels(digests uuid[]) RETURNS TABLE (digest uuid, jobs uuid[])
+CREATE FUNCTION jobs_with_labels(label_digests uuid[]) RETURNS TABLE (digest uuid, jobs uuid[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     RETURN QUERY
-    WITH place AS MATERIALIZED (
+    WITH label_use AS MATERIALIZED (
         SELECT wanted, one.batch_id, one.file
-        FROM (SELECT DISTINCT unnest(digests) AS wanted) AS asked,
+        FROM (SELECT DISTINCT unnest(label_digests) AS wanted) AS distinct_labels,
              LATERAL (
                  SELECT DISTINCT batch_id, file
                  FROM uses_of_label(wanted)
@@ -30,11 +39,11 @@ BEGIN
         SELECT array_remove(array_agg(wanted), NULL) AS labels, array_remove(array_agg(job), NULL) AS senders
         FROM (
             SELECT batch_id, file, wanted, NULL::uuid AS job
-            FROM place
+            FROM label_use
             UNION ALL
             SELECT batch.id, labeled_file(one.job), NULL, (one.job).id
             FROM row_batches AS batch, jobs_with_batch(batch) AS one
-            WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))
+            WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM label_use))
         ) AS combined
         GROUP BY batch_id, file
     )
@@ -48,7 +57,7 @@ COMMENT ON FUNCTION jobs_with_labels IS
 CREATE FUNCTION labeled_rows(job export_jobs, part bigint) RETURNS TABLE (digest uuid, keys uuid[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    own_file bigint := labeled_file(job);
+    file_hash bigint := labeled_file(job);
     batch bigint;
 BEGIN
     FOR batch IN
@@ -57,33 +66,34 @@ BEGIN
         WHERE (SELECT true FROM row_labels WHERE batch_id = in_file.batch_id LIMIT 1)
     LOOP
         RETURN QUERY
-        WITH place AS MATERIALIZED (
-            SELECT row_digest, unnest(given.positions) AS position
+        WITH label_use AS MATERIALIZED (
+            SELECT row_digest, unnest(labeled.positions) AS position
             FROM (SELECT DISTINCT row_digest FROM answer_rows WHERE part_id = part) AS reported,
                  -- With `+ 0`, only the primary key can serve this lookup, so no plan scans the batch for each label.
                  LATERAL (
                      SELECT array_agg(position) AS positions
                      FROM row_labels
-                     WHERE label = row_digest AND file = own_file AND batch_id + 0 = batch
+                     WHERE label = row_digest AND file = file_hash AND batch_id + 0 = batch
                      HAVING min(member) = max(member)
-                 ) AS given
+                 ) AS labeled
         ),
         -- Pair each label with the key at its position. The ledger is indexed by chunks of 2^14 positions.
         paired AS (
             SELECT array_remove(array_agg(row_digest), NULL) AS labels, (array_remove(array_agg(key), NULL))[1] AS key
             FROM (
                 SELECT position, row_digest, NULL::uuid AS key
-                FROM place
+                FROM label_use
                 UNION ALL
                 SELECT position, NULL, key
-                FROM (SELECT DISTINCT position >> 14 AS chunk FROM place) AS needed,
+                FROM (SELECT DISTINCT position >> 14 AS chunk FROM label_use) AS needed,
                      LATERAL (
                          SELECT position, key
                          FROM row_entries
                          WHERE batch_id = batch AND position >> 14 = chunk
                          OFFSET 0
                      ) AS entry
-                WHERE position BETWEEN (SELECT min(position) FROM place) AND (SELECT max(position) FROM place)
+                WHERE position BETWEEN (SELECT min(position) FROM label_use)
+                    AND (SELECT max(position) FROM label_use)
             ) AS combined
             GROUP BY position
         )
@@ -133,6 +143,7 @@ BEGIN
         (SELECT max(number) FROM answer_rows WHERE part_id = part.id),
         (SELECT max(number) FROM answer_notices WHERE part_id = part.id)
     );
+    -- Pair each label of the file with the findings that name it, and with the keys of its rows.
     WITH label AS (
         SELECT array_agg(reported ORDER BY (reported).number) FILTER (WHERE keys IS NULL) AS findings, max(keys) AS keys
         FROM (
@@ -150,13 +161,14 @@ BEGIN
     -- for the others. If several findings have the same label, result and code, only the first is copied.
     finding AS MATERIALIZED (
         SELECT reported.*, key,
-               CASE WHEN place = 1 THEN number ELSE last_number + row_number() OVER () END AS new_number
+               CASE WHEN key_index = 1 THEN number ELSE last_number + row_number() OVER () END AS new_number
         FROM label,
              LATERAL (
                  SELECT *, row_number() OVER (PARTITION BY result, code ORDER BY number) AS nth FROM unnest(findings)
              ) AS reported,
-             unnest(CASE nth WHEN 1 THEN keys ELSE keys[1:1] END) WITH ORDINALITY AS one (key, place)
+             unnest(CASE nth WHEN 1 THEN keys ELSE keys[1:1] END) WITH ORDINALITY AS one (key, key_index)
     ),
+    -- A notice shares the number of its finding, so it is copied with it.
     noticed AS (
         INSERT INTO answer_notices (part_id, number, code, reason)
         SELECT part.id, new_number, notice.code, notice.reason
@@ -173,6 +185,7 @@ BEGIN
     FROM finding
     ON CONFLICT (part_id, number) DO UPDATE
     SET is_group = false, row_digest = excluded.row_digest, row_key = excluded.row_key;
+    -- Count the part's findings again if the statement above has written any (`FOUND`).
     UPDATE answer_parts
     SET (named_rows, refusals)
         = (SELECT count(*), count(*) FILTER (WHERE result = 'refused') FROM answer_rows WHERE part_id = part.id)
@@ -186,11 +199,13 @@ CREATE FUNCTION rows_with_label(wanted uuid) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
         SELECT DISTINCT key
-        FROM (SELECT * FROM uses_of_label(wanted) LIMIT 100) AS place,
+        FROM (SELECT * FROM uses_of_label(wanted) LIMIT 100) AS label_use,
              LATERAL (
                  SELECT key
                  FROM row_entries
-                 WHERE batch_id = place.batch_id AND position >> 14 = place.position >> 14 AND position = place.position
+                 WHERE batch_id = label_use.batch_id
+                   AND position >> 14 = label_use.position >> 14
+                   AND position = label_use.position
                  LIMIT 1
              ) AS entry
     )

@@ -6,6 +6,26 @@
 -- The columns call a match a "tie": `tied_by` says how a part was matched, and `why_untied` why it was not. `quote` is
 -- the identifier by which the partner names the delivery, and the table `quotes` has the identifiers of each job.
 -- `answers.listed_at` is when a host first saw the answer.
+--
+-- `tied_by` is the kind of identifier that matched (key, name, stem, serial or reference), or 'rows' or 'labels' (the
+-- job's file had the rows that the part names), 'request' (an API gave the answer about this job, `about_job`), or
+-- 'person'. `why_untied` is one of:
+-- - 'fits_none', 'fits_several' or 'names_nothing' (the part has no identifier to match by), or a result of
+--   doubt_about_match
+-- - 'unclear' (the reader did not understand these records), 'skipped' (its settings skip them, although they may name
+--   our rows), or 'mentioned' (see mentions.sql)
+-- - 'other_amount' or 'unproven_return', for a bank's entry that may or may not be the return of one of our payments
+--
+-- `answer_rows` has the findings about single rows, each identified by a digest (a hash of its key or label). A
+-- finding's `result` is accepted, refused, or received (the partner has the row, but has not decided on it). A part
+-- counts those findings in `named_rows`, and the refusals among them in `refusals`. A job's verdict (`job_answers`)
+-- combines all its answers.
+--
+-- `answers.rules` has the reader's settings. `period_seconds` is the period after a delivery in which its answer is
+-- expected, `query` is the query whose row keys the partner quotes, `quotes_labels` says that it quotes labels instead,
+-- and `reads_returns` that its refusals are returned payments.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
 
 CREATE FUNCTION best_matching_jobs(answer answers, jobs uuid[]) RETURNS uuid[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -41,12 +61,12 @@ BEGIN
                                             WHERE job_id = sent.id AND result <> 'received'
                                         )
                                     )
-                   ) AS place
+                   ) AS preference
             FROM sent
         )
         SELECT id
         FROM ranked
-        WHERE place = 1 OR public.has_unknown_age(answer)
+        WHERE preference = 1 OR public.has_unknown_age(answer)
         ORDER BY publish_intended_at DESC LIMIT 10
     );
 END $$;
@@ -56,12 +76,13 @@ COMMENT ON FUNCTION best_matching_jobs IS
     'the reader''s period is preferred to older ones, except to the latest of those if it still awaits its answer. No '
     'job is preferred if the answer''s age is unknown.';
 
-CREATE FUNCTION jobs_with_rows(digests uuid[], seen_at timestamptz) RETURNS TABLE (digest uuid, jobs uuid[])
+CREATE FUNCTION jobs_with_rows(key_digests uuid[], seen_at timestamptz) RETURNS TABLE (digest uuid, jobs uuid[])
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
     WITH entry AS MATERIALIZED (
-        SELECT one.key, one.batch_id, one.position FROM unnest(digests) AS wanted, public.entries_of_row(wanted) AS one
+        SELECT one.key, one.batch_id, one.position
+        FROM unnest(key_digests) AS wanted, public.entries_of_row(wanted) AS one
     ),
     candidate AS MATERIALIZED (
         SELECT batch.id AS batch_id, (one.job).id AS job, one.positions
@@ -102,7 +123,7 @@ COMMENT ON FUNCTION names_only_other_rows IS
 CREATE FUNCTION doubt_about_match(answer answers, part answer_parts) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
     job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = part.job_id);
-    is_shared boolean := part.tied_by IN ('name', 'stem')
+    is_name_reused boolean := part.tied_by IN ('name', 'stem')
         AND EXISTS (
             SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}'
         );
@@ -138,6 +159,7 @@ BEGIN
        AND EXISTS (
            SELECT FROM public.answer_rows AS reported
            WHERE reported.part_id = part.id
+             -- This redundant test, here and below, is the condition of the partial index on the findings.
              AND reported.result <> 'accepted'
              AND reported.result = 'refused'
              AND (
@@ -149,7 +171,10 @@ BEGIN
        )
     THEN
         RETURN 'repeated';
-    ELSIF (is_shared OR part.tied_by IN ('rows', 'labels')) AND public.was_lost_since(job.publish_intended_at) THEN
+    -- A reused name, a row or a label can also belong to a later job that the database has lost.
+    ELSIF (is_name_reused OR part.tied_by IN ('rows', 'labels'))
+       AND public.was_lost_since(job.publish_intended_at)
+    THEN
         RETURN 'after_loss';
     -- Returns are exempt from the next test, because no payment can be returned from a file that failed.
     ELSIF part.named_rows > 0
@@ -158,7 +183,8 @@ BEGIN
        AND public.labels_fit_another_file(job, part.id)
     THEN
         RETURN 'fits_several';
-    ELSIF part.named_rows > 0 AND part.tied_by NOT IN ('rows', 'labels') AND (is_shared OR part.file_result IS NULL)
+    ELSIF part.named_rows > 0 AND part.tied_by NOT IN ('rows', 'labels')
+          AND (is_name_reused OR part.file_result IS NULL)
           -- Only a ledger can show that the file did not have a row.
           AND answer.rules ->> 'query' IS NOT NULL THEN
         RETURN CASE WHEN public.names_only_other_rows(job, part.id, answer.rules ->> 'query') THEN 'other_rows' END;
@@ -170,18 +196,20 @@ COMMENT ON FUNCTION doubt_about_match IS
     'was already said of another job. after_loss: a job that was lost in a restore may fit too. fits_several: its '
     'labels also fit the file that this one replaces. other_rows: the file had none of its rows.';
 
-CREATE FUNCTION find_or_match_part(answer answers, word text, kinds text[], jobs_with_rows uuid[]) RETURNS bigint
+CREATE FUNCTION find_or_match_part(answer answers, identifier text, kinds text[], jobs_with_rows uuid[])
+RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
-    label text := coalesce('word ' || word, 'rows ' || jobs_with_rows::text, 'nothing');
-    serial text := CASE WHEN word ~ '^[0-9]+$' THEN regexp_replace(word, '^0+(?=.)', '') END;
-    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = answer.id AND grouped_by = label);
+    grouping_key text := coalesce('word ' || identifier, 'rows ' || jobs_with_rows::text, 'nothing');
+    -- Serial numbers are stored without leading zeros.
+    serial text := CASE WHEN identifier ~ '^[0-9]+$' THEN regexp_replace(identifier, '^0+(?=.)', '') END;
+    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = answer.id AND grouped_by = grouping_key);
     matches public.quotes[];
     fits uuid[];
     is_by_label boolean := jobs_with_rows IS NOT NULL AND answer.rules ? 'quotes_labels';
 BEGIN
     IF answer.about_job IS NOT NULL THEN
-        RETURN public.part_for_own_job(answer, word);
+        RETURN public.part_for_own_job(answer, identifier);
     ELSIF part IS NOT NULL THEN
         RETURN part;
     END IF;
@@ -195,7 +223,7 @@ BEGIN
                  WHERE destination_id = answer.destination_id
                    AND kind = wanted
                    AND authorized_at < answer.listed_at
-                   AND quote = CASE wanted WHEN 'serial' THEN serial ELSE word END
+                   AND quote = CASE wanted WHEN 'serial' THEN serial ELSE identifier END
                  ORDER BY authorized_at DESC LIMIT 100
              ) AS latest
     );
@@ -205,8 +233,8 @@ BEGIN
     END IF;
     fits := public.best_matching_jobs(answer, coalesce(jobs_with_rows, ARRAY(SELECT job_id FROM unnest(matches))));
     INSERT INTO public.answer_parts (answer_id, number, grouped_by, quote, fitting_jobs, job_id, tied_by, why_untied)
-    SELECT answer.id, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = answer.id), label,
-           word, fits, CASE WHEN cardinality(fits) = 1 THEN fits[1] END,
+    SELECT answer.id, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = answer.id),
+           grouping_key, identifier, fits, CASE WHEN cardinality(fits) = 1 THEN fits[1] END,
            CASE
                WHEN cardinality(fits) = 1 THEN coalesce(
                    (SELECT min(kind) FROM unnest(matches) WHERE job_id = fits[1]),
@@ -214,7 +242,7 @@ BEGIN
                )
            END,
            CASE
-               WHEN label = 'nothing' THEN 'names_nothing'
+               WHEN grouping_key = 'nothing' THEN 'names_nothing'
                WHEN cardinality(fits) = 0 THEN 'fits_none'
                WHEN cardinality(fits) > 1 THEN 'fits_several'
            END
@@ -223,21 +251,21 @@ BEGIN
     RETURN part;
 END $$;
 COMMENT ON FUNCTION find_or_match_part IS
-    'Returns the id of the part for findings that quote the identifier `word`, or whose rows were in the files of '
-    '`jobs_with_rows`, and creates the part if necessary. `kinds` lists the kinds of identifier that `word` may be. A '
-    'new part is matched if exactly one job fits.';
+    'Returns the id of the part for findings that quote the identifier `identifier`, or whose rows were in the files '
+    'of `jobs_with_rows`, and creates the part if necessary. `kinds` lists the kinds of identifier that `identifier` '
+    'may be. A new part is matched if exactly one job fits.';
 
-CREATE FUNCTION part_as_matched(of_answer uuid, label text, jobs uuid[], matched_by text, why_unmatched text)
+CREATE FUNCTION part_as_matched(of_answer uuid, grouping_key text, jobs uuid[], matched_by text, why_unmatched text)
 RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
-    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = of_answer AND grouped_by = label);
+    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = of_answer AND grouped_by = grouping_key);
 BEGIN
     IF part IS NULL THEN
         INSERT INTO public.answer_parts (answer_id, number, grouped_by, fitting_jobs, job_id, tied_by, why_untied)
         VALUES (
             of_answer, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = of_answer),
-            label, jobs[:10], CASE WHEN matched_by IS NOT NULL THEN jobs[1] END, matched_by, why_unmatched
+            grouping_key, jobs[:10], CASE WHEN matched_by IS NOT NULL THEN jobs[1] END, matched_by, why_unmatched
         )
         RETURNING id
         INTO part;
@@ -245,8 +273,9 @@ BEGIN
     RETURN part;
 END $$;
 COMMENT ON FUNCTION part_as_matched IS
-    'Returns the id of the part with the grouping key `label`, and creates it if necessary. This is for findings that '
-    'the caller has already matched to the first of `jobs` (`matched_by`), or has left to a person (`why_unmatched`).';
+    'Returns the id of the part with this `grouping_key`, and creates it if necessary. This is for findings that the '
+    'caller has already matched to the first of `jobs` (`matched_by`), or has left to a person (`why_unmatched`). The '
+    'part lists at most ten of the jobs as candidates.';
 
 CREATE FUNCTION resolve_rows(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 BEGIN
@@ -277,9 +306,10 @@ COMMENT ON FUNCTION resolve_rows IS
 CREATE FUNCTION refresh_answer_status(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     UPDATE public.answers
-    SET notices = words
-    FROM public.summarize_notices(of_answer) AS words
-    WHERE id = of_answer AND words IS NOT NULL;
+    SET notices = summary
+    FROM public.summarize_notices(of_answer) AS summary
+    WHERE id = of_answer AND summary IS NOT NULL;
+    -- `answer_differences` has what a changed reader has read differently (see rereading.sql).
     UPDATE public.answers
     SET needs_person = dismissed_at IS NULL
         AND (
@@ -327,6 +357,7 @@ BEGIN
     UPDATE public.answer_parts
     SET refused_at = clock_timestamp()
     WHERE answer_id = of_answer AND job_id IS NOT NULL AND refusals > 0 AND refused_at IS NULL;
+    -- The update changes nothing, but it locks a request that already exists, until this transaction ends.
     INSERT INTO public.pending_verdicts
     SELECT DISTINCT job_id FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NOT NULL ORDER BY job_id
     ON CONFLICT (job_id) DO UPDATE SET job_id = excluded.job_id;
@@ -410,17 +441,17 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     WITH dismissed AS (
         UPDATE answers AS earlier
         SET needs_person = false, dismissed_by = person, dismissed_because = reason, dismissed_at = clock_timestamp()
-        FROM answers AS named
-        WHERE named.tenant_id = tenant
-          AND named.id = of_answer
-          AND earlier.destination_id = named.destination_id
+        FROM answers AS chosen
+        WHERE chosen.tenant_id = tenant
+          AND chosen.id = of_answer
+          AND earlier.destination_id = chosen.destination_id
           AND earlier.needs_person
           AND earlier.id NOT IN (SELECT answer_id FROM unread_results)
           AND of_answer NOT IN (SELECT answer_id FROM unread_results)
           AND NOT has_undecided_mentions(earlier.id)
           AND NOT (SELECT has_undecided_mentions(of_answer))
-          AND earlier.listed_at < named.listed_at
-          AND earlier.listed_modified <= named.listed_modified
+          AND earlier.listed_at < chosen.listed_at
+          AND earlier.listed_modified <= chosen.listed_modified
         RETURNING 1
     )
     SELECT count(*)

@@ -7,27 +7,41 @@
 --
 -- A part (`answer_parts`) holds what an answer says about one delivery, and `answer_rows` has its findings about single
 -- rows. The ledger (`row_entries`) has each row at a position in a batch, which is the rows of one build.
+--
+-- A finding's `result` is accepted, refused, or received (the partner has the row, but has not decided on it). A part's
+-- `file_result` is for the whole file, and can also be partly_accepted. A digest is a hash of a row's key or label.
+-- `answers.listed_at` is when a host first saw the answer.
+--
+-- Two of the reader's settings (`answers.rules`) accept rows by default. `accepts_unnamed_rows` says that the partner
+-- lists only the rows that it does not accept. `accepts_by_silence` accepts whatever is not refused within
+-- `period_seconds` (see silence.sql).
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup. Several
+-- functions turn sequential scans off, because a plan cached while the tables were small would scan a whole table for
+-- each row.
 
 CREATE FUNCTION jobs_accepted_by_default(of_answer uuid) RETURNS uuid[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$
 DECLARE
-    terms jsonb := (SELECT rules FROM answers WHERE id = of_answer);
+    reader_rules jsonb := (SELECT rules FROM answers WHERE id = of_answer);
 BEGIN
     RETURN ARRAY(
         SELECT job_id
         FROM answer_parts AS part,
-             LATERAL (SELECT count(DISTINCT row_digest) FROM answer_rows WHERE part_id = part.id) AS named
+             LATERAL (SELECT count(DISTINCT row_digest) FROM answer_rows WHERE part_id = part.id) AS reported
         WHERE answer_id = of_answer AND job_id IS NOT NULL
         GROUP BY job_id
         HAVING NOT bool_or(file_result IS NOT DISTINCT FROM 'refused')
            AND bool_or(
-               terms ? 'accepts_by_silence'
-               OR coalesce(file_result IN ('accepted', 'partly_accepted'), (terms ->> 'accepts_unnamed_rows')::boolean)
+               reader_rules ? 'accepts_by_silence'
+               OR coalesce(
+                   file_result IN ('accepted', 'partly_accepted'), (reader_rules ->> 'accepts_unnamed_rows')::boolean
+               )
            )
            -- No row is accepted by default if the partner names or counts the result of every row.
            AND (
-               greatest(sum(named.count), sum(counted_accepted + refusals))
+               greatest(sum(reported.count), sum(counted_accepted + refusals))
                    >= (SELECT row_count FROM export_jobs WHERE id = job_id)
            ) IS NOT TRUE
     );
@@ -40,7 +54,7 @@ CREATE FUNCTION rows_with_identifiers(answer answers, keys uuid[], labels uuid[]
 RETURNS TABLE (number bigint, job uuid, batch bigint, row_digest uuid)
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    defaulted uuid[] := jobs_accepted_by_default(answer.id);
+    accepted_by_default uuid[] := jobs_accepted_by_default(answer.id);
     matched uuid[] := ARRAY(SELECT job_id FROM answer_parts WHERE answer_id = answer.id AND job_id IS NOT NULL);
     -- Silence also accepts the files about which the reader has reported nothing at all.
     silent_since timestamptz := CASE
@@ -49,24 +63,24 @@ DECLARE
     END;
 BEGIN
     RETURN QUERY
-    WITH place AS MATERIALIZED (
-        SELECT asked.number, found.*
-        FROM unnest(keys, labels) WITH ORDINALITY AS asked (key, label, number),
+    WITH occurrence AS MATERIALIZED (
+        SELECT wanted.number, found.*
+        FROM unnest(keys, labels) WITH ORDINALITY AS wanted (key, label, number),
              LATERAL (
                  SELECT batch_id, position, NULL::bigint AS file, one.key
-                 FROM entries_of_row(asked.key) AS one
+                 FROM entries_of_row(wanted.key) AS one
                  UNION ALL
                  SELECT batch_id, position, file, NULL
-                 FROM uses_of_label(asked.label)
+                 FROM uses_of_label(wanted.label)
              ) AS found
     ),
     candidate AS MATERIALIZED (
         SELECT row_batch.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions,
                (one.job).publish_intended_at AS sent_at
         FROM row_batches AS row_batch, jobs_with_batch(row_batch) AS one
-        WHERE row_batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))
+        WHERE row_batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM occurrence))
           AND (
-              (one.job).id = ANY (defaulted)
+              (one.job).id = ANY (accepted_by_default)
               OR (
                   (one.job).id <> ALL (matched)
                   AND (one.job).publish_intended_at BETWEEN silent_since AND answer.listed_at
@@ -75,12 +89,13 @@ BEGIN
           )
     ),
     sent AS MATERIALIZED (
-        SELECT place.number, candidate.id, candidate.sent_at, place.batch_id, place.position, place.key
-        FROM place
+        SELECT occurrence.number, candidate.id, candidate.sent_at, occurrence.batch_id, occurrence.position,
+               occurrence.key
+        FROM occurrence
         JOIN candidate
-            ON candidate.batch_id = place.batch_id
-                AND place.position <@ candidate.positions
-                AND coalesce(place.file = candidate.file, true)
+            ON candidate.batch_id = occurrence.batch_id
+                AND occurrence.position <@ candidate.positions
+                AND coalesce(occurrence.file = candidate.file, true)
     ),
     -- A label gives only the row's position, so its key must be looked up. The ledger is indexed by chunks of 2^14
     -- positions. Each chunk that is needed is read once, and the window function copies the key to the label's row.
@@ -100,10 +115,11 @@ BEGIN
                  ) AS entry
         ) AS combined
     )
+    -- If a row was in several files, prefer one that the answer is matched to, and then the latest.
     SELECT DISTINCT ON (keyed.number, key) keyed.number, id, batch_id, key
     FROM keyed
     WHERE id IS NOT NULL AND key IS NOT NULL
-    ORDER BY keyed.number, key, id = ANY (defaulted) DESC, sent_at DESC;
+    ORDER BY keyed.number, key, id = ANY (accepted_by_default) DESC, sent_at DESC;
 END $$;
 COMMENT ON FUNCTION rows_with_identifiers IS
     'Finds the rows that some words identify, in the files that an answer would accept by default. `keys` and `labels` '
@@ -125,7 +141,7 @@ COMMENT ON FUNCTION rows_with_findings IS
     'Returns the digests of the rows that an answer''s findings name for a job. For a label, it also returns the key '
     'digests of the rows that have the label.';
 
-CREATE FUNCTION leave_undecided(answer answers, of_job uuid, keys uuid[], quoted text[]) RETURNS bigint
+CREATE FUNCTION leave_undecided(answer answers, of_job uuid, keys uuid[], found_words text[]) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
     -- A later answer may repeat a row that an earlier one has decided.
@@ -134,8 +150,8 @@ DECLARE
     last_number integer;
 BEGIN
     SELECT array_agg(key ORDER BY length(word), word), array_agg(word ORDER BY length(word), word)
-    INTO keys, quoted
-    FROM unnest(keys, quoted) AS one (key, word)
+    INTO keys, found_words
+    FROM unnest(keys, found_words) AS one (key, word)
     WHERE NOT EXISTS (SELECT FROM findings_about(key) WHERE result <> 'received' AND part_id = ANY (earlier) OFFSET 0);
     IF keys IS NULL THEN
         RETURN 0;
@@ -150,14 +166,15 @@ BEGIN
         (SELECT max(number) FROM answer_notices WHERE part_id = parts[1])
     );
     INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words)
-    SELECT part, last_number + place, false, key, 'received', 'mentioned without a result', ARRAY[word]
-    FROM unnest(parts) AS part, unnest(keys, quoted) WITH ORDINALITY AS one (key, word, place);
+    SELECT part, last_number + ordinal, false, key, 'received', 'mentioned without a result', ARRAY[word]
+    FROM unnest(parts) AS part, unnest(keys, found_words) WITH ORDINALITY AS one (key, word, ordinal);
     UPDATE answer_parts SET named_rows = named_rows + cardinality(keys) WHERE id = ANY (parts);
     RETURN cardinality(keys);
 END $$;
 COMMENT ON FUNCTION leave_undecided IS
-    'Records that an answer mentions rows of a job without a result. `keys` has their digests, and `quoted` the words '
-    'that were found in the text. Skips rows that an earlier answer has decided, and returns the number of the others.';
+    'Records that an answer mentions rows of a job without a result. `keys` has their digests, and `found_words` the '
+    'words that were found in the text. Skips rows that an earlier answer has decided, and returns the number of the '
+    'others.';
 
 CREATE FUNCTION note_mentions(
     of_answer uuid, token uuid, words text[], keys uuid[], labels uuid[], are_certain boolean[], searched_bytes bigint,
@@ -167,7 +184,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 SET jit = off AS $$
 DECLARE
     answer answers;
-    file record;
+    in_text record;
     job export_jobs;
     unreported record;
     undecided bigint := 0;
@@ -176,7 +193,7 @@ BEGIN
     IF NOT FOUND THEN
         RETURN 0;
     END IF;
-    FOR file IN
+    FOR in_text IN
         SELECT identified.job, array_agg(DISTINCT batch) AS batches, array_agg(row_digest) AS digests,
                array_agg(CASE WHEN is_certain THEN word END) AS certain_words
         FROM rows_with_identifiers(answer, keys, labels) AS identified
@@ -186,7 +203,7 @@ BEGIN
         HAVING bool_or(is_certain AND identified.job IS NOT NULL)
         ORDER BY identified.job
     LOOP
-        SELECT * INTO job FROM export_jobs WHERE id = file.job;
+        SELECT * INTO job FROM export_jobs WHERE id = in_text.job;
         -- Compare three lists of rows: those in the text, those with findings, and those in the file. Grouping does
         -- that in one pass, whatever the planner estimates of their sizes.
         SELECT count(*) AS in_file, count(*) FILTER (WHERE is_mentioned) AS mentioned,
@@ -196,14 +213,14 @@ BEGIN
         FROM (
             SELECT digest, bool_or(list = 'text') AS is_mentioned, min(word) AS word
             FROM (
-                SELECT 'text' AS list, * FROM unnest(file.digests, file.certain_words) AS one (digest, word)
+                SELECT 'text' AS list, * FROM unnest(in_text.digests, in_text.certain_words) AS one (digest, word)
                 UNION ALL
                 SELECT 'findings', rows_with_findings(of_answer, job), NULL
                 UNION ALL
                 SELECT 'file', entry.key, NULL
                 FROM rows_in_file_of(job) AS one
                 JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
-                WHERE one.batch_id = ANY (file.batches)
+                WHERE one.batch_id = ANY (in_text.batches)
             ) AS listed
             GROUP BY digest
             HAVING NOT bool_or(list = 'findings')
@@ -231,5 +248,6 @@ COMMENT ON FUNCTION note_mentions IS
     'Takes the words of an answer that its reader has not reported, leaves the rows that they identify undecided, and '
     'returns how many those are. `keys` and `labels` have the words'' digests. A word leaves a row undecided only if '
     '`are_certain` is true for it. The others only help to recognize an answer that lists every row. The words come '
-    'from the first `searched_bytes` of a text of `all_bytes`.';
+    'from the first `searched_bytes` of a text of `all_bytes`. It does nothing unless `token` is that of the reading '
+    'in progress (see reading.sql).';
 GRANT EXECUTE ON FUNCTION note_mentions TO waybill_worker;

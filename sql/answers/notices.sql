@@ -2,10 +2,14 @@
 -- changes no result, but its answer needs attention (`answers.needs_person`) until a person dismisses it.
 --
 -- Each notice belongs to a part (`answer_parts`), which holds what an answer says about one delivery.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
 
 CREATE FUNCTION summarize_notices(of_answer uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
+        -- For example: "2 notices (C01, C02) about the delivery pay-7". The codes are the partner's text, so each is
+        -- cut to 40 characters and their list to 100.
         SELECT CASE count(*) WHEN 1 THEN 'a notice' ELSE to_char(count(*), 'FM999,999,999') || ' notices' END || ' ('
             || left(string_agg(DISTINCT left(notice.code, 40), ', '), 100) || ')'
             || CASE count(DISTINCT key)
@@ -28,14 +32,14 @@ COMMENT ON FUNCTION summarize_notices IS
 CREATE FUNCTION notices_about(of_job uuid, OUT total bigint, OUT open_answer uuid)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    SELECT sum(own.count),
+    SELECT sum(of_part.count),
            (
                array_agg(answer_id ORDER BY listed_at)
                    FILTER (WHERE (SELECT needs_person FROM answers WHERE id = answer_id))
            )[1]
     INTO total, open_answer
-    FROM parts_of_job(of_job), LATERAL (SELECT count(*) FROM answer_notices WHERE part_id = (part).id) AS own
-    WHERE own.count > 0;
+    FROM parts_of_job(of_job), LATERAL (SELECT count(*) FROM answer_notices WHERE part_id = (part).id) AS of_part
+    WHERE of_part.count > 0;
 END $$;
 COMMENT ON FUNCTION notices_about IS
     'Counts the notices about a job''s file and its rows. `open_answer` is the earliest answer that has such a notice '

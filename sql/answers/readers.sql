@@ -4,6 +4,16 @@
 --
 -- The readers' settings are in `destinations.rules`: the first under `answers`, and the rest under `answers.others`.
 -- `answer_readers` has what must be remembered about each reader across changes of those settings.
+--
+-- In a reader's settings, `reader` is its plugin and `name` is its file name pattern. `answers.digest` in the rules is
+-- a hash of everything that decides how answers are read. A round is one poll of a destination for answers, and
+-- `answer_folders` has the state of that polling.
+--
+-- A job's verdict (`job_answers`) combines all its answers. The result 'received' means that the partner has the file
+-- but has not decided on it, and `pending_rows` counts the rows of which that is said. A part (`answer_parts`) holds
+-- what one answer says about one delivery.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
 
 CREATE FUNCTION answer_readers_in(rules jsonb) RETURNS SETOF jsonb LANGUAGE sql IMMUTABLE ROWS 2 BEGIN ATOMIC
     SELECT jsonb_array_elements(
@@ -31,7 +41,9 @@ BEGIN
     SELECT public.reader_key(reader) || known.former_keys, make_interval(secs => (reader ->> 'period_seconds')::float8),
            make_interval(secs => (reader ->> 'every_seconds')::float8), reader ? 'accepts_by_silence',
            count(*) OVER () = 1,
-           row_number() OVER (ORDER BY reader ? 'accepts_by_silence', reader -> 'period_seconds' DESC, place DESC) = 1,
+           row_number() OVER (
+               ORDER BY reader ? 'accepts_by_silence', reader -> 'period_seconds' DESC, ordinal DESC
+           ) = 1,
            known.added_at,
            coalesce(
                known.added_at,
@@ -41,7 +53,7 @@ BEGIN
            coalesce(known.silent_for, '{}')
     FROM public.answer_readers_in(
         (SELECT rules FROM public.destinations WHERE id = destination)
-    ) WITH ORDINALITY AS own (reader, place)
+    ) WITH ORDINALITY AS configured (reader, ordinal)
     LEFT JOIN public.answer_readers AS known
         ON known.destination_id = destination AND known.key = public.reader_key(reader);
 END $$;
@@ -49,7 +61,9 @@ COMMENT ON FUNCTION active_readers IS
     'Returns the readers of a destination''s active version. `keys` has the reader''s current key, followed by its '
     'former ones. `every` is its polling interval. `is_silent`: it treats silence as acceptance. `must_decide` is true '
     'for the one reader whose answer must accept or refuse the file: the one with the longest period, preferring those '
-    'that expect an answer. For the others, "received" is enough.';
+    'that expect an answer. For the others, "received" is enough. `is_alone`: it is the only reader. `added_at` is set '
+    'if it was added beside existing readers, and `began_at` is that time, or else when polling began. `silent_for` '
+    'has the sending times of the files for which silence counts as acceptance (see silence.sql).';
 GRANT EXECUTE ON FUNCTION active_readers TO PUBLIC;
 
 CREATE FUNCTION sync_readers() RETURNS trigger
@@ -59,10 +73,12 @@ DECLARE
     new_keys text[] := ARRAY(SELECT reader_key(one) FROM answer_readers_in(NEW.rules) AS one);
     gone jsonb[] := ARRAY(SELECT one FROM answer_readers_in(OLD.rules) AS one WHERE reader_key(one) <> ALL (new_keys));
     has_added boolean := false;
-    arrived jsonb;
+    new_reader jsonb;
     former jsonb;
 BEGIN
-    FOR arrived IN
+    -- Go through the readers with a new key. Those that have the plugin of a removed reader come first, so that no
+    -- other is taken for its successor. A destination's first readers need no row.
+    FOR new_reader IN
         SELECT one FROM answer_readers_in(NEW.rules) AS one WHERE old_keys <> '{}' AND reader_key(one) <> ALL (old_keys)
         ORDER BY EXISTS (SELECT FROM unnest(gone) AS other WHERE other -> 'reader' = one -> 'reader') DESC
     LOOP
@@ -71,22 +87,23 @@ BEGIN
         former := (
             SELECT one
             FROM unnest(gone) AS one
-            WHERE one -> 'reader' = arrived -> 'reader'
-               OR one -> 'name' = arrived -> 'name'
+            WHERE one -> 'reader' = new_reader -> 'reader'
+               OR one -> 'name' = new_reader -> 'name'
                OR cardinality(new_keys) = 1
-            ORDER BY one -> 'reader' = arrived -> 'reader' DESC LIMIT 1
+            ORDER BY one -> 'reader' = new_reader -> 'reader' DESC LIMIT 1
         );
         gone := array_remove(gone, former);
         has_added := has_added OR former IS NULL;
         -- `silent_for` is not carried over, because the reader may have been reading the wrong files.
         INSERT INTO answer_readers (destination_id, key, former_keys, added_at)
-        SELECT NEW.id, reader_key(arrived), array_remove(reader_key(former) || known.former_keys, NULL),
+        SELECT NEW.id, reader_key(new_reader), array_remove(reader_key(former) || known.former_keys, NULL),
                CASE WHEN former IS NULL THEN clock_timestamp() ELSE known.added_at END
         FROM (SELECT) AS always
         LEFT JOIN answer_readers AS known ON known.destination_id = NEW.id AND known.key = reader_key(former)
         ON CONFLICT DO NOTHING;
     END LOOP;
     DELETE FROM answer_readers WHERE destination_id = NEW.id AND key <> ALL (new_keys);
+    -- Due times may have changed, so mark_overdue_answers must start again from the beginning.
     UPDATE answer_folders
     SET overdue_noted_until = NULL
     WHERE destination_id = NEW.id AND overdue_noted_until IS NOT NULL;
@@ -109,6 +126,7 @@ BEGIN
           (outcome = 'other_kind' AND cardinality(new_keys) > 1)
           OR (has_added AND outcome = 'unreadable' AND dismissed_by <> 'Waybill')
       )
+      -- Leave out those that a person has replaced with a readable answer.
       AND id NOT IN (
           SELECT stands_for FROM answers WHERE destination_id = NEW.id AND outcome = 'read' AND stands_for IS NOT NULL
       )
@@ -141,6 +159,7 @@ BEGIN
            CASE
                -- No answer is expected to a refused file, or from a reader that was added after the file was sent.
                WHEN verdict.result = 'refused' OR sent.at < reader.added_at THEN false
+               -- A reader that accepts by silence expects an answer only for rows that were reported as pending.
                WHEN reader.is_silent THEN reader.must_decide AND (verdict.pending_rows > 0) IS TRUE
                WHEN reader.must_decide AND (verdict.result <> 'received' AND verdict.pending_rows = 0) IS NOT TRUE
                    THEN true
@@ -185,7 +204,8 @@ END $$;
 COMMENT ON FUNCTION answer_waits IS
     'Returns one row for each reader and sent file, which says whether the reader still lacks its answer to the file. '
     'It covers the job `of_job`, or, if that is null, each file whose period ends between `ends_after` and '
-    '`ends_before`.';
+    '`ends_before`. The other columns are the job, the time of its cutoff 2, and the reader''s values from '
+    'active_readers.';
 GRANT EXECUTE ON FUNCTION answer_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 

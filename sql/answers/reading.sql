@@ -9,9 +9,14 @@
 --   Its findings about single rows are in `answer_rows`. `tied_by` says how it was matched, and `why_untied` why it was
 --   not.
 -- - `quotes` has the identifiers by which an answer can refer to a job (see identifiers.sql).
+-- - An answer's `outcome` is null until a reading ends (see finish_reading), and `needs_person` means that it needs
+--   attention. `about_job` is set if it is an API's result for a known job (see api_results.sql), and `rereads` if the
+--   row only collects a second reading of another answer (see rereading.sql).
+-- - `answers.rules` has the settings of the reader. Their `digest` is a hash of everything that decides how answers are
+--   read.
 
 CREATE FUNCTION claim_answer_folder(
-    served uuid[], digests text[], new_token uuid, lease interval, OUT destination uuid, OUT was_requested boolean
+    served uuid[], rules_digests text[], new_token uuid, lease interval, OUT destination uuid, OUT was_requested boolean
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
@@ -26,14 +31,18 @@ BEGIN
     ON CONFLICT DO NOTHING;
     SELECT folder.destination_id, coalesce(requested_at > tried_at, requested_at IS NOT NULL)
     INTO destination, was_requested
-    FROM unnest(served, digests) AS own (id, digest)
+    FROM unnest(served, rules_digests) AS offered (id, digest)
     JOIN destinations
-        ON destinations.id = own.id
-            AND rules #>> '{answers,digest}' = own.digest
-            AND (enabled OR is_retired(own.id) OR disabled_by_recovery(own.id) IS NOT NULL)
+        ON destinations.id = offered.id
+            AND rules #>> '{answers,digest}' = offered.digest
+            -- Files that were already sent are still answered after a retirement or a restore. `attention_since` is set
+            -- while a person has to fix something, such as a refused credential.
+            AND (enabled OR is_retired(offered.id) OR disabled_by_recovery(offered.id) IS NOT NULL)
             AND attention_since IS NULL
-    JOIN answer_folders AS folder ON folder.destination_id = own.id
+    JOIN answer_folders AS folder ON folder.destination_id = offered.id
     WHERE coalesce(expires_at < clock_timestamp(), true)
+      -- A round is due if there was none yet (`tried_at` is when the last one began), if a person has asked for one, or
+      -- if the destination has changed.
       AND (
           tried_at IS NULL
           OR requested_at > tried_at
@@ -41,7 +50,7 @@ BEGIN
           -- An API's reply to a commit is already stored, and is read without delay.
           OR EXISTS (
               SELECT FROM answers
-              WHERE destination_id = own.id
+              WHERE destination_id = offered.id
                 AND read_at IS NULL
                 AND reading IS NULL
                 AND about_job IS NOT NULL
@@ -52,16 +61,16 @@ BEGIN
           OR CASE
               WHEN due_at > tried_at AND due_at < clock_timestamp()
                   THEN due_at < clock_timestamp() - interval '30 seconds'
-                      OR NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued')
+                      OR NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = offered.id AND status = 'Queued')
               -- Otherwise poll at each reader's interval while a recent file may be answered, or else hourly.
               ELSE EXISTS (
-                  SELECT FROM active_readers(own.id) AS reader
+                  SELECT FROM active_readers(offered.id) AS reader
                   WHERE tried_at < clock_timestamp() - reader.every
                     AND (
                         tried_at < clock_timestamp() - interval '1 hour'
                         OR EXISTS (
                             SELECT FROM quotes
-                            WHERE destination_id = own.id
+                            WHERE destination_id = offered.id
                               AND kind = 'key'
                               -- Silence counts only after a listing that follows the end of the period. That period
                               -- begins at the publish, a little after `authorized_at`, hence the margin.
@@ -87,9 +96,9 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION claim_answer_folder IS
     'Claims one destination at which a round is due, and returns it, or null if there is none. `served` lists the '
-    'caller''s destinations, and `digests` the digest of its answer rules for each, which must be that of the active '
-    'version. `was_requested` says that a person asked for the round. While no answer is expected, a round is due once '
-    'an hour.';
+    'caller''s destinations, and `rules_digests` the digest of its answer rules for each, which must be that of the '
+    'active version. `was_requested` says that a person asked for the round. While no answer is expected, a round is '
+    'due once an hour.';
 GRANT EXECUTE ON FUNCTION claim_answer_folder TO waybill_worker;
 
 CREATE FUNCTION skip_old_answers(destination uuid, names text[], sizes bigint[], times bigint[])
@@ -103,6 +112,7 @@ DECLARE
         ORDER BY created_at LIMIT 1
     );
 BEGIN
+    -- Skip nothing if a restore or failover has lost data, because the first jobs may be among what was lost.
     IF EXISTS (
         SELECT FROM answer_folders
         WHERE destination_id = destination
@@ -122,7 +132,7 @@ BEGIN
         FROM destinations, unnest(names, sizes, times) AS file (name, bytes, modified)
         -- If nothing was sent yet, every file is old. Otherwise only modification times can tell, but a server's clock
         -- may be wrong, and some servers give all files the same early date. So the times are trusted only for a
-        -- backlog of more than 100 files.
+        -- backlog of more than 100 files, only from 2010 on, and with a margin of one day.
         WHERE id = destination
           AND (
               first_job IS NULL
@@ -138,8 +148,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION skip_old_answers IS
     'At a reader''s first listing, stores the files that predate our first delivery as dismissed answers, so that they '
-    'are never fetched. The arrays describe the listed files. Returns the creation time of the destination''s first '
-    'job that passed cutoff 2.';
+    'are never fetched. The arrays have the name, size and modification time (in Unix seconds) of each listed file. '
+    'Returns the creation time of the destination''s first job that passed cutoff 2.';
 GRANT EXECUTE ON FUNCTION skip_old_answers TO waybill_worker;
 
 CREATE FUNCTION request_answers(tenant uuid, destination uuid) RETURNS boolean
@@ -173,8 +183,9 @@ BEGIN
     RETURN false;
 END $$;
 COMMENT ON FUNCTION begin_reading IS
-    'Begins a reading under `token`, and discards any unfinished reading of the answer. Returns false in recovery '
-    'mode, or if the answer was already read successfully. Such an answer is read again only through queue_rereading.';
+    'Begins a reading under `token` with the reader''s settings `with_rules`, and discards any unfinished reading of '
+    'the answer. Returns false in recovery mode, or if the answer was already read successfully. Such an answer is '
+    'read again only through queue_rereading.';
 GRANT EXECUTE ON FUNCTION begin_reading TO waybill_worker;
 
 CREATE FUNCTION discard_findings(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
@@ -186,6 +197,16 @@ END $$;
 COMMENT ON FUNCTION discard_findings IS
     'Deletes the parts of an answer and their findings about rows, for a reading that is not going to count.';
 
+-- The fields of the type `finding`:
+-- - `subject` is what it is about: the whole 'file', a 'row', a 'line' (a row named in a way that cannot identify its
+--   file, such as a line number), a 'group' of rows that are named only together, a 'count' of the rows with one
+--   result, or the 'total' of rows. The last two have their number in `counted`.
+-- - `result` is received (not decided yet), accepted, partly_accepted or refused. `code` and `reason` are the partner's
+--   own.
+-- - `quote` is the partner's identifier for the delivery. `quoted_as` is its kind, if it comes from the answer's name.
+-- - `words` is the partner's identifier for the row or group, and `digest` is a hash of it.
+-- - `fitting_jobs` is set, with `tied_by` or `why_untied`, if the host has already done the matching, as it does for
+--   returns.
 CREATE FUNCTION store_findings(of_answer uuid, token uuid, findings finding[]) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -193,9 +214,10 @@ DECLARE
     kinds text[];
     unquoted uuid[];
     jobs_by_row jsonb;
+    -- The id of each finding's part, indexed by the finding's number.
     part_of bigint[] := array_fill(0::bigint, ARRAY[cardinality(findings)], ARRAY[coalesce(findings[1].number, 1)]);
     found_part bigint;
-    place integer;
+    finding_number integer;
     grouped record;
 BEGIN
     SELECT * INTO answer FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE;
@@ -204,7 +226,8 @@ BEGIN
     END IF;
     -- The kinds of identifiers that the reader's rules allow for matching.
     kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by') WHERE answer.about_job IS NULL);
-    -- A finding that names a row but no delivery is matched through the jobs whose files had that row.
+    -- A finding that names a row but no delivery is matched through the jobs whose files had that row. With
+    -- `quotes_labels`, the partner names rows by their labels instead of their keys.
     unquoted := ARRAY(
         SELECT digest
         FROM unnest(findings)
@@ -246,8 +269,8 @@ BEGIN
                 grouped.jobs::uuid[]
             )
         END;
-        FOREACH place IN ARRAY grouped.numbers LOOP
-            part_of[place] := found_part;
+        FOREACH finding_number IN ARRAY grouped.numbers LOOP
+            part_of[finding_number] := found_part;
         END LOOP;
     END LOOP;
     -- Store the findings, and add their counts and their worst result for the whole file to each part.
@@ -306,6 +329,8 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     WHERE answer_id = (
         SELECT id FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE
     )
+      -- Findings join the part that has their `grouped_by`, so changing it closes the part. The part 'unclear' has the
+      -- records that the reader did not understand. It keeps that value, which marks the whole answer as incomplete.
       AND grouped_by NOT IN ('ended ' || number, 'unclear')
 $$;
 COMMENT ON FUNCTION end_report IS
@@ -314,18 +339,19 @@ COMMENT ON FUNCTION end_report IS
 GRANT EXECUTE ON FUNCTION end_report TO waybill_worker;
 
 CREATE FUNCTION finish_reading(
-    of_answer uuid, token uuid, ended_as text, why text, digest bytea, signer text, decrypted boolean
+    of_answer uuid, token uuid, ended_as text, why text, reader_sha256 bytea, signer text, decrypted boolean
 ) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     answer answers;
-    needed_person boolean := (
+    -- An answer that already needed attention for the same reason is not announced again.
+    is_already_known boolean := (
         SELECT needs_person AND problem IS NOT DISTINCT FROM why FROM answers WHERE id = of_answer
     );
 BEGIN
     UPDATE answers
-    SET read_at = clock_timestamp(), outcome = ended_as, problem = why, reader_digest = digest, signed_by = signer,
-        was_encrypted = decrypted
+    SET read_at = clock_timestamp(), outcome = ended_as, problem = why, reader_digest = reader_sha256,
+        signed_by = signer, was_encrypted = decrypted
     WHERE id = of_answer AND reading = token AND read_at IS NULL
     RETURNING * INTO answer;
     IF NOT FOUND THEN
@@ -346,13 +372,15 @@ BEGIN
     IF answer.rereads IS NULL THEN
         PERFORM refresh_answer_status(of_answer);
     ELSE
+        -- From here on, work on the original answer. It is announced only if the second reading differs.
         of_answer := answer.rereads;
-        needed_person := NOT replace_reading(answer);
+        is_already_known := NOT replace_reading(answer);
     END IF;
     -- If the reader was changed during this reading, the answer is read again with the new one.
     PERFORM queue_rereading(of_answer)
     FROM destinations
     WHERE id = answer.destination_id AND rules #>> '{answers,digest}' <> answer.rules ->> 'digest';
+    -- In that case (`FOUND`), a file that the old reader did not regard as an answer becomes unread again.
     UPDATE answers
     SET read_at = NULL, outcome = NULL, reading = NULL
     WHERE id = of_answer AND outcome = 'other_kind' AND FOUND;
@@ -361,13 +389,13 @@ BEGIN
         jsonb_build_object('answer', id, 'answer_name', name, 'outcome', outcome)
     )
     FROM answers
-    WHERE id = of_answer AND needs_person AND NOT needed_person;
+    WHERE id = of_answer AND needs_person AND NOT is_already_known;
     RETURN true;
 END $$;
 COMMENT ON FUNCTION finish_reading IS
     'Ends a reading with the outcome `ended_as`: read, unreadable (`why` gives the reason), or other_kind (the file is '
-    'not an answer). The findings count only if it is read. `digest` is the SHA-256 of the reader. Returns false if '
-    'another reading has begun.';
+    'not an answer). The findings count only if it is read. `reader_sha256` is the SHA-256 of the reader''s plugin, '
+    'and `signer` is the key whose signature on the answer was verified. Returns false if another reading has begun.';
 GRANT EXECUTE ON FUNCTION finish_reading TO waybill_worker;
 
 CREATE FUNCTION retire_incomplete_answer(incomplete uuid, whole uuid, reason text) RETURNS void

@@ -7,6 +7,16 @@
 -- A part (`answer_parts`) holds what an answer says about one delivery. `tied_by` says how it was matched to its job,
 -- and `why_untied` why it was not. `answer_rows` has its findings about single rows, and `words` is the partner's
 -- identifier for such a row.
+--
+-- A part's `grouped_by` says what its findings have in common. It is 'nothing' if they have no identifier to match by,
+-- 'request' if they are an API's result for a known job, 'unclear' if the reader did not understand them, and 'written
+-- off' with an id if replace_parts has kept them from an earlier reading. `quote` is the partner's identifier for the
+-- delivery, and `named_rows` counts the findings about rows.
+--
+-- A digest is a hash, and a verdict (`job_answers`) is the combined result of all answers to a job. `pending_verdicts`
+-- lists the jobs that need a new one.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
 
 CREATE FUNCTION queue_rereading(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -45,7 +55,7 @@ CREATE FUNCTION identifiers_in(of_answer uuid) RETURNS TABLE (part answer_parts,
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
-    SELECT one, left(encode(sha256(convert_to(named.words, 'UTF8')), 'hex'), 32)::uuid
+    SELECT one, left(encode(sha256(convert_to(subject.words, 'UTF8')), 'hex'), 32)::uuid
     FROM answer_parts AS one,
          LATERAL (
              SELECT concat('quote ', quote)
@@ -54,7 +64,8 @@ BEGIN
              SELECT coalesce(words::text, row_digest::text)
              FROM answer_rows
              WHERE part_id = one.id AND quote IS NULL AND grouped_by NOT IN ('nothing', 'request')
-         ) AS named (words)
+         ) AS subject (words)
+    -- Parts that only list records which were not understood, skipped or not reported can never be matched.
     WHERE answer_id = of_answer AND (why_untied IN ('unclear', 'skipped', 'mentioned')) IS NOT TRUE;
 END $$;
 COMMENT ON FUNCTION identifiers_in IS
@@ -63,8 +74,9 @@ COMMENT ON FUNCTION identifiers_in IS
 
 CREATE FUNCTION inherit_matches(second answers) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    -- The reasons for leaving a part unmatched that depend on what was known at the time of the reading.
-    choices CONSTANT text[] := '{fits_several,repeated,after_loss}';
+    -- The reasons for leaving a part unmatched that depend on what was known at the time of the reading (see
+    -- doubt_about_match).
+    time_bound_reasons CONSTANT text[] := '{fits_several,repeated,after_loss}';
 BEGIN
     -- A new part can take over the earlier outcome if all its counterparts in the first reading agree on the job.
     WITH shared AS (
@@ -77,6 +89,7 @@ BEGIN
         SELECT new_part, min(old_part) AS old_part
         FROM shared, unnest(new_parts) AS new_part, unnest(old_parts) AS old_part
         GROUP BY new_part
+        -- concat turns null into an empty string, so that "no job" counts as a value too.
         HAVING count(DISTINCT (SELECT concat(job_id) FROM answer_parts WHERE id = old_part)) = 1
     )
     UPDATE answer_parts AS part
@@ -87,7 +100,12 @@ BEGIN
     FROM counterpart
     JOIN answer_parts AS earlier ON earlier.id = old_part
     WHERE part.id = new_part
-      AND coalesce(earlier.why_untied = ANY (choices), part.why_untied = ANY (choices), part.quote IS NOT NULL);
+      -- If the earlier part is unmatched, its reason decides, and otherwise that of the new part. If both are matched,
+      -- the earlier match is kept where the partner quotes an identifier for the delivery.
+      AND coalesce(
+          earlier.why_untied = ANY (time_bound_reasons), part.why_untied = ANY (time_bound_reasons),
+          part.quote IS NOT NULL
+      );
 
     -- Manual matches are stored by identifier, so that they survive a reading that lacks the identifier. A new part
     -- gets one if all its identifiers were matched to the same job.
@@ -103,9 +121,9 @@ BEGIN
     FROM (
         SELECT (part).id AS matched, (array_agg(job_id))[1] AS job, min(decided_by) AS person,
                min(decided_because) AS reason
-        FROM identifiers_in(second.id) AS named
+        FROM identifiers_in(second.id) AS subject
         LEFT JOIN LATERAL (
-            SELECT * FROM manual_matches WHERE answer_id = second.rereads AND identifier = named.identifier LIMIT 1
+            SELECT * FROM manual_matches WHERE answer_id = second.rereads AND identifier = subject.identifier LIMIT 1
         ) AS decided ON true
         GROUP BY 1
         HAVING count(job_id) = count(*) AND count(DISTINCT job_id) = 1
@@ -120,6 +138,7 @@ COMMENT ON FUNCTION inherit_matches IS
 CREATE FUNCTION differences_of(second answers) RETURNS TABLE (job uuid, digest uuid, named_as text[], change jsonb)
 LANGUAGE plpgsql STABLE SET work_mem = '32MB' AS $$
 DECLARE
+    -- In the order of severity, so that `results -> (severity - 1)` turns a severity back into its result.
     results CONSTANT jsonb := '["received", "accepted", "partly_accepted", "refused"]';
 BEGIN
     RETURN QUERY
@@ -176,7 +195,8 @@ END $$;
 COMMENT ON FUNCTION differences_of IS
     'Compares a second reading with the first. Returns one row for each job whose file has a different result or '
     'counts, and one for each row whose result differs and that either reading names without accepting it. `digest` '
-    'and `named_as` identify the row, and `change` has the earlier and the later result.';
+    'and `named_as` identify the row, and `change` has the `kind` (file or row), and what the `earlier` and the '
+    '`later` reading say. That is a result for a row, and an object with the result and the counts for a file.';
 
 CREATE FUNCTION record_differences(second answers) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -186,6 +206,7 @@ BEGIN
     FOR changed IN
         WITH difference AS MATERIALIZED (SELECT * FROM differences_of(second)),
         recorded AS (
+            -- `was_taken_again`: the first reading refused the row, and a later batch has taken it since.
             INSERT INTO answer_differences (answer_id, job_id, words, change)
             SELECT second.rereads, job, named_as,
                    change || jsonb_build_object(
@@ -276,11 +297,13 @@ BEGIN
     WHERE part_id = ANY (old_parts) AND NOT (part_id = ANY (written_off) AND result = 'refused');
     DELETE FROM answer_parts AS part
     WHERE id = ANY (old_parts) AND NOT EXISTS (SELECT FROM answer_rows WHERE part_id = part.id OFFSET 0);
+    -- Reduce the written-off parts to their refused rows. The result 'received' decides nothing about the file.
     UPDATE answer_parts AS part
     SET grouped_by = 'written off ' || id, file_result = 'received', file_code = NULL, file_reason = NULL,
         counted_rows = NULL, counted_accepted = NULL, counted_pending = NULL, counted_refused = NULL,
         (named_rows, refusals) = (SELECT count(*), count(*) FROM answer_rows WHERE part_id = part.id)
     WHERE id = ANY (written_off);
+    -- Move the new parts to the original answer, numbered after those that were kept.
     last_number := (SELECT coalesce(max(number), 0) FROM answer_parts WHERE answer_id = second.rereads);
     UPDATE answer_parts SET answer_id = second.rereads, number = number + last_number WHERE answer_id = second.id;
     UPDATE answers
@@ -322,9 +345,12 @@ BEGIN
         -- with.
         NULL;
     ELSIF second.outcome = 'read' THEN
+        -- Labels can be resolved only in matched parts, so resolve them again for the parts that inherit a match.
         PERFORM resolve_rows(second.id), inherit_matches(second), resolve_rows(second.id);
         differs := record_differences(second);
         PERFORM replace_parts(second);
+    -- The changed reader could not read the answer. Report that once for each matched job, and once without a job if
+    -- there is none.
     ELSIF NOT EXISTS (SELECT FROM answer_differences WHERE answer_id = first.id AND change ->> 'kind' = 'unreadable')
     THEN
         INSERT INTO answer_differences (answer_id, job_id, change)

@@ -3,8 +3,14 @@
 --
 -- The ledger (`row_records`, `row_entries`) has each row at a position in a batch, which is the rows of one build. A
 -- part (`answer_parts`) holds what an answer says about one delivery, and `quotes` has the identifiers of each file.
+--
+-- A row is identified by a digest, which is a hash of its key or label. A label is valid only in one file, which
+-- `row_labels.file` and labeled_file identify. `publish_intended_at` is when a job passed the publish fence.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
 
-CREATE FUNCTION payments_named(of_answer uuid, digests uuid[], keys uuid[], quoted text[]) RETURNS TABLE (
+CREATE FUNCTION payments_named(of_answer uuid, row_digests uuid[], extra_key_digests uuid[], file_identifiers text[])
+RETURNS TABLE (
     number bigint, job uuid, is_exact boolean, is_quoted boolean, was_refused boolean, amount text, currency text
 )
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
@@ -13,30 +19,34 @@ DECLARE
     seen_at timestamptz := (SELECT listed_at FROM answers WHERE id = of_answer);
 BEGIN
     RETURN QUERY
-    WITH place AS MATERIALIZED (
-        SELECT asked.number, asked.quote, found.*
-        FROM unnest(digests, keys, quoted) WITH ORDINALITY AS asked (digest, key, quote, number),
+    -- Find each record's rows in the ledger. Its digest is tried both as a key and as a label.
+    WITH occurrence AS MATERIALIZED (
+        SELECT wanted.number, wanted.quote, found.*
+        FROM unnest(row_digests, extra_key_digests, file_identifiers)
+                 WITH ORDINALITY AS wanted (digest, key, quote, number),
              LATERAL (
                  SELECT true AS is_exact, batch_id, position, NULL::bigint AS file, one.key
-                 FROM entries_of_row(asked.digest) AS one
+                 FROM entries_of_row(wanted.digest) AS one
                  UNION
                  SELECT true, batch_id, position, file, NULL
-                 FROM uses_of_label(asked.digest)
+                 FROM uses_of_label(wanted.digest)
                  UNION
                  SELECT false, batch_id, position, NULL, one.key
-                 FROM entries_of_row(asked.key) AS one
+                 FROM entries_of_row(wanted.key) AS one
              ) AS found
     ),
+    -- The jobs that had sent rows of those batches when the answer was first seen.
     candidate AS MATERIALIZED (
         SELECT batch.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions
         FROM row_batches AS batch, jobs_with_batch(batch) AS one
-        WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place)) AND (one.job).publish_intended_at < seen_at
+        WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM occurrence))
+          AND (one.job).publish_intended_at < seen_at
     )
-    SELECT place.number - 1, candidate.id, place.is_exact,
-           bool_or(EXISTS (SELECT FROM quotes WHERE job_id = candidate.id AND quote = place.quote OFFSET 0)),
+    SELECT occurrence.number - 1, candidate.id, occurrence.is_exact,
+           bool_or(EXISTS (SELECT FROM quotes WHERE job_id = candidate.id AND quote = occurrence.quote OFFSET 0)),
            bool_or(
                EXISTS (
-                   SELECT FROM findings_about(place.key) AS reported,
+                   SELECT FROM findings_about(occurrence.key) AS reported,
                           LATERAL (SELECT * FROM answer_parts WHERE id = reported.part_id OFFSET 0) AS part
                    WHERE reported.result = 'refused'
                      AND part.job_id = candidate.id
@@ -44,28 +54,29 @@ BEGIN
                )
            ),
            sum(sent.amount)::text, nullif(min(sent.currency), '')
-    FROM place
+    FROM occurrence
     JOIN candidate
-        ON candidate.batch_id = place.batch_id
-            AND place.position <@ candidate.positions
-            AND coalesce(place.file = candidate.file, true)
+        ON candidate.batch_id = occurrence.batch_id
+            AND occurrence.position <@ candidate.positions
+            AND coalesce(occurrence.file = candidate.file, true)
     LEFT JOIN LATERAL (
-        SELECT * FROM row_amounts WHERE batch_id = place.batch_id AND position = place.position LIMIT 1
+        SELECT * FROM row_amounts WHERE batch_id = occurrence.batch_id AND position = occurrence.position LIMIT 1
     ) AS sent ON true
     GROUP BY 1, 2, 3
     ORDER BY 1, 2 DESC;
 END $$;
 COMMENT ON FUNCTION payments_named IS
-    'For each record of an answer, returns the payments with its identifiers that were sent before the answer was '
-    'seen. The arrays have one element for each record: the digest of the key or label that names its row, the digest '
-    'of a row key that it gives beside a label, and the file identifier that it quotes. `number` is the record''s '
-    'index, from 0. `is_exact`: the payment was found by `digests`, not by `keys`. `is_quoted`: the record also names '
-    'the payment''s file. `was_refused`: an earlier answer has refused or returned it. Rows of one file that share a '
-    'label are one payment.';
+    'For each record in an answer, such as an entry of a bank statement, returns the payments with its identifiers '
+    'that were sent before the answer was seen. The arrays have one element for each record: the digest of the key or '
+    'label that names its row, the digest of a row key that it gives beside a label, and the file identifier that it '
+    'quotes. `number` is the record''s index, from 0. `is_exact`: the payment was found by `row_digests`, not by '
+    '`extra_key_digests`. `is_quoted`: the record also names the payment''s file. `was_refused`: an earlier answer has '
+    'refused or returned it. Rows of one file that share a label are one payment.';
 GRANT EXECUTE ON FUNCTION payments_named TO waybill_worker;
 
 CREATE FUNCTION note_returns(answer answers) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
+    -- Lock the destination's ledgers, so that no build takes a row while it becomes a returned payment.
     PERFORM FROM row_records WHERE destination_id = answer.destination_id ORDER BY id FOR NO KEY UPDATE;
     UPDATE answer_parts
     SET returned_at = clock_timestamp()

@@ -4,15 +4,19 @@
 -- Silence counts only if Waybill would have seen a refusal. `answer_readers.silent_for` holds the ranges of sending
 -- times for which that is established. Silence is not an answer: it does not prove that a file arrived, and a later
 -- refusal still counts. A round is one poll of a destination for answers.
+--
+-- `answers.needs_person` means that an answer needs attention. A part (`answer_parts`) holds what an answer says about
+-- one delivery, and is unmatched if it has no job. `job_answers` has the combined verdict of all answers to a job.
 
-CREATE FUNCTION note_silence(destination uuid, round uuid, digest text) RETURNS void
+CREATE FUNCTION note_silence(destination uuid, round_token uuid, rules_digest text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     round_began timestamptz := (
-        SELECT tried_at FROM answer_folders WHERE destination_id = destination AND token = round
+        SELECT tried_at FROM answer_folders WHERE destination_id = destination AND token = round_token
     );
     -- Silence does not count for files sent before the last restore or failover that lost data. Their refusal may have
-    -- been lost with it, and may be gone from the partner's folder.
+    -- been lost with it, and may be gone from the partner's folder. Asking about the microsecond before an accepted
+    -- loss makes was_lost_since consider that loss itself.
     last_loss timestamptz := (
         SELECT max(recorded_at)
         FROM accepted_losses
@@ -22,13 +26,15 @@ BEGIN
     -- Block changes of the rules. If a longer period committed meanwhile, sync_readers could not take back the range
     -- that this round adds.
     PERFORM FROM destinations WHERE id = destination FOR SHARE;
+    -- `keys[1]` is the reader's current key. The range begins one period before the reader did (`began_at`), because
+    -- the period of a file sent since then had not ended when polling began.
     INSERT INTO answer_readers AS known (destination_id, key, silent_for)
     SELECT destination, keys[1], tstzmultirange(tstzrange(since, round_began - period))
     FROM active_readers(destination), greatest(began_at - period, last_loss) AS since
     WHERE is_silent
       AND since < round_began - period
       AND NOT installation_in_recovery_mode()
-      AND EXISTS (SELECT FROM destinations WHERE id = destination AND rules #>> '{answers,digest}' = digest)
+      AND EXISTS (SELECT FROM destinations WHERE id = destination AND rules #>> '{answers,digest}' = rules_digest)
       AND NOT EXISTS (
           SELECT FROM answers
           WHERE destination_id = destination
@@ -43,8 +49,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION note_silence IS
     'Called after a round that has fetched every answer. Lets silence count for the files whose period had ended when '
-    'the round began, unless an answer is unread, unreadable or unmatched. `round` is the round''s token, and `digest` '
-    'identifies the answer rules that it used.';
+    'the round began, unless an answer is unread, unreadable or unmatched. `round_token` is the round''s token, and '
+    '`rules_digest` identifies the answer rules that it used.';
 GRANT EXECUTE ON FUNCTION note_silence TO waybill_worker;
 
 CREATE FUNCTION silence_about(of_job uuid) RETURNS jsonb
@@ -59,6 +65,10 @@ BEGIN
            bool_or(lacks_answer) AS lacks_answer
     INTO waits
     FROM answer_waits(job.destination_id, of_job);
+    -- Silence accepts nothing if the partner may have refused rows that it has not named. That is so if it has both
+    -- refused and accepted the file (`is_disputed`), if its counts do not fit (`counts_disagree`), if it refuses a key
+    -- that the file did not have or leaves a group undecided (`has_unplaced_doubts`), or if it has refused a group of
+    -- rows, left rows pending, or accepted only some rows without saying which.
     IF waits.until IS NULL
        OR waits.lacks_answer
        OR job.status <> 'Completed'

@@ -4,6 +4,14 @@
 -- a person matches it, but it is shown on every job and row that it may be about. `fitting_jobs` lists those jobs, and
 -- `why_untied` says why it is unmatched. The reason 'mentioned' marks rows that the answer's text contains although the
 -- reader reported nothing about them (see mentions.sql).
+--
+-- `answer_rows` has the findings about single rows, each identified by a digest (a hash of its key or label). A
+-- finding's `result` is accepted, refused, or received (the partner has the row, but has not decided on it).
+-- `answers.listed_at` is when a host first saw the answer, and `needs_person` means that it needs attention.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup. Several
+-- functions turn sequential scans off, because a plan cached while the tables were small would scan a whole table for
+-- each row.
 
 CREATE FUNCTION count_undecided_mentions(mentions answer_parts) RETURNS bigint
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
@@ -29,7 +37,9 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION count_undecided_mentions IS
-    'Counts the rows in a part of mentions that neither another answer nor a person has decided.';
+    'Counts the rows in a part of mentions that neither another answer nor a person has decided. The count is 0 if the '
+    'job''s file cannot have arrived, if a person has recorded its acceptance, or if the partner has refused all of '
+    'it.';
 
 CREATE FUNCTION has_undecided_mentions(of_answer uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -68,7 +78,8 @@ BEGIN
       AND answer.outcome = 'read';
 END $$;
 COMMENT ON FUNCTION unmatched_parts IS
-    'Returns the unmatched parts that may be about a job, from answers that nobody has dismissed.';
+    'Returns the unmatched parts that may be about a job, from answers that nobody has dismissed. A part of mentions '
+    'is left out once its rows are decided. `lists_returns`: the answer''s refusals are returned payments.';
 GRANT EXECUTE ON FUNCTION unmatched_parts TO waybill_api;
 
 CREATE FUNCTION count_unmatched(
@@ -120,12 +131,15 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION unmatched_records IS
     'Returns the findings, other than acceptances, of the unmatched parts that may be about a job, each with the '
-    'digest of its row''s key. A refusal of the whole file has no digest.';
+    'digest of its row''s key. In `described`, `code` and `reason` are the partner''s, `quoted` is its identifier for '
+    'the row or file, and `is_possible_return` marks a refusal in a list of returns. A refusal of the whole file has '
+    'no digest.';
 GRANT EXECUTE ON FUNCTION unmatched_records TO waybill_api;
 
 CREATE FUNCTION unknown_refused_rows(of_job uuid) RETURNS SETOF uuid
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
+    -- The job's verdict has this flag whenever such a refusal exists, so most jobs need no search.
     IF (SELECT has_unplaced_doubts FROM job_answers WHERE job_id = of_job) IS NOT TRUE THEN
         RETURN;
     END IF;
@@ -134,10 +148,11 @@ BEGIN
         SELECT FROM export_jobs AS job, rows_in_file_of(job) AS in_file
         WHERE job.id = of_job AND (SELECT true FROM row_entries WHERE batch_id = in_file.batch_id LIMIT 1)
     ) THEN
+        -- `record_id` is the ledger, and is null for a row that is not in the file.
         RETURN QUERY SELECT row_digest FROM refused_rows_in_ledger(of_job) WHERE record_id IS NULL;
     END IF;
 END $$;
 COMMENT ON FUNCTION unknown_refused_rows IS
-    'The digests of the identifiers that a job''s answers refuse, although its file had no such row.';
+    'Returns the digests of the identifiers that a job''s answers refuse, although its file had no such row.';
 GRANT EXECUTE ON FUNCTION unknown_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -7,6 +7,13 @@
 -- A part (`answer_parts`) holds what one answer says about one delivery. `answer_rows` has its findings about single
 -- rows, or about groups of rows that the partner names only together. A mention is a row that the answer's text
 -- contains although the reader reported nothing about it (see mentions.sql). `row_records` lists the ledgers.
+--
+-- A finding's `result` is accepted, refused, or received (the partner has the row, but has not decided on it). A part's
+-- `file_result` is for the whole file, and can also be partly_accepted. A row is identified by a digest, which is a
+-- hash of its key. A refusal is disputed if the partner has also accepted the row or file. `listed_at` is when a host
+-- first saw an answer.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
 
 CREATE FUNCTION tally_named_rows(job export_jobs, parts bigint[], of_query text)
 RETURNS TABLE (kind text, first_refusal bigint, last_acceptance bigint, last_receipt bigint, count bigint)
@@ -24,11 +31,12 @@ DECLARE
     ignores_mentions boolean := public.was_accepted_by_hand(job.id);
 BEGIN
     RETURN QUERY
-    SELECT named.*, count(*)
+    SELECT history.*, count(*)
     FROM (
         SELECT
             CASE
                 WHEN bool_or(is_group) THEN 'group'
+                -- `place` is an index in `parts`. Without a ledger, every row is assumed to be in the file.
                 WHEN batches = '{}' OR bool_or(place IS NULL) THEN 'row'
                 ELSE 'unknown_row'
             END,
@@ -55,15 +63,15 @@ BEGIN
             WHERE one.batch_id = ANY (batches) AND EXISTS (SELECT FROM public.answer_rows WHERE part_id = ANY (parts))
         ) AS every_row
         GROUP BY row_digest
-    ) AS named
+    ) AS history
     WHERE num_nonnulls(refused, accepted, received) > 0
     GROUP BY 1, 2, 3, 4;
 END $$;
 COMMENT ON FUNCTION tally_named_rows IS
     'Counts the rows and groups that `parts` name. They are grouped by kind, and by the index in `parts` (from 0) of '
-    'the first part that refuses them, the last that accepts them, and the last that reports them as received. The '
-    'kind is group, row, or unknown_row for a row that the job''s file did not have, which only the ledger of '
-    '`of_query` can show.';
+    'the first part that refuses them, the last that accepts them, and the last that reports them as received '
+    '(`last_receipt`). The kind is group, row, or unknown_row for a row that the job''s file did not have, which only '
+    'the ledger of `of_query` can show.';
 
 -- Sequential scans are off because a plan cached while the tables were small would scan all findings for each refused
 -- row.
@@ -74,6 +82,8 @@ CREATE FUNCTION count_refused_rows(
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$
 BEGIN
+    -- `is_current` means that the row still counts as sent by this file. A row that was written off singly counts as
+    -- sent by a batch of the kind 'skip'. Under send = "all" (not filters_sent_rows), no row is sent again singly.
     WITH undecided_or_retried AS (
         SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND filters_sent_rows(record_id)) AS waiting,
                count(*) FILTER (WHERE NOT is_current AND filters_sent_rows(record_id)) AS retried,
@@ -129,8 +139,11 @@ DECLARE
     sent export_jobs;
 BEGIN
     FOR job IN SELECT job_id FROM pending_verdicts ORDER BY job_id FOR UPDATE SKIP LOCKED LOOP
+        -- The seed 71 selects the lock on a job's verdict. A person's decision to send its rows again takes the same
+        -- lock.
         PERFORM pg_advisory_xact_lock(hashtextextended(job::text, 71));
         SELECT * INTO sent FROM export_jobs WHERE id = job;
+        -- `refusals` is null in a verdict that was stored before version 0.5.0.
         earlier := (
             SELECT to_jsonb(one) || jsonb_build_object('refusals', coalesce(refusals, refused_rows + refused_groups))
             FROM job_answers AS one
@@ -139,7 +152,8 @@ BEGIN
         WITH report AS (
             SELECT (part).id, dense_rank() OVER (ORDER BY listed_at) AS seen_at, (part).file_result,
                    coalesce(accepts_unnamed_rows, false) AS accepts_unnamed_rows, rules ->> 'query' AS query,
-                   rules ? 'reads_returns' AS lists_returns, named.*,
+                   rules ? 'reads_returns' AS lists_returns, row_counts.*,
+                   -- The part 'unclear' has the records that the reader did not understand.
                    EXISTS (
                        SELECT FROM answer_parts WHERE answer_id = matched.answer_id AND grouped_by = 'unclear'
                    ) AS is_incomplete,
@@ -160,7 +174,7 @@ BEGIN
                              AS names_pending
                      FROM answer_rows
                      WHERE part_id = (part).id AND result <> 'accepted'
-                 ) AS named
+                 ) AS row_counts
         )
         SELECT jsonb_build_object(
             'rows', sent.row_count,
@@ -179,7 +193,9 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION facts_for_verdicts IS
     'For each job in `pending_verdicts`, returns its current verdict (`earlier`) and what its answers say (`facts`). '
-    'It locks the jobs'' verdicts, so that the facts stay valid until the transaction ends.';
+    '`facts` has the file''s number of `rows`, `is_replacement`, `reports` (what each part says, oldest first), and '
+    '`named` (the result of tally_named_rows). AnswerFacts in host/rules describes the keys. It locks the jobs'' '
+    'verdicts, so that the facts stay valid until the transaction ends.';
 GRANT EXECUTE ON FUNCTION facts_for_verdicts TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE FUNCTION record_verdict(of_job uuid, verdict jsonb, change text) RETURNS void
@@ -190,6 +206,7 @@ DECLARE
     updated job_answers := jsonb_populate_record(earlier, verdict);
 BEGIN
     DELETE FROM pending_verdicts WHERE job_id = of_job;
+    -- An unchanged verdict needs no write, unless the job has lost all its answers and the verdict must be deleted.
     IF NOT FOUND OR (change = 'none' AND EXISTS (SELECT FROM parts_of_job(of_job))) THEN
         RETURN;
     ELSIF updated.disputed_rows > earlier.disputed_rows THEN
@@ -219,7 +236,8 @@ BEGIN
     updated.needs_look := earlier.result IS DISTINCT FROM updated.result OR earlier.needs_look;
     INSERT INTO job_answers SELECT (updated).*;
     IF change = 'raised' AND updated.result = 'partly_accepted' THEN
-        -- Clearing the state of a problem that is already open makes it be announced again.
+        -- Clearing the state of a problem that is already open makes it be announced again. `is_about_rows` would mean
+        -- that only owed rows had raised it.
         INSERT INTO problems (tenant_id, destination_id, delivery_key)
         VALUES (job.tenant_id, job.destination_id, owed_key(job))
         ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
@@ -255,9 +273,9 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION record_verdict IS
-    'Stores the host''s verdict on a job, and announces it. Does nothing unless the job is in `pending_verdicts`. '
-    '`change` compares the verdict with the earlier one: none, updated, or raised (the result changed, or more is '
-    'refused or disputed).';
+    'Stores the host''s verdict on a job, and announces it. Does nothing unless the job is in `pending_verdicts`. The '
+    'keys of `verdict` are columns of `job_answers`. `change` compares the verdict with the earlier one: none, '
+    'updated, or raised (the result changed, or more is refused or disputed).';
 GRANT EXECUTE ON FUNCTION record_verdict TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE FUNCTION request_checks_after_answer() RETURNS void
@@ -272,6 +290,8 @@ BEGIN
         FOR UPDATE OF job_answers SKIP LOCKED
     ),
     requested AS (
+        -- An attempt has one row in `looks`. If its checks have ended, they are reopened for one more. Otherwise the
+        -- next one is only brought forward.
         INSERT INTO looks AS look (job_id, attempt_id, purpose, next_at, until)
         SELECT id, attempt_id, 'acknowledgment', clock_timestamp(), clock_timestamp() FROM ended WHERE purged_at IS NULL
         ON CONFLICT (job_id, attempt_id) DO UPDATE
@@ -288,7 +308,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION request_checks_after_answer IS
     'Schedules a check of the partner''s server (a row of `looks`) for each job whose result has changed '
-    '(`job_answers.needs_look`). In that check, the reconciler weighs the new result as evidence.';
+    '(`job_answers.needs_look`). In that check, the reconciler weighs the new result as evidence. A call handles up to '
+    '1,000 jobs, and leaves those that are still Delivering for later.';
 GRANT EXECUTE ON FUNCTION request_checks_after_answer TO waybill_worker;
 
 CREATE FUNCTION is_partly_accepted(changed export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
@@ -304,9 +325,10 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION is_partly_accepted IS
-    'True if the partner has partly accepted a file of this delivery, so that the job''s change must be skipped. The '
-    'callers ask before creating a replacement, before its publish fence, and before correcting a job to Failed, which '
-    'makes all its rows owed again. Each of those would send the accepted rows a second time.';
+    'True if the partner has partly accepted a file of this delivery, so that the insertion or update of the job''s '
+    'row, whose new values are `changed`, must be skipped. The callers ask before creating a replacement, before its '
+    'publish fence, and before correcting a job to Failed, which makes all its rows owed again. Each of those would '
+    'send the accepted rows a second time.';
 
 CREATE FUNCTION guard_partly_accepted() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
