@@ -3,6 +3,11 @@
 -- When a reader changes, stored answers are read again, and `answer_differences` lists what the second reading
 -- understood differently. And when a partner names rows by labels, such as line numbers, the labels in `row_labels` may
 -- point to the wrong rows.
+--
+-- A job's verdict (`job_answers`) combines all its answers. `is_disputed` there means that the partner has both refused
+-- and accepted the file. `answers.needs_person` is true until a person dismisses an answer that needs attention.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
 
 CREATE FUNCTION answer_with_differences(of_job uuid) RETURNS uuid
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -27,8 +32,9 @@ BEGIN
                        WHERE job.id = of_job AND jsonb_typeof(contract -> 'acknowledgment') = 'object');
 END $$;
 COMMENT ON FUNCTION was_read_differently IS
-    'True if the answers in a job''s history may come from a reading that has been replaced. Always false if the '
-    'contract has acknowledgments, because those entries of the history may then be acknowledgments instead.';
+    'True if a second reading has changed what an answer says about a job. The job''s history may then show results '
+    'from the first reading, which callers should ignore. Always false if the contract has acknowledgments. The '
+    'history records those in the same way as answers, and they must not be ignored.';
 GRANT EXECUTE ON FUNCTION was_read_differently TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -53,7 +59,7 @@ COMMENT ON FUNCTION labeled_file IS
 CREATE FUNCTION has_unlabeled_rows(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    own_file bigint := labeled_file(job);
+    file_hash bigint := labeled_file(job);
 BEGIN
     -- `row_batches.held` has the positions of the batch's rows that have arrived or still may.
     RETURN EXISTS (
@@ -62,7 +68,7 @@ BEGIN
                LATERAL (
                    SELECT count(DISTINCT position)
                    FROM row_labels
-                   WHERE batch_id = in_file.batch_id AND file = own_file AND position <@ sent.places
+                   WHERE batch_id = in_file.batch_id AND file = file_hash AND position <@ sent.places
                ) AS labeled
         WHERE labeled.count > 0
           AND labeled.count < (
@@ -87,6 +93,8 @@ BEGIN
     ) THEN
         RETURN NULL;
     END IF;
+    -- Compare the setting `row_numbers`, which says how the file's rows are numbered, in two versions of the
+    -- destination: the one with which the file was built, and the active one (`in_force_since` is set).
     SELECT (array_agg(setting ORDER BY chosen_at DESC) FILTER (WHERE chosen_at <= built))[1] AS of_file,
            min(setting) FILTER (WHERE in_force_since IS NOT NULL) AS in_force
     INTO numbering

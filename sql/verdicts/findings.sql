@@ -3,6 +3,14 @@
 -- A part (`answer_parts`) holds what one answer says about one delivery. `answer_rows` has its findings, each about a
 -- row or a group of rows that is identified by a digest. `job_answers` has the verdict, which combines all answers to a
 -- job. Answers are ordered by `listed_at`, the time at which a host first saw them.
+--
+-- A digest is a hash of the row's key, or of the partner's identifier for a group. A group is several rows that the
+-- partner names only together. A finding's `result` is accepted, refused, or received (the partner has the row, but has
+-- not decided on it). A part's `file_result` and a verdict's `result` are for the whole file, and can also be
+-- partly_accepted. `code` and `reason` are the partner's own.
+--
+-- A row is mentioned if the answer's text contains its key although the reader reported nothing about it. It is stored
+-- as received, with the code 'mentioned without a result' (see sql/answers/mentions.sql).
 
 CREATE FUNCTION severity(result text) RETURNS integer LANGUAGE sql IMMUTABLE
     RETURN coalesce(array_position('{received,accepted,partly_accepted,refused}'::text[], result), 0);
@@ -25,6 +33,7 @@ GRANT EXECUTE ON FUNCTION parts_of_job TO PUBLIC;
 CREATE FUNCTION was_accepted_by_hand(job uuid) RETURNS boolean LANGUAGE sql STABLE
 BEGIN ATOMIC
     SELECT EXISTS (
+        -- `grouped_by` is 'person' for the part of a statement that a person has recorded.
         SELECT FROM public.answer_parts WHERE job_id = job AND grouped_by = 'person' AND file_result = 'accepted'
     );
 END;
@@ -45,6 +54,7 @@ CREATE FUNCTION row_verdicts(job uuid)
 RETURNS TABLE (row_digest uuid, is_group boolean, result text, is_disputed boolean, part_id bigint, number integer)
 LANGUAGE sql STABLE
 BEGIN ATOMIC
+    -- Take one finding for each row: its latest refusal, or else the latest that reports it as received.
     WITH not_accepted AS (
         SELECT DISTINCT ON (reported.row_digest) reported.row_digest, reported.is_group, reported.result,
                reported.part_id, reported.number, matched.listed_at,
@@ -93,18 +103,20 @@ GRANT EXECUTE ON FUNCTION row_verdicts TO PUBLIC;
 
 -- Sequential scans are off because a plan cached while the tables were small would scan a whole table for each row.
 CREATE FUNCTION verdict_of_row(
-    of_job uuid, digest uuid, OUT result text, OUT code text, OUT reason text, OUT is_disputed boolean
+    of_job uuid, key_digest uuid, OUT result text, OUT code text, OUT reason text, OUT is_disputed boolean
 )
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     of_file job_answers := (SELECT one FROM job_answers AS one WHERE job_id = of_job);
-    named record;
+    of_row record;
 BEGIN
+    -- Take the most severe finding about the row. Among acceptances, prefer one that gives a reason, and then the
+    -- latest.
     SELECT reported.result, reported.code, reported.reason,
            min(its_answer.listed_at) FILTER (WHERE reported.result = 'refused') OVER () AS refused_at,
            max(its_answer.listed_at) FILTER (WHERE reported.result = 'accepted') OVER () AS accepted_at
-    INTO named
-    FROM findings_about(digest) AS reported,
+    INTO of_row
+    FROM findings_about(key_digest) AS reported,
          LATERAL (SELECT job_id, answer_id FROM answer_parts WHERE id = reported.part_id OFFSET 0) AS part,
          LATERAL (SELECT outcome, listed_at FROM answers WHERE id = part.answer_id OFFSET 0) AS its_answer
     WHERE NOT reported.is_group AND part.job_id = of_job AND its_answer.outcome = 'read'
@@ -112,15 +124,17 @@ BEGIN
              its_answer.listed_at DESC
     LIMIT 1;
     is_disputed := coalesce(
-        of_file.is_disputed OR (named.result = 'refused' AND named.accepted_at >= named.refused_at), false
+        of_file.is_disputed OR (of_row.result = 'refused' AND of_row.accepted_at >= of_row.refused_at), false
     );
-    IF named.result IS DISTINCT FROM 'refused' AND (of_file.result = 'refused' OR of_file.is_disputed) THEN
+    -- A disputed file is one that the partner has both refused as a whole and accepted, at least in part.
+    IF of_row.result IS DISTINCT FROM 'refused' AND (of_file.result = 'refused' OR of_file.is_disputed) THEN
         result := 'refused';
         SELECT (part).file_code, (part).file_reason INTO code, reason
         FROM parts_of_job(of_job) WHERE (part).file_result = 'refused' ORDER BY listed_at DESC LIMIT 1;
-    ELSIF named.result IN ('refused', 'accepted') OR (named.result = 'received' AND of_file.pending_rows > 0) THEN
-        SELECT named.result, named.code, named.reason INTO result, code, reason;
+    ELSIF of_row.result IN ('refused', 'accepted') OR (of_row.result = 'received' AND of_file.pending_rows > 0) THEN
+        SELECT of_row.result, of_row.code, of_row.reason INTO result, code, reason;
     ELSIF of_file.job_id IS NOT NULL THEN
+        -- `accepts_the_rest` says that the rows which no answer names count as accepted.
         result := CASE WHEN of_file.accepts_the_rest THEN 'accepted' ELSE 'received' END;
     END IF;
 END $$;

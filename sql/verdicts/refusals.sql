@@ -8,6 +8,14 @@
 --   `record_id` identifies the ledger.
 -- - A person writes off all open refusals of a delivery by dismissing its problem (`problems`). Writing off a single
 --   row instead gives it an entry in a batch of the kind 'skip'.
+-- - A dismissed problem keeps the `state` that the delivery had: 'rows_refused' for a partly accepted file, or
+--   'contradicted' for a delivered file that the partner then refused. It is stored under the job's delivery key, or
+--   that of its set (owed_key).
+-- - `answer_rows` has a part's findings about single rows, or about a group of rows that the partner names only
+--   together (`is_group`). A row is identified by a digest, which is a hash of its key, and findings_about returns all
+--   findings about it. A refusal is disputed if the partner has also accepted the row or file.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
 --
 -- Several functions turn sequential scans off, because a plan cached while the tables were small would scan a whole
 -- table for each row.
@@ -17,10 +25,10 @@ CREATE FUNCTION parts_with_returns(job uuid) RETURNS SETOF bigint LANGUAGE sql S
 $$;
 COMMENT ON FUNCTION parts_with_returns IS 'Returns the ids of the parts that report returned payments of a job.';
 
-CREATE FUNCTION was_returned(digest uuid, batch bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION was_returned(key_digest uuid, batch bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
-        SELECT FROM findings_about(digest) AS reported,
+        SELECT FROM findings_about(key_digest) AS reported,
                LATERAL (
                    SELECT job_id FROM answer_parts WHERE id = reported.part_id AND returned_at IS NOT NULL LIMIT 1
                ) AS part,
@@ -35,6 +43,7 @@ COMMENT ON FUNCTION was_returned IS
 CREATE FUNCTION refusals_written_off_at(of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
+        -- A dismissal covers what had gone wrong when the problem was last raised, so that time is the limit.
         SELECT max(problem.raised_at)
         FROM export_jobs AS job,
              LATERAL (
@@ -54,15 +63,15 @@ COMMENT ON FUNCTION refusals_written_off_at IS
 CREATE FUNCTION refusals_are_written_off(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
-        SELECT FROM job_answers AS answers
-        JOIN export_jobs AS job ON job.id = answers.job_id,
+        SELECT FROM job_answers AS verdict
+        JOIN export_jobs AS job ON job.id = verdict.job_id,
             LATERAL (
                 SELECT * FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) OFFSET 0
             ) AS problem
-        WHERE answers.job_id = of_job
+        WHERE verdict.job_id = of_job
           AND problem.closed_as = 'dismissed'
-          AND problem.raised_at >= answers.raised_at
-          AND CASE answers.result
+          AND problem.raised_at >= verdict.raised_at
+          AND CASE verdict.result
               WHEN 'partly_accepted' THEN problem.state = 'rows_refused'
               WHEN 'refused' THEN problem.state = 'contradicted' AND job.status = 'Completed' AND EXISTS (
                   SELECT FROM events
@@ -83,11 +92,14 @@ DECLARE
     written_off_until timestamptz := refusals_written_off_at(of_job);
 BEGIN
     RETURN (
+        -- `refused_at` is since when a part refuses rows of its job. It is null for parts from before version 0.4.0.
         SELECT array_agg(id) FILTER (
             WHERE coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id)) <= written_off_until
         )
         FROM answer_parts
         WHERE written_off_until IS NOT NULL AND job_id = of_job AND refusals > 0
+        -- A second reading of an answer keeps its written-off refusals in parts whose `grouped_by` begins with 'written
+        -- off' (see replace_parts).
         HAVING bool_or(returned_at IS NOT NULL OR refused_at > written_off_until OR grouped_by LIKE 'written off %')
             OR EXISTS (SELECT FROM job_answers WHERE job_id = of_job AND result = 'refused')
             OR latest_contradiction(of_job) IS NOT NULL
@@ -98,10 +110,10 @@ COMMENT ON FUNCTION written_off_parts IS
     'alone. Null unless there may be something else to decide: a return, a later refusal, a second reading, a refusal '
     'of the whole file, or a contradiction.';
 
-CREATE FUNCTION is_refused_in(parts bigint[], digest uuid) RETURNS boolean
+CREATE FUNCTION is_refused_in(parts bigint[], key_digest uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE STRICT SET enable_seqscan = off AS $$
 BEGIN
-    RETURN EXISTS (SELECT FROM findings_about(digest) WHERE result = 'refused' AND part_id = ANY (parts));
+    RETURN EXISTS (SELECT FROM findings_about(key_digest) WHERE result = 'refused' AND part_id = ANY (parts));
 END $$;
 COMMENT ON FUNCTION is_refused_in IS 'True if one of these parts refuses a row.';
 
@@ -158,6 +170,8 @@ BEGIN
     ) AS entry ON true
     WHERE verdict.result = 'refused'
       AND NOT verdict.is_group
+      -- Leave out written-off rows. An entry that is not current was written off singly if a 'skip' batch has taken its
+      -- place and nobody had marked it to be sent again.
       AND CASE
           WHEN entry.is_current IS FALSE
               THEN entry.released_by IS NOT NULL
@@ -183,8 +197,10 @@ BEGIN
           AND (
               verdict.is_disputed
               OR verdict.disputed_rows > 0
-              -- If the partner has refused rows without naming them, any row may be meant. The refusal then stays open
-              -- while any row of the file still counts as sent.
+              -- If the partner has refused rows without naming them, any row may be meant. That includes
+              -- `counts_disagree`: it counts fewer rows than the file had, or more refusals than it names. The refusal
+              -- then stays open while any row of the file still counts as sent, and always under send = "all" (not
+              -- filters_sent_rows).
               OR (
                   (verdict.refused_groups > 0 OR verdict.refused_rows = 0 OR verdict.counts_disagree)
                   AND (
@@ -207,7 +223,7 @@ GRANT EXECUTE ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, w
 
 CREATE FUNCTION is_wholly_sent_again(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    disputed_at timestamptz := (
+    contradicted_at timestamptz := (
         SELECT max(recorded_at) FROM events WHERE job_id = of_job AND type = 'job.contradicted'
     );
 BEGIN
@@ -220,7 +236,11 @@ BEGIN
             NOT bool_or(is_current AND is_refused_in((SELECT written_off_parts(of_job)), entry.key) IS NOT TRUE)
                 AND coalesce(
                     bool_and(
-                        (SELECT counts_debts AND built_at > disputed_at FROM row_batches WHERE id = entry.released_by)
+                        (
+                            SELECT counts_debts AND built_at > contradicted_at
+                            FROM row_batches
+                            WHERE id = entry.released_by
+                        )
                     ),
                     bool_and(batch.send = 'changes')
                         AND (SELECT partner_has_refused(own) FROM export_jobs AS own WHERE id = of_job)
@@ -234,6 +254,8 @@ BEGIN
         WHERE job.id = of_job
           AND job.status = 'Completed'
           AND batch.id = in_file.batch_id
+          -- Under send = "all", every file has all rows, so none is marked to be sent again. Only under "changes" can a
+          -- row have a newer version.
           AND batch.send <> 'all'
           AND EXISTS (
               SELECT FROM rows_in_file_of(job) AS own
