@@ -1,29 +1,31 @@
 -- Composes the entries that a worker writes to its journal, which is a set of files outside the database. Before each
--- publish, the worker stores everything that is needed to restore that delivery: the job, its rows in other tables, and
--- the ledger's entries for the file.
+-- publish, the worker stores everything that is needed to restore that delivery: the job, what other tables have about
+-- it, and the ledger's entries for the file.
 --
 -- A journal may be read by a later release. When a column is added to one of the copied tables, restoring.sql must
 -- therefore supply a value for entries that lack it.
 --
--- `row_records` has the ledgers, and a batch (`row_batches`) is the rows that one build took from one query. A batch is
--- copied in chunks of 16,384 positions (`position >> 14`).
+-- `row_records` has the ledgers, and a batch (`row_batches`) is the rows that one build took from one query. A row's
+-- position is its number within the batch. A batch is copied in chunks of 16,384 positions (`position >> 14`), each as
+-- a journal line of its own, called a "part". `OFFSET 0` keeps the planner from turning a lookup by id into a join that
+-- may scan the table.
 
-CREATE FUNCTION journal_row_parts(named uuid) RETURNS TABLE (part text, batch bigint, chunk integer)
+CREATE FUNCTION journal_row_parts(of_job uuid) RETURNS TABLE (part text, batch bigint, chunk integer)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN QUERY
-    SELECT format('rows %s %s', own.id, number), own.id, number
+    SELECT format('rows %s %s', file_batch.id, chunk_number), file_batch.id, chunk_number
     FROM export_jobs AS job, rows_in_file_of(job) AS in_file,
-         LATERAL (SELECT * FROM row_batches WHERE id = in_file.batch_id OFFSET 0) AS own,
+         LATERAL (SELECT * FROM row_batches WHERE id = in_file.batch_id OFFSET 0) AS file_batch,
          generate_series(
-             lower(in_file.positions) >> 14, (least(upper(in_file.positions), own.rows_read) - 1) >> 14
-         ) AS number
+             lower(in_file.positions) >> 14, (least(upper(in_file.positions), file_batch.rows_read) - 1) >> 14
+         ) AS chunk_number
     -- A resend has no rows of its own, because the ledger has them under the first delivery.
-    WHERE job.id = named AND job.resends IS NULL AND own.rows_taken > 0;
+    WHERE job.id = of_job AND job.resends IS NULL AND file_batch.rows_taken > 0;
 END $$;
 COMMENT ON FUNCTION journal_row_parts IS
-    'Divides the rows in the file of the job "named" into parts of at most 16,384. Returns the name that each part has '
-    'in the journal, with its batch and chunk number.';
+    'Divides the rows in the file of a job into parts of at most 16,384. Returns the name that each part has in the '
+    'journal, with its batch and chunk number.';
 GRANT EXECUTE ON FUNCTION journal_row_parts TO waybill_worker;
 
 CREATE FUNCTION packed_rows(batch bigint, chunk integer, positions int4multirange) RETURNS text
@@ -42,11 +44,11 @@ COMMENT ON FUNCTION packed_rows IS
     'Returns, in Base64, the entries of a batch that are in this chunk and at these positions. A row takes 28 bytes: '
     'the digest of its key, the digest of its values, and its position.';
 
-CREATE FUNCTION journal_rows(named uuid, batch bigint, chunk integer) RETURNS text
+CREATE FUNCTION journal_rows(of_job uuid, batch bigint, chunk integer) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     in_file int4multirange := (
-        SELECT positions FROM export_jobs AS job, rows_in_file_of(job) WHERE id = named AND batch_id = batch
+        SELECT positions FROM export_jobs AS job, rows_in_file_of(job) WHERE id = of_job AND batch_id = batch
     );
 BEGIN
     RETURN format(
@@ -70,8 +72,9 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION journal_rows IS
-    'Returns one part from journal_row_parts as JSON, with its packed rows, amounts and labels. A label takes 32 '
-    'bytes.';
+    'Returns one part from journal_row_parts as JSON. rows is from packed_rows, and amounts is a list of [position, '
+    'amount, currency]. labels, if there are any, is Base64 with 32 bytes for each: the digest of the label, the first '
+    'eight bytes of the file''s SHA-256, the row''s position, and the number of the file within an archive.';
 GRANT EXECUTE ON FUNCTION journal_rows TO waybill_worker;
 
 CREATE FUNCTION journaled_rows(content jsonb) RETURNS TABLE (key uuid, digest bigint, place integer)
@@ -80,6 +83,7 @@ DECLARE
     packed bytea := decode(content ->> 'rows', 'base64');
 BEGIN
     RETURN QUERY
+    -- The layout is that of `packed_rows`. A cast from 'x' and hexadecimal digits to `bit` reads bytes as an integer.
     SELECT encode(substr(packed, start, 16), 'hex')::uuid,
            ('x' || encode(substr(packed, start + 16, 8), 'hex'))::bit(64)::bigint,
            ('x' || encode(substr(packed, start + 24, 4), 'hex'))::bit(32)::integer
@@ -92,11 +96,11 @@ CREATE FUNCTION journal_job(job export_jobs) RETURNS jsonb LANGUAGE plpgsql STAB
 DECLARE
     delivery deliveries;
     kept kept_files;
-    written jsonb;
+    job_json jsonb;
 BEGIN
     SELECT * INTO delivery FROM deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key;
     SELECT * INTO kept FROM kept_files WHERE job_id = job.id;
-    written := jsonb_build_object(
+    job_json := jsonb_build_object(
         'job', job,
         'delivery', delivery,
         'events', ARRAY(
@@ -105,15 +109,19 @@ BEGIN
             WHERE job_id = job.id AND attempt_id = job.attempt_id
             ORDER BY id
         ),
+        -- These are the API requests that created the job, so that a client who repeats one gets the same job. The
+        -- column `answer` is the stored response.
         'requests', ARRAY(
             SELECT one
             FROM idempotency_keys AS one
             WHERE answer ->> 'job' = job.id::text
               AND operation IN ('create', 'job.resend', 'action.resend', 'destination.run_now')
         ),
+        -- The final name that the job has reserved on the partner's server.
         'name', (SELECT one FROM final_name_uses AS one WHERE job_id = job.id),
         -- `turns` has the delivery's position in the delivery order, and its serial number.
         'turn', (SELECT one FROM turns AS one WHERE original_job_id = job.id),
+        -- The digest of the builder's input, with which the setting `same_content` detects a repeated file.
         'content', (SELECT one FROM content_digests AS one WHERE job_id = job.id),
         'reference', (
             SELECT reference
@@ -122,17 +130,19 @@ BEGIN
         )
     );
     IF job.status <> 'Delivering' THEN
-        written := written || jsonb_build_object(
+        job_json := job_json || jsonb_build_object(
             'cancellations', ARRAY(
                 SELECT one FROM cancellation_requests AS one WHERE tenant_id = job.tenant_id AND job_id = job.id
             )
         );
     END IF;
+    -- `occurrence` is the time of the schedule's run that created the job. A replacement may belong to a schedule too.
+    -- `chain` identifies the schedule across renames, and `restore_period` reads these keys.
     IF job.occurrence IS NOT NULL OR job.replaces_job_id IS NOT NULL THEN
-        written := written || coalesce(
+        job_json := job_json || coalesce(
             (
                 SELECT jsonb_build_object(
-                    'scheduled', bound,
+                    'scheduled', scheduled,
                     'schedule', (
                         SELECT jsonb_build_object(
                             'name', name,
@@ -141,17 +151,19 @@ BEGIN
                             'definition', sha256(convert_to(definition::text, 'UTF8'))
                         )
                         FROM schedules
-                        WHERE chain = bound.chain
+                        WHERE chain = scheduled.chain
                     )
                 )
-                FROM scheduled_jobs AS bound
+                FROM scheduled_jobs AS scheduled
                 WHERE job_id = job.id
             ),
             '{}'
         );
     END IF;
+    -- `uploads` describes stored files: the one that a client uploaded, the kept file, its unencrypted copy, and the
+    -- first rows for an approver. `member_sizes` has the number of rows in each file of a set.
     IF coalesce(kept.upload_id, delivery.upload_id) IS NOT NULL THEN
-        written := written || jsonb_build_object(
+        job_json := job_json || jsonb_build_object(
             'kept', kept,
             'sizes', (SELECT sizes FROM member_sizes WHERE job_id = job.id),
             'uploads', ARRAY(
@@ -161,7 +173,7 @@ BEGIN
             )
         );
     END IF;
-    RETURN written;
+    RETURN job_json;
 END $$;
 COMMENT ON FUNCTION journal_job IS
     'Returns a job as JSON, with the rows of other tables that belong to it, but without the content of its file. '
@@ -171,31 +183,34 @@ CREATE FUNCTION journal_batches(job export_jobs) RETURNS jsonb[] LANGUAGE plpgsq
 BEGIN
     RETURN ARRAY(
         SELECT jsonb_build_object(
-            'batch', own,
-            'record', (SELECT one FROM row_records AS one WHERE id = own.record_id),
-            'last_skip', (SELECT max(built_at) FROM row_batches WHERE record_id = own.record_id AND kind = 'skip'),
-            'parts', ARRAY(SELECT part FROM journal_row_parts(job.id) WHERE batch = own.id),
-            'files', ARRAY(SELECT one FROM row_files AS one WHERE batch_id = own.id),
+            'batch', file_batch,
+            'record', (SELECT one FROM row_records AS one WHERE id = file_batch.record_id),
+            'last_skip', (
+                SELECT max(built_at) FROM row_batches WHERE record_id = file_batch.record_id AND kind = 'skip'
+            ),
+            'parts', ARRAY(SELECT part FROM journal_row_parts(job.id) WHERE batch = file_batch.id),
+            'files', ARRAY(SELECT one FROM row_files AS one WHERE batch_id = file_batch.id),
             -- These are the rows that the batch left owed, which a query for a later period would not find again. The
             -- list can be limited, because some of them are enough to keep the delivery from looking complete.
             'debts', ARRAY(
                 SELECT jsonb_build_array(key, digest, why)
                 FROM row_debts
-                WHERE own.has_debts AND batch_id = own.id
+                WHERE file_batch.has_debts AND batch_id = file_batch.id
                 LIMIT 16384
             )
         )
         FROM rows_in_file_of(job) AS in_file,
-             LATERAL (SELECT * FROM row_batches WHERE id = in_file.batch_id OFFSET 0) AS own
+             LATERAL (SELECT * FROM row_batches WHERE id = in_file.batch_id OFFSET 0) AS file_batch
     );
 END $$;
 COMMENT ON FUNCTION journal_batches IS
-    'Returns, as JSON, each batch that has rows in a job''s file, with its ledger and the names of its parts. '
-    'restore_batch reads them.';
+    'Returns, as JSON, each batch that has rows in a job''s file. record is its ledger, last_skip the time of that '
+    'ledger''s latest skip or write-off, and parts the names from journal_row_parts. files says which rows are in '
+    'which kept file. debts lists owed rows as [key, digest of the values, reason]. restore_batch reads them.';
 
 -- Sorting is turned off because a query plan that was cached while there were few jobs would read and sort all jobs of
 -- the destination.
-CREATE FUNCTION earlier_delivery(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_sort = off AS $$
+CREATE FUNCTION earlier_delivery(this_job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_sort = off AS $$
 BEGIN
     RETURN (
         SELECT jsonb_build_object(
@@ -205,9 +220,10 @@ BEGIN
             'by', claimed_by
         )
         FROM (
+            -- Only ten jobs are examined, which bounds the work that is added to every publish.
             SELECT *
             FROM export_jobs
-            WHERE destination_id = own.destination_id AND created_at < own.created_at
+            WHERE destination_id = this_job.destination_id AND created_at < this_job.created_at
             ORDER BY created_at DESC LIMIT 10
         ) AS recent
         WHERE status = 'Completed' AND publish_intended_at IS NOT NULL
@@ -216,49 +232,54 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION earlier_delivery IS
     'Identifies a recent earlier delivery to the same destination, which is stored in the job''s journal entry. If a '
-    'restore loses that delivery and no journal has it, the recovery knows that a journal is missing.';
+    'restore loses that delivery and no journal has it, the recovery knows that a journal is missing. The keys are its '
+    'attempt, the time of its publish fence (at), its delivery key, and the worker (by). Null if none of the ten '
+    'previous jobs was delivered.';
 
-CREATE FUNCTION journal_entry(named uuid, fence jsonb) RETURNS text
+CREATE FUNCTION journal_entry(of_job uuid, fence jsonb) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
 SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
-    own export_jobs;
+    this_job export_jobs;
     keys text[];
     relatives jsonb[] := '{}';
     batches jsonb[] := '{}';
 BEGIN
-    SELECT * INTO own FROM export_jobs WHERE id = named;
+    SELECT * INTO this_job FROM export_jobs WHERE id = of_job;
     -- The entry also copies the related jobs: the others with this delivery key, and those of its set or run.
-    IF coalesce(own.replaces_job_id, own.member_of, own.piece_of) IS NOT NULL THEN
+    IF coalesce(this_job.replaces_job_id, this_job.member_of, this_job.piece_of) IS NOT NULL THEN
         keys := ARRAY(
-            SELECT delivery_key FROM export_jobs WHERE id IN (named, own.member_of, own.piece_of)
+            SELECT delivery_key FROM export_jobs WHERE id IN (of_job, this_job.member_of, this_job.piece_of)
             UNION
             -- The entry for the first file of a set includes all members, so that a recovery knows which files must
             -- follow.
             SELECT delivery_key
             FROM export_jobs
-            WHERE member_of = own.member_of
+            WHERE member_of = this_job.member_of
               AND (
                   SELECT position_in_set = 1
                   FROM deliveries
-                  WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+                  WHERE tenant_id = this_job.tenant_id AND delivery_key = this_job.delivery_key
               )
         );
+        -- The job of the set or run comes first, and an original comes before its replacements. They are restored in
+        -- this order.
         relatives := ARRAY(
             SELECT journal_job(job)
-            FROM jobs_with_keys(own.tenant_id, keys) AS job
-            WHERE id <> named
+            FROM jobs_with_keys(this_job.tenant_id, keys) AS job
+            WHERE id <> of_job
             ORDER BY coalesce(member_of, piece_of) NULLS FIRST, created_at
         );
     END IF;
-    IF own.resends IS NULL AND EXISTS (SELECT FROM row_records WHERE destination_id = own.destination_id) THEN
-        batches := journal_batches(own);
+    IF this_job.resends IS NULL AND EXISTS (SELECT FROM row_records WHERE destination_id = this_job.destination_id) THEN
+        batches := journal_batches(this_job);
     END IF;
     RETURN jsonb_build_object(
-        'own', journal_job(own), 'fence', fence, 'relatives', relatives, 'batches', batches,
-        'earlier', earlier_delivery(own))::text;
+        'own', journal_job(this_job), 'fence', fence, 'relatives', relatives, 'batches', batches,
+        'earlier', earlier_delivery(this_job))::text;
 END $$;
 COMMENT ON FUNCTION journal_entry IS
-    'Returns the entry that a worker writes to its journal at the publish fence of the job "named". fence is the '
-    'detail of the PublishIntended event.';
+    'Returns the entry that a worker writes to its journal at a job''s publish fence. own is the job and relatives the '
+    'related jobs, each from journal_job. batches is from journal_batches, and earlier from earlier_delivery. fence is '
+    'the detail of the PublishIntended event.';
 GRANT EXECUTE ON FUNCTION journal_entry TO waybill_worker;

@@ -3,9 +3,13 @@
 -- something from being sent, such as a cancellation, the destination is disabled so that a person can repeat it first.
 --
 -- Imported requests are the rows of `journal_lines` whose `part` is `request`. There, `is_returned` means that a
--- recovery has already dealt with the line. The audit action `row.release` is a request to send rows again, and
--- `destination.state_serial` sets the last serial number. Four actions are not requests: `write_off_rows` and
--- `resend_rows` (see write_offs.sql), and `refusing_answer` and `add_answer` (see `restore_refusing_answers`).
+-- recovery has already dealt with the line. `row_records` has the ledgers, and `row_batches` their batches.
+--
+-- Some audit actions need explaining. `row.release` asks to send rows again, `row.skip` records rows as sent without
+-- sending them, and `row.decide` is a decision on owed rows. `destination.state_serial` sets the last serial number.
+-- `job.reconcile` settles an unknown outcome, and `job.correct` changes a known one. Four actions are not requests:
+-- `write_off_rows` and `resend_rows` have the rows that a request affected (see write_offs.sql), and `refusing_answer`
+-- and `add_answer` describe a partner's answer (see `restore_refusing_answers`).
 
 CREATE FUNCTION request_line_id(entry bigint, recorded timestamptz) RETURNS uuid LANGUAGE sql IMMUTABLE
     RETURN encode(int8send(entry) || timestamptz_send(recorded), 'hex')::uuid;
@@ -36,6 +40,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                            'write_off', CASE
                                WHEN action IN ('write_off_rows', 'resend_rows') THEN journal_write_off(entry.detail)
                            END,
+                           -- If a person ended or edited a scheduled job, the job is copied too, without its position
+                           -- in the delivery order (`turn`) and its files. See `restore_ended_runs`.
                            'run', CASE
                                WHEN job.occurrence IS NOT NULL
                                    AND action IN ('job.cancel', 'job.give_up', 'job.dismiss', 'job.edit')
@@ -45,6 +51,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                    )
                    ORDER BY entry.id
                ) FILTER (
+                   -- A request, whose `origin` says where it came from, is copied only if it may have taken effect. A
+                   -- new job is not copied once it has been published, because the publish has a line of its own.
                    WHERE action IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows')
                       OR origin IS NOT NULL
                           AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore')
@@ -65,6 +73,9 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                                       )
                               WHEN action IN ('destination.pause', 'destination.retire') THEN NOT destination.enabled
                               WHEN action = 'destination.enable' THEN destination.enabled
+                              -- The first four outcomes are the successes of these actions. `Held` means that the
+                              -- counter still waits after a restore. With `NotKnown` or no outcome, the request may
+                              -- have succeeded.
                               WHEN action IN ('destination.state_serial', 'job.give_up', 'row.release')
                                   THEN coalesce(
                                       outcome IN ('Counting', 'Held', 'GivenUp', 'Released', 'NotKnown'), true
@@ -77,7 +88,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                ),
                '[]'
            )
-    -- Write-offs carry their rows, so the number of rows is limited to keep one result within ten megabytes.
+    -- Write-offs carry their rows, at about 38 bytes each, so the number of rows is limited to keep one result within
+    -- ten megabytes.
     FROM (
         SELECT (one).*
         FROM (
@@ -94,10 +106,12 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         WHERE coalesce(rows, 0) <= 250000
     ) AS entry
     CROSS JOIN request_line_id(entry.id, recorded_at) AS line
-    CROSS JOIN CAST(CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target END AS uuid) AS subject
-    LEFT JOIN destinations AS named
-        ON named.id = coalesce(
-            subject, (SELECT id FROM destinations WHERE (tenant_id, name) = (entry.tenant_id, target))
+    -- An entry's `target` may be the id of a job, or the id or name of a destination.
+    CROSS JOIN CAST(CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target END AS uuid)
+        AS target_id
+    LEFT JOIN destinations AS target_destination
+        ON target_destination.id = coalesce(
+            target_id, (SELECT id FROM destinations WHERE (tenant_id, name) = (entry.tenant_id, target))
         )
     -- The entries of these two actions do not name the job that they created, so it is found by its creator and time.
     LEFT JOIN export_jobs AS job
@@ -105,21 +119,25 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
             WHEN action IN ('job.resend', 'destination.run_now') THEN (
                 SELECT id
                 FROM export_jobs
-                WHERE destination_id = coalesce(named.id, (SELECT destination_id FROM export_jobs WHERE id = subject))
+                WHERE destination_id = coalesce(
+                    target_destination.id, (SELECT destination_id FROM export_jobs WHERE id = target_id)
+                )
                   AND created_at >= recorded_at
                   AND created_by = actor
                 ORDER BY created_at LIMIT 1
             )
-            ELSE subject
+            ELSE target_id
         END
-    LEFT JOIN destinations AS destination ON destination.id = coalesce(named.id, job.destination_id)
+    LEFT JOIN destinations AS destination ON destination.id = coalesce(target_destination.id, job.destination_id)
     -- An entry is copied only after a second. By then, the entries with lower ids have committed, and most requests
     -- have ended.
     WHERE recorded_at < statement_timestamp() - interval '1 second'
 $$;
 COMMENT ON FUNCTION journal_requests IS
     'Returns the next audit entries that a journal must store, as journal lines. last_id is the last entry that was '
-    'considered, which the caller passes to note_copied_requests.';
+    'considered, which the caller passes to note_copied_requests. A line''s content has the audit entry, its '
+    'destination and delivery key, and is_piece, which says whether a delivery that was given up is a piece. It may '
+    'also have the affected rows (write_off) or a scheduled job (run).';
 GRANT EXECUTE ON FUNCTION journal_requests TO waybill_worker;
 
 CREATE FUNCTION note_copied_requests(journal uuid, last_id bigint) RETURNS void
@@ -144,6 +162,8 @@ LANGUAGE sql STABLE AS $$
           AND action NOT IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows')
           AND recorded_at > last_acceptance()
     )
+    -- Here and below, `coalesce(status IN ('Queued', 'Running'), is_scheduled)` means that the job can still be sent:
+    -- it is queued or running, or the database lacks it and its schedule would create it again.
     SELECT attempt_id, entry, destination, key,
            action IN (
                'job.cancel', 'job.edit', 'row.skip', 'row.decide', 'destination.pause', 'destination.retire',
@@ -154,31 +174,35 @@ LANGUAGE sql STABLE AS $$
                    OR action = 'job.give_up' AND coalesce(status IN ('Queued', 'Running'), is_scheduled)
                ) IS TRUE
                OR (
+                   -- With a ledger, these decisions also determine whether the job's rows go into a later file.
                    action IN ('job.give_up', 'job.correct')
                    AND EXISTS (SELECT FROM row_records WHERE destination_id = destination AND send <> 'all')
                ),
            is_returned
-    FROM lost AS own
+    FROM lost AS this_request
     WHERE CASE
+        -- A lost job matters unless its delivery key exists again, or a person had canceled it.
         WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now')
             THEN NOT EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
                 AND job_id NOT IN (SELECT job_id FROM lost WHERE action = 'job.cancel')
         WHEN action IN ('job.cancel', 'job.edit') THEN coalesce(status IN ('Queued', 'Running'), is_scheduled)
-        -- The rows of a piece that the restore has lost are owed anyway.
+        -- `stated.rows` is what the person chose for the rows: `owed` or `written_off`. The rows of a piece that the
+        -- restore has lost are owed anyway.
         WHEN action = 'job.give_up' AND is_piece AND (entry).detail #>> '{stated,rows}' = 'owed'
             THEN EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
-        -- The request need not be repeated if its write-off was restored, and none of its jobs can still be sent.
+        -- The request need not be repeated if its write-off was restored, and none of its jobs can still be sent. No id
+        -- links the two audit entries, so they are matched by destination, person and reason, within 30 minutes.
         WHEN action IN ('row.skip', 'row.decide', 'job.give_up')
             AND NOT coalesce(status IN ('Queued', 'Running'), is_scheduled)
         THEN (
             SELECT bool_and(is_returned)
-            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted
+            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS rows_entry
             WHERE part = 'request'
-              AND noted.action = 'write_off_rows'
-              AND noted.target = destination::text
-              AND noted.actor = (entry).actor
-              AND noted.recorded_at BETWEEN (entry).recorded_at AND (entry).recorded_at + interval '30 minutes'
-              AND noted.detail -> 'reason' = (entry).detail -> 'reason'
+              AND rows_entry.action = 'write_off_rows'
+              AND rows_entry.target = destination::text
+              AND rows_entry.actor = (entry).actor
+              AND rows_entry.recorded_at BETWEEN (entry).recorded_at AND (entry).recorded_at + interval '30 minutes'
+              AND rows_entry.detail -> 'reason' = (entry).detail -> 'reason'
               AND coalesce((entry).detail #>> '{stated,rows}', 'written_off') = 'written_off'
         ) IS NOT TRUE
         WHEN action = 'job.reconcile' THEN status = 'OutcomeUnknown'
@@ -194,15 +218,17 @@ LANGUAGE sql STABLE AS $$
                 ) THEN bool_and(still_sent) IS TRUE
                 ELSE bool_or(still_sent) IS NOT FALSE
             END
-            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted,
+            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS rows_entry,
                  journaled_rows(content -> 'write_off') AS one,
-                 coalesce((batch_of_sent_row(one.key)).began_at < noted.recorded_at, false) AS still_sent
+                 coalesce((batch_of_sent_row(one.key)).began_at < rows_entry.recorded_at, false) AS still_sent
             WHERE part = 'request'
-              AND noted.action = 'resend_rows'
-              AND noted.target = destination::text
-              AND noted.detail -> 'reason' = (entry).detail -> 'reason'
-              AND noted.recorded_at BETWEEN (entry).recorded_at AND (entry).recorded_at + interval '30 minutes'
+              AND rows_entry.action = 'resend_rows'
+              AND rows_entry.target = destination::text
+              AND rows_entry.detail -> 'reason' = (entry).detail -> 'reason'
+              AND rows_entry.recorded_at BETWEEN (entry).recorded_at AND (entry).recorded_at + interval '30 minutes'
         )
+        -- These count only if no later request paused or enabled the destination. A pause or an enabling is also left
+        -- out if the destination is in that state anyway, unless an earlier run of the recovery has listed it.
         WHEN action IN ('destination.pause', 'destination.retire', 'destination.enable') THEN (
             action = 'destination.retire'
             OR is_returned
@@ -210,10 +236,11 @@ LANGUAGE sql STABLE AS $$
         )
         AND NOT EXISTS (
             SELECT FROM lost
-            WHERE destination = own.destination
-              AND (entry).recorded_at > (own.entry).recorded_at
+            WHERE destination = this_request.destination
+              AND (entry).recorded_at > (this_request.entry).recorded_at
               AND action IN ('destination.pause', 'destination.enable')
         )
+        -- A later publish has brought the counter up to date.
         WHEN action = 'destination.state_serial' THEN NOT EXISTS (
             SELECT FROM export_jobs WHERE destination_id = destination AND publish_intended_at > (entry).recorded_at
         )
@@ -247,6 +274,8 @@ COMMENT ON FUNCTION restore_ended_runs IS
     'Their schedules would otherwise create them again.';
 
 CREATE FUNCTION restore_refusing_answers() RETURNS void LANGUAGE sql AS $$
+    -- The audit entry's detail has columns of `answers`, and `about` says what the answer was about. `stands_for` is
+    -- the unreadable answer in whose place a person added this one.
     INSERT INTO answers (
         id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, added_by, added_because,
         stands_for, read_at, outcome, needs_person, problem
@@ -281,7 +310,7 @@ COMMENT ON FUNCTION restore_refusing_answers IS
 
 CREATE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
     WITH lost AS (SELECT * FROM lost_requests()),
-    noted AS (UPDATE journal_lines SET is_returned = true WHERE attempt_id IN (SELECT line FROM lost)),
+    marked AS (UPDATE journal_lines SET is_returned = true WHERE attempt_id IN (SELECT line FROM lost)),
     disabled AS (
         UPDATE destinations AS one
         SET enabled = false
@@ -291,6 +320,8 @@ CREATE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
               WHERE holds_back
                 AND NOT is_returned
                 AND CASE (entry).action
+                    -- A bulk cancellation without a destination may have affected any destination of the tenant. Only
+                    -- those with jobs or schedules that could send are disabled.
                     WHEN 'job.cancel_many'
                         THEN coalesce(destination = one.id, (entry).tenant_id = one.tenant_id)
                             AND EXISTS (
@@ -313,16 +344,19 @@ CREATE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
                    ELSE (entry).target
                END,
                CASE
+                   -- `owed_to` makes the destination report the job as lost until its delivery key is used again
+                   -- (sql/reports/destinations.sql). That is not wanted if a person had given the delivery up.
                    WHEN (entry).action IN ('job.create', 'job.send_file', 'job.resend')
                        AND NOT EXISTS (
                            SELECT FROM lost
-                           WHERE (entry).action = 'job.give_up' AND (destination, key) = (own.destination, own.key)
+                           WHERE (entry).action = 'job.give_up'
+                             AND (destination, key) = (this_request.destination, this_request.key)
                        )
                        THEN coalesce((entry).detail, '{}') || jsonb_build_object('owed_to', destination)
                    ELSE (entry).detail
                END,
                (entry).recorded_at, (entry).origin, 'LostInRestore'
-        FROM lost AS own
+        FROM lost AS this_request
         WHERE NOT is_returned
         UNION ALL
         SELECT tenant_id, person, 'disable_destination', id::text,

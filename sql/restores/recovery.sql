@@ -2,9 +2,15 @@
 -- from the imported journals, and ends recovery mode only if every journal was read and nothing suggests that one is
 -- missing. Otherwise a person must find out what the partners received.
 --
--- `journal_lines` has the imported lines, and its `is_returned` means that a line has been restored.
--- `journals.handed_in_under` is the database history in which a journal was imported. `row_records` has the ledgers.
--- sql/history/lost_commits.sql explains histories, witnesses and `accepted_losses`.
+-- `journal_lines` has the imported lines, whose kinds (`part`) journal_import.sql lists. `fenced_at` is the time of a
+-- publish, `is_returned` means that a line has been restored, and `lacks_rows` that its ledger (`row_records`) is still
+-- incomplete. `journals.handed_in_under` is the database history in which a journal was imported.
+--
+-- A "history" is the database's system identifier and timeline, which change with a restore or failover. A schedule,
+-- serial number counter or ledger waits for a person while its `known_system` and `known_timeline` are those of another
+-- history. `accepted_losses` has a row for each acceptance of a loss, which is for all jobs if `job_id` is null.
+-- `fences_intact` declares that no publish was lost, and `standing` accepts later failovers in advance.
+-- sql/history/lost_commits.sql has the details.
 
 CREATE FUNCTION end_of_backup() RETURNS timestamptz LANGUAGE sql STABLE AS $$
     SELECT greatest(max(publish_intended_at), last_acceptance(), (SELECT min(installed_on) FROM _sqlx_migrations))
@@ -20,20 +26,22 @@ COMMENT ON FUNCTION end_of_backup IS
     'Returns the time of the last publish that the restored database knows without the journals, or that of the last '
     'acceptance or the installation if it is later. The backup was made no earlier than this.';
 
-CREATE FUNCTION journals_since(backup timestamptz)
+CREATE FUNCTION journals_since(backup_time timestamptz)
 RETURNS TABLE (place text, state text, seen_at timestamptz, publishes bigint)
 LANGUAGE sql STABLE AS $$
     SELECT place,
            CASE
                WHEN handed_in_under = here::text THEN CASE WHEN has_gap THEN 'has_gap' ELSE 'read' END
-               WHEN seen_at > backup - interval '1 minute' THEN 'missing'
+               -- `seen_at` is updated only periodically, so the host may have run a little longer.
+               WHEN seen_at > backup_time - interval '1 minute' THEN 'missing'
                ELSE 'stopped_before'
            END,
            seen_at,
            (SELECT count(*) FROM journal_lines WHERE journal_id = journals.id AND fenced_at > last_acceptance())
     FROM journals, database_history() AS here
     WHERE handed_in_under = here::text
-       OR seen_at > backup - interval '30 days'
+       -- A journal that was last seen over 30 days before the backup is not listed.
+       OR seen_at > backup_time - interval '30 days'
            -- Leave out a journal that was missing at an earlier restore and has not been seen since, because a person
            -- has already accepted its loss.
            AND NOT EXISTS (
@@ -48,7 +56,7 @@ LANGUAGE sql STABLE AS $$
     FROM hosts
     WHERE version ~ '^0\.[0-3]\.'
       AND 'worker' = ANY (roles)
-      AND coalesce(stopped_at, seen_at + interval '1 minute') > backup
+      AND coalesce(stopped_at, seen_at + interval '1 minute') > backup_time
 $$;
 COMMENT ON FUNCTION journals_since IS
     'Lists the hosts that may have published since the backup, with the number of lost publishes in each journal. '
@@ -58,6 +66,8 @@ COMMENT ON FUNCTION journals_since IS
 CREATE FUNCTION unjournaled_publishes() RETURNS SETOF jsonb LANGUAGE sql STABLE AS $$
     SELECT DISTINCT shown_as
     FROM (
+        -- Each host also keeps its latest publish fence in a file, its "witness". `forgotten_fences` has those that the
+        -- database turned out to lack.
         SELECT attempt_id, fenced_at,
                coalesce(
                    (SELECT to_jsonb(delivery_key) FROM export_jobs WHERE id = job_id), jsonb_build_object('job', job_id)
@@ -65,6 +75,7 @@ CREATE FUNCTION unjournaled_publishes() RETURNS SETOF jsonb LANGUAGE sql STABLE 
                NULL::uuid, NULL
         FROM forgotten_fences
         UNION ALL
+        -- Each journal entry names an earlier delivery to its destination (`earlier_delivery`).
         SELECT (earlier ->> 'attempt')::uuid, (earlier ->> 'at')::timestamptz,
                jsonb_build_object('key_and_host', ARRAY[earlier ->> 'key', coalesce(earlier ->> 'by', '')]),
                (content #>> '{own,job,tenant_id}')::uuid, earlier ->> 'key'
@@ -80,7 +91,8 @@ CREATE FUNCTION unjournaled_publishes() RETURNS SETOF jsonb LANGUAGE sql STABLE 
 $$;
 COMMENT ON FUNCTION unjournaled_publishes IS
     'Returns the publishes that neither the backup nor an imported journal has, although a host''s witness or another '
-    'journal entry shows that they happened. Each is evidence that a journal is missing.';
+    'journal entry shows that they happened. Each is evidence that a journal is missing. It is shown as a delivery '
+    'key, as {"job": id} if the job is lost too, or as {"key_and_host": [key, worker]}.';
 
 -- Sequential scans are turned off because the tables grow during this call, so a query plan that suits them while they
 -- are small would become slow.
@@ -111,6 +123,7 @@ BEGIN
         BEGIN
             PERFORM CASE line.part WHEN 'publish' THEN restore_delivery(line) ELSE restore_write_off(line) END;
         EXCEPTION
+            -- restoring.sql raises this code for a delivery that cannot be restored. Only this line is rolled back.
             WHEN SQLSTATE 'WB030' THEN
                 obstacles := obstacles || jsonb_build_object(line.attempt_id, SQLERRM);
             WHEN unique_violation OR foreign_key_violation THEN
@@ -121,7 +134,8 @@ BEGIN
     END LOOP;
     PERFORM restore_ended_runs(), restore_refusing_answers();
     -- `turns` has the delivery order. Its last position must belong to the last publish, in whichever order the
-    -- journals were imported, so each restored delivery is moved to the end, oldest first.
+    -- journals were imported, so each restored delivery is moved to the end, oldest first. `DEFAULT` is the next
+    -- position. A delivery stays in place if its first job has a publish that did not come from a journal.
     FOR original IN
         SELECT coalesce(member_of, replaces_job_id, id) FROM journal_lines JOIN export_jobs ON id = job_id
         WHERE is_returned AND fenced_at > last_acceptance() GROUP BY 1 ORDER BY min(fenced_at)
@@ -131,6 +145,7 @@ BEGIN
             SELECT FROM export_jobs AS job WHERE id = original AND publish_intended_at IS NOT NULL
               AND NOT EXISTS (SELECT FROM journal_lines WHERE attempt_id = job.attempt_id));
     END LOOP;
+    -- PostgreSQL refuses to alter a table that has deferred checks pending, so they are run first.
     SET CONSTRAINTS ALL IMMEDIATE;
     ALTER TABLE export_jobs ENABLE TRIGGER USER;
     ALTER TABLE export_attempt_events ENABLE TRIGGER USER;
@@ -154,6 +169,8 @@ COMMENT ON FUNCTION resume_restored_ledgers IS
 
 CREATE FUNCTION waited_before_restore(known_system bigint, known_timeline bigint) RETURNS boolean
 LANGUAGE sql STABLE AS $$
+    -- It was waiting if its history is older than that of the last acceptance, apart from an advance acceptance of
+    -- lossless failovers. A `known_system` of 0 is a separate case, which `end_recovery_mode` explains.
     SELECT known_system <> 0 AND coalesce((
         SELECT system <> known_system OR timeline > known_timeline FROM accepted_losses
         WHERE job_id IS NULL AND NOT (standing AND fences_intact) ORDER BY id DESC LIMIT 1), false)
@@ -165,7 +182,7 @@ COMMENT ON FUNCTION waited_before_restore IS
 CREATE FUNCTION end_recovery_mode(person text, reason text) RETURNS uuid[] LANGUAGE plpgsql AS $$
 DECLARE
     here record := database_history();
-    published uuid[] := ARRAY(SELECT DISTINCT destination FROM journaled_deliveries());
+    with_lost_publishes uuid[] := ARRAY(SELECT DISTINCT destination FROM journaled_deliveries());
     -- These destinations have a ledger that a person must confirm. A `known_system` of 0 marks a ledger, schedule or
     -- counter that is newer than the backup. A person may have given it a starting point, which the journals show only
     -- through a later publish, so it is resumed only if there was one.
@@ -180,15 +197,17 @@ DECLARE
           AND send <> 'all'
           AND (
               waited_before_restore(known_system, known_timeline)
-              OR (known_system = 0 AND destination_id <> ALL (published))
+              OR (known_system = 0 AND destination_id <> ALL (with_lost_publishes))
           )
     );
-    -- The ledgers of these destinations are resumed later, by `resume_answered_ledgers`.
-    answered uuid[] := ARRAY(
+    -- These destinations get answers from the partner, which may reveal a file that no journal has. Their ledgers are
+    -- resumed later, by `resume_answered_ledgers`.
+    awaiting_answers uuid[] := ARRAY(
         SELECT id
         FROM destinations
         WHERE rules ? 'answers' AND why_rows_wait(id) = 'restored' AND id <> ALL (incomplete)
     );
+    -- The schedules to resume. A `chain` identifies a schedule across renames, and `last_occurrence` is its last run.
     chains uuid[] := ARRAY(
         SELECT chain
         FROM schedules
@@ -205,16 +224,22 @@ BEGIN
     UPDATE serial_numbers SET known_system = here.system, known_timeline = here.timeline
     WHERE NOT waited_before_restore(known_system, known_timeline) AND (known_system <> 0 OR last IS NOT NULL);
     PERFORM resume_restored_ledgers(
-        ARRAY(SELECT DISTINCT destination_id FROM row_records WHERE destination_id <> ALL (incomplete || answered))
+        ARRAY(
+            SELECT DISTINCT destination_id FROM row_records WHERE destination_id <> ALL (incomplete || awaiting_answers)
+        )
     );
+    -- Have all answers fetched again now, and drop any host's claim (`token`) on fetching them.
     UPDATE answer_folders SET requested_at = clock_timestamp(), token = NULL, expires_at = NULL;
+    -- `recovered_losses` has the acceptances that a recovery has made. Only the newest awaits answers. Its last column,
+    -- `is_in_doubt`, says that some ledger needs a person all the same.
     UPDATE recovered_losses SET awaits_answers = '{}';
     WITH accepted AS (
         INSERT INTO accepted_losses (system, timeline, fences_intact, statement, accepted_by, recorded_at)
         VALUES (here.system, here.timeline, true, reason, person, clock_timestamp()) RETURNING id)
-    INSERT INTO recovered_losses SELECT id, answered, incomplete <> '{}' FROM accepted;
+    INSERT INTO recovered_losses SELECT id, awaiting_answers, incomplete <> '{}' FROM accepted;
+    -- The lines of publishes whose rows are missing are kept, so that `unrecorded_deliveries` can report them.
     DELETE FROM journal_lines WHERE attempt_id NOT IN (SELECT attempt_id FROM journal_lines WHERE lacks_rows);
-    RETURN answered;
+    RETURN awaiting_answers;
 END $$;
 COMMENT ON FUNCTION end_recovery_mode IS
     'Accepts the loss for all jobs, with no publish fence lost, and resumes the schedules, counters and ledgers that '
@@ -231,6 +256,8 @@ BEGIN
         JOIN accepted_losses AS accepted ON id = loss_id
         JOIN database_history() USING (system, timeline), unnest(awaits_answers) AS destination
         JOIN answer_folders AS folder ON destination_id = destination
+        -- The folder was listed after the recovery, no host is fetching from it (`token`), the last fetch had no error
+        -- and left no file for later (`due_at`), and every answer has been read.
         WHERE listed_at > accepted.recorded_at
           AND token IS NULL
           AND problem IS NULL
@@ -294,8 +321,8 @@ CREATE FUNCTION recover_from_journals(
 ) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    accepted timestamptz := last_acceptance();
-    backup timestamptz;
+    accepted_until timestamptz := last_acceptance();
+    backup_time timestamptz;
     obstacles jsonb;
     were_open uuid[] := ARRAY(SELECT id FROM export_jobs WHERE status IN ('Queued', 'Running', 'Delivering'));
     plan jsonb;
@@ -304,10 +331,10 @@ BEGIN
     IF NOT installation_in_recovery_mode() THEN
         RETURN NULL;
     END IF;
-    backup := end_of_backup();
+    backup_time := end_of_backup();
     plan := jsonb_build_object(
-        'known_until', backup,
-        'hosts', ARRAY(SELECT one FROM journals_since(backup) AS one ORDER BY place, state),
+        'known_until', backup_time,
+        'hosts', ARRAY(SELECT one FROM journals_since(backup_time) AS one ORDER BY place, state),
         'unjournaled', ARRAY(SELECT unjournaled_publishes() ORDER BY 1)
     );
     obstacles := restore_deliveries();
@@ -322,9 +349,11 @@ BEGIN
         FROM listed
         LEFT JOIN export_jobs AS job
             ON (destination_id, expected_file_name) = (destination, name)
-                AND publish_intended_at BETWEEN accepted AND backup
+                AND publish_intended_at BETWEEN accepted_until AND backup_time
     ),
-    ours AS NOT MATERIALIZED (SELECT expected_file_name AS name FROM export_jobs UNION ALL SELECT file FROM journaled)
+    known_names AS NOT MATERIALIZED (
+        SELECT expected_file_name AS name FROM export_jobs UNION ALL SELECT file FROM journaled
+    )
     SELECT plan || jsonb_build_object(
         'deliveries', ARRAY(
             SELECT jsonb_build_object(
@@ -347,10 +376,10 @@ BEGIN
         'unknown_files', ARRAY(
             SELECT format('%s at %s', name, (SELECT name FROM destinations WHERE id = destination))
             FROM dated AS listed
-            WHERE (modified >= floor(extract(epoch FROM backup)) OR modified > last_known)
-              AND NOT EXISTS (SELECT FROM ours WHERE name = listed.name)
+            WHERE (modified >= floor(extract(epoch FROM backup_time)) OR modified > last_known)
+              AND NOT EXISTS (SELECT FROM known_names WHERE name = listed.name)
               -- A trigger file or an acknowledgment is often named by adding an extension to the data file's name.
-              AND NOT EXISTS (SELECT FROM ours WHERE name = regexp_replace(listed.name, '\.[^.]*$', ''))
+              AND NOT EXISTS (SELECT FROM known_names WHERE name = regexp_replace(listed.name, '\.[^.]*$', ''))
             ORDER BY 1
         ),
         'ended_jobs', ARRAY(
@@ -367,6 +396,8 @@ BEGIN
         'open_periods', (SELECT count(*) FROM open_periods WHERE closed_at IS NULL)
     )
     INTO plan;
+    -- The last two conditions require that at least one journal was imported, and that no host that may have published
+    -- since the backup has a missing or incomplete one.
     IF has_all_hosts
        AND obstacles = '{}'
        AND plan -> 'unjournaled' = '[]'
@@ -380,9 +411,11 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION recover_from_journals IS
     'Restores the lost deliveries, ends recovery mode if nothing suggests a missing journal, and returns a report of '
-    'both. A caller who wants only the plan rolls back. listings has the files in the partners'' folders. '
-    'has_all_hosts is false if the person knows of a missing journal, and ignores_files means that the unknown files '
-    'in listings are not ours. Returns null outside recovery mode.';
+    'both. A caller who wants only the plan rolls back. listings has the files in the partners'' folders, each as '
+    'destination, name and modified (Unix time). has_all_hosts is false if the person knows of a missing journal, and '
+    'ignores_files means that the unknown files in listings are not ours. In the report, obstacle says why a delivery '
+    'could not be restored, unknown_files are new files that no job or journal explains, ended_jobs were unfinished '
+    'before this call, and ends_hold says whether recovery mode has ended. Returns null outside recovery mode.';
 GRANT EXECUTE ON FUNCTION recover_from_journals TO waybill_corrector;
 
 CREATE FUNCTION wake_jobs_after_recovery() RETURNS trigger

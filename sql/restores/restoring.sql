@@ -1,12 +1,14 @@
 -- Restores one lost delivery from its journal entry, with its original file name, serial number and period. The entry
--- point is `restore_delivery`, and journal_entries.sql composes the JSON that these functions get as `written`.
+-- point is `restore_delivery`. journal_entries.sql composes the JSON that these functions get, and explains its keys.
 --
 -- They run only within `restore_deliveries`, which disables the triggers on jobs. An error with SQLSTATE WB030 says why
 -- a delivery cannot be restored, and appears in the recovery plan.
 --
 -- A row of `turns` has a delivery's position in the delivery order and its serial number. Its `released_by` names the
--- person who let later deliveries pass it. `looks` has the planned checks of the partner's server.
--- `export_jobs.delivery_forgotten` marks a job that was recorded as delivered after a restore, without its publish.
+-- person who let later deliveries pass it. A number is unique within a `round` of the counter, which grows when numbers
+-- may be used again. If the counter is reset daily, monthly or yearly, it is unique only within the period of its
+-- `day`. `looks` has the planned checks of the partner's server. `export_jobs.delivery_forgotten` marks a job that was
+-- recorded as delivered after a restore, without its publish.
 
 CREATE FUNCTION restore_turn(turn turns) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -27,7 +29,8 @@ BEGIN
         OR other.status = 'Completed'
         OR (other.status = 'Queued' AND set_of(other) IS NOT NULL)
     )
-       -- After the partner has refused a file, a person can lower the counter, so that its number is used again.
+       -- After the partner has refused a file, a person can lower the counter (`destination.state_serial`), so that its
+       -- number is used again. It is no conflict if a journal has such a request.
        AND NOT EXISTS (
            SELECT FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
            WHERE part = 'request'
@@ -39,6 +42,7 @@ BEGIN
     THEN
         RAISE EXCEPTION 'the delivery % has the same serial number', other.delivery_key USING ERRCODE = 'WB030';
     ELSIF other.status IN ('Queued', 'Running') THEN
+        -- The other job is built again, with a new number.
         DELETE FROM turns WHERE original_job_id = other.id;
         DELETE FROM kept_files WHERE job_id = other.id;
     ELSE
@@ -50,9 +54,12 @@ BEGIN
     VALUES (turn.original_job_id, turn.destination_id, turn.serial, turn.round, turn.day)
     ON CONFLICT (original_job_id) DO UPDATE
     SET destination_id = excluded.destination_id, serial = excluded.serial, round = excluded.round, day = excluded.day;
+    -- These are the date that the file shows, its number among that day's files, and the rows in all earlier files.
     UPDATE turns
     SET (counted_on, day_serial, rows_before) = (turn.counted_on, turn.day_serial, turn.rows_before)
     WHERE original_job_id = turn.original_job_id;
+    -- Only a counter that is reset can move back. `spent_through` is the number up to which none may be used again, and
+    -- applies to one round.
     UPDATE serial_numbers
     SET last = turn.serial, round = greatest(round, turn.round),
         spent_through = CASE WHEN round = turn.round THEN spent_through END
@@ -72,16 +79,18 @@ COMMENT ON FUNCTION restore_turn IS
     'Restores a delivery''s position in the delivery order and its serial number, and advances the counter to that '
     'number.';
 
-CREATE FUNCTION restore_period(job export_jobs, bound scheduled_jobs, written jsonb) RETURNS uuid LANGUAGE plpgsql AS $$
+CREATE FUNCTION restore_period(job export_jobs, scheduled scheduled_jobs, schedule_json jsonb) RETURNS uuid
+LANGUAGE plpgsql AS $$
 DECLARE
+    -- `occurrence` is the time of the job's run, at which its period ends.
     period tstzrange := tstzrange(least((job.scope ->> 'period_start')::timestamptz, job.occurrence), job.occurrence);
-    first timestamptz := (written ->> 'first_start')::timestamptz;
-    found_one record;
-    reached timestamptz;
+    first_period_start timestamptz := (schedule_json ->> 'first_start')::timestamptz;
+    schedule_row record;
+    covered_until timestamptz;
 BEGIN
     -- A chain identifies a schedule's sequence of periods. A schedule that is newer than the backup got another chain
     -- when it was registered again, so it is also looked up by its name and by its scope.
-    SELECT * INTO found_one
+    SELECT * INTO schedule_row
     FROM (
         SELECT chain, name, definition, last_occurrence
         FROM schedules
@@ -91,29 +100,31 @@ BEGIN
         FROM removed_schedules
         WHERE destination_id = job.destination_id
     ) AS one
-    WHERE chain = bound.chain
-       OR name = written ->> 'name'
-       OR (last_occurrence IS NULL AND definition -> 'scope' = written -> 'scope')
-    ORDER BY chain = bound.chain DESC, name = written ->> 'name' DESC LIMIT 1;
+    WHERE chain = scheduled.chain
+       OR name = schedule_json ->> 'name'
+       OR (last_occurrence IS NULL AND definition -> 'scope' = schedule_json -> 'scope')
+    ORDER BY chain = scheduled.chain DESC, name = schedule_json ->> 'name' DESC LIMIT 1;
     IF NOT FOUND OR job.occurrence IS NULL THEN
-        RETURN found_one.chain;
+        RETURN schedule_row.chain;
     END IF;
     WITH covered AS (
         DELETE FROM open_periods
-        WHERE chain = found_one.chain AND closed_at IS NULL AND tstzrange(period_start, period_end) && period
+        WHERE chain = schedule_row.chain AND closed_at IS NULL AND tstzrange(period_start, period_end) && period
         RETURNING *
     )
     INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
     SELECT destination_id, chain, lower(rest), upper(rest), scope, query_digest, why
     FROM covered, unnest(tstzmultirange(tstzrange(period_start, period_end)) - tstzmultirange(period)) AS rest;
-    reached := coalesce(found_one.last_occurrence, nullif(first, '-infinity'));
+    covered_until := coalesce(schedule_row.last_occurrence, nullif(first_period_start, '-infinity'));
     INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
-    SELECT job.destination_id, found_one.chain, reached, lower(period), coalesce(found_one.definition -> 'scope', '{}'),
-           bound.query_digest, 'a restore has lost its job, and the journals have no file of it'
+    SELECT job.destination_id, schedule_row.chain, covered_until, lower(period),
+           coalesce(schedule_row.definition -> 'scope', '{}'),
+           scheduled.query_digest, 'a restore has lost its job, and the journals have no file of it'
+    -- `in_force_since` marks the active version, and `parameters` are those that its queries use.
     FROM destination_versions
     WHERE destination_id = job.destination_id
       AND in_force_since IS NOT NULL
-      AND reached < lower(period)
+      AND covered_until < lower(period)
       -- If the query has no period and a ledger tracks its rows, this file includes the rows of the runs before it, and
       -- no period is left open.
       AND (
@@ -124,34 +135,37 @@ BEGIN
       );
     UPDATE schedules
     SET last_occurrence = greatest(last_occurrence, job.occurrence),
-        first_start = coalesce(first_start, first, '-infinity'),
+        first_start = coalesce(first_start, first_period_start, '-infinity'),
+        -- No run before `since` is due. If the schedule has the definition that the journal's digest shows, it was
+        -- already in effect at this run.
         since = CASE
-            WHEN sha256(convert_to(definition::text, 'UTF8')) = (written ->> 'definition')::bytea
+            WHEN sha256(convert_to(definition::text, 'UTF8')) = (schedule_json ->> 'definition')::bytea
                 THEN least(since, job.occurrence)
             ELSE since
         END
-    WHERE chain = found_one.chain;
+    WHERE chain = schedule_row.chain;
+    -- `closed` means that a person has declared that the removed schedule needs no more files.
     UPDATE removed_schedules
     SET last_occurrence = greatest(last_occurrence, job.occurrence)
-    WHERE chain = found_one.chain AND NOT closed;
+    WHERE chain = schedule_row.chain AND NOT closed;
     PERFORM flag_open_periods(job.destination_id);
-    RETURN found_one.chain;
+    RETURN schedule_row.chain;
 END $$;
 COMMENT ON FUNCTION restore_period IS
     'Advances a schedule past a restored job, and removes the job''s period from the open periods. The time since the '
     'schedule''s last known run becomes an open period if no file covers it. Returns the schedule''s chain, or null if '
     'there is no such schedule.';
 
-CREATE FUNCTION restore_files(job export_jobs, written jsonb) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION restore_files(job export_jobs, job_json jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    used final_name_uses := jsonb_populate_record(NULL::final_name_uses, nullif(written -> 'name', 'null'));
+    name_use final_name_uses := jsonb_populate_record(NULL::final_name_uses, nullif(job_json -> 'name', 'null'));
 BEGIN
     -- Content in a bucket survives a restore. Content that was stored in the database is lost, so its upload is
     -- restored as removed.
     INSERT INTO uploads (id, in_bucket, chunks, bytes, sha256, name, folded_name, named_at, review_at, removed_at)
     SELECT id, in_bucket, chunks, bytes, sha256, name, folded_name, named_at, clock_timestamp(),
            coalesce(removed_at, CASE WHEN NOT in_bucket THEN clock_timestamp() END)
-    FROM jsonb_populate_recordset(NULL::uploads, written -> 'uploads')
+    FROM jsonb_populate_recordset(NULL::uploads, job_json -> 'uploads')
     -- The backup may have been made while the file was being stored.
     ON CONFLICT (id) DO UPDATE
     SET (chunks, bytes, sha256, name, folded_name, named_at, review_at, removed_at) = (
@@ -159,39 +173,41 @@ BEGIN
         excluded.review_at, coalesce(uploads.removed_at, excluded.removed_at)
     )
     WHERE uploads.bytes IS NULL;
-    UPDATE deliveries SET upload_id = (written #>> '{delivery,upload_id}')::uuid
+    UPDATE deliveries SET upload_id = (job_json #>> '{delivery,upload_id}')::uuid
     WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND upload_id IS NULL;
     DELETE FROM kept_files WHERE job_id = job.id;
     INSERT INTO kept_files
     SELECT *
-    FROM jsonb_populate_record(NULL::kept_files, nullif(written -> 'kept', 'null'))
+    FROM jsonb_populate_record(NULL::kept_files, nullif(job_json -> 'kept', 'null'))
     WHERE job_id IS NOT NULL;
     DELETE FROM content_digests WHERE job_id = job.id;
     INSERT INTO content_digests
     SELECT *
-    FROM jsonb_populate_record(NULL::content_digests, nullif(written -> 'content', 'null'))
+    FROM jsonb_populate_record(NULL::content_digests, nullif(job_json -> 'content', 'null'))
     WHERE job_id IS NOT NULL;
     INSERT INTO member_sizes
-    SELECT job.id, written -> 'sizes'
-    WHERE written ->> 'sizes' IS NOT NULL
+    SELECT job.id, job_json -> 'sizes'
+    WHERE job_json ->> 'sizes' IS NOT NULL
     ON CONFLICT DO NOTHING;
-    IF used.job_id IS NULL THEN
+    IF name_use.job_id IS NULL THEN
         RETURN;
     END IF;
-    INSERT INTO final_name_uses SELECT used.* ON CONFLICT DO NOTHING;
-    INSERT INTO final_names AS taken (
+    INSERT INTO final_name_uses SELECT name_use.* ON CONFLICT DO NOTHING;
+    -- `final_names` says which delivery has reserved a name, and since when (`held_since`). The later use wins.
+    -- `folded_name` is the name without differences of letter case.
+    INSERT INTO final_names AS reserved (
         endpoint, directory, folded_name, tenant_id, delivery_key, job_id, reused, held_since
     )
-    SELECT used.endpoint, used.directory, used.folded_name, job.tenant_id, job.delivery_key, job.id,
-           contract @> '{"names_reused": true}', used.used_at
+    SELECT name_use.endpoint, name_use.directory, name_use.folded_name, job.tenant_id, job.delivery_key, job.id,
+           contract @> '{"names_reused": true}', name_use.used_at
     FROM destinations
     WHERE id = job.destination_id
     ON CONFLICT (endpoint, directory, folded_name) DO UPDATE
     SET (tenant_id, delivery_key, job_id, reused, held_since)
-        = (job.tenant_id, job.delivery_key, job.id, excluded.reused, used.used_at)
-    WHERE taken.held_since < used.used_at;
-    INSERT INTO file_references SELECT job.destination_id, job.expected_file_sha256, written ->> 'reference'
-    WHERE written ->> 'reference' IS NOT NULL ON CONFLICT DO NOTHING;
+        = (job.tenant_id, job.delivery_key, job.id, excluded.reused, name_use.used_at)
+    WHERE reserved.held_since < name_use.used_at;
+    INSERT INTO file_references SELECT job.destination_id, job.expected_file_sha256, job_json ->> 'reference'
+    WHERE job_json ->> 'reference' IS NOT NULL ON CONFLICT DO NOTHING;
     PERFORM index_job_identifiers(job)
     FROM destinations WHERE id = job.destination_id AND expects_answers(destinations);
 END $$;
@@ -199,45 +215,54 @@ COMMENT ON FUNCTION restore_files IS
     'Restores what is known about a job''s file: its final name, its kept files and their approval, and the '
     'identifiers that an answer can quote.';
 
-CREATE FUNCTION restore_job(written jsonb) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION restore_job(job_json jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    job export_jobs := jsonb_populate_record(NULL::export_jobs, written -> 'job');
-    known export_jobs := (SELECT one FROM export_jobs AS one WHERE id = job.id);
-    bound scheduled_jobs := jsonb_populate_record(NULL::scheduled_jobs, written -> 'scheduled');
+    job export_jobs := jsonb_populate_record(NULL::export_jobs, job_json -> 'job');
+    existing export_jobs := (SELECT one FROM export_jobs AS one WHERE id = job.id);
+    scheduled scheduled_jobs := jsonb_populate_record(NULL::scheduled_jobs, job_json -> 'scheduled');
 BEGIN
-    IF job.publish_intended_at IS NULL AND (known.publish_intended_at IS NOT NULL OR known.delivery_forgotten) THEN
+    IF job.publish_intended_at IS NULL
+       AND (existing.publish_intended_at IS NOT NULL OR existing.delivery_forgotten)
+    THEN
+        -- The journal's copy, made for a related job, is older than what the database knows.
         RETURN;
-    ELSIF known.delivery_forgotten THEN
+    ELSIF existing.delivery_forgotten THEN
         -- A person has learned from the partner that the file is there.
         SELECT 'Completed', NULL INTO job.status, job.failure_reason;
     ELSIF job.status IN ('Delivering', 'OutcomeUnknown')
-       AND known.status IN ('Completed', 'Failed')
-       AND known.attempt_id = job.attempt_id
+       AND existing.status IN ('Completed', 'Failed')
+       AND existing.attempt_id = job.attempt_id
     THEN
-        SELECT known.status, known.failure_reason INTO job.status, job.failure_reason;
+        -- The backup or an earlier line already has the outcome of this attempt.
+        SELECT existing.status, existing.failure_reason INTO job.status, job.failure_reason;
     ELSIF job.status = 'Delivering' THEN
         job.status := 'OutcomeUnknown';
     ELSIF job.status = 'Running' THEN
         SELECT 'Queued', NULL, NULL, NULL INTO job.status, job.attempt_id, job.claimed_by, job.stop_request_id;
     END IF;
+    -- The job is marked as correct in the database's present history (sql/history/lost_commits.sql), and has no lease.
     SELECT system, timeline, NULL
     INTO job.known_system, job.known_timeline, job.lease_expires_at
     FROM database_history();
+    -- `standing_orders` has the settings for automatic retry. The row that created this job may be lost, and its id
+    -- used again since.
     job.standing_order_id := (
         SELECT id FROM standing_orders WHERE id = job.standing_order_id AND recorded_at < job.created_at
     );
+    -- `restore_files` sets `upload_id` once the upload exists.
     INSERT INTO deliveries
     SELECT *
-    FROM jsonb_populate_record(NULL::deliveries, (written -> 'delivery') - 'upload_id' - 'deadline_missed')
+    FROM jsonb_populate_record(NULL::deliveries, (job_json -> 'delivery') - 'upload_id' - 'deadline_missed')
     ON CONFLICT DO NOTHING;
     -- The run's plan is restored too. It may have more pieces than the journals restore, and the run then builds the
     -- missing ones again.
     UPDATE deliveries AS run
-    SET (last_piece, planned_pieces, pieces_built_at) = (was.last_piece, was.planned_pieces, was.pieces_built_at)
-    FROM jsonb_populate_record(NULL::deliveries, written -> 'delivery') AS was
+    SET (last_piece, planned_pieces, pieces_built_at)
+        = (journaled.last_piece, journaled.planned_pieces, journaled.pieces_built_at)
+    FROM jsonb_populate_record(NULL::deliveries, job_json -> 'delivery') AS journaled
     WHERE run.tenant_id = job.tenant_id
       AND run.delivery_key = job.delivery_key
-      AND was.last_piece > coalesce(run.last_piece, 0);
+      AND journaled.last_piece > coalesce(run.last_piece, 0);
     INSERT INTO export_jobs
     SELECT job.*
     ON CONFLICT (id) DO UPDATE
@@ -254,11 +279,11 @@ BEGIN
     );
     INSERT INTO cancellation_requests
     SELECT *
-    FROM jsonb_populate_recordset(NULL::cancellation_requests, written -> 'cancellations')
+    FROM jsonb_populate_recordset(NULL::cancellation_requests, job_json -> 'cancellations')
     ON CONFLICT DO NOTHING;
     INSERT INTO export_attempt_events (job_id, attempt_id, kind, version, worker_id, observed_by, detail, recorded_at)
     SELECT job.id, job.attempt_id, kind, version, worker_id, observed_by, detail, recorded_at
-    FROM jsonb_populate_recordset(NULL::export_attempt_events, written -> 'events') AS event
+    FROM jsonb_populate_recordset(NULL::export_attempt_events, job_json -> 'events') AS event
     WHERE job.attempt_id IS NOT NULL
       AND NOT EXISTS (
           SELECT FROM export_attempt_events
@@ -267,28 +292,32 @@ BEGIN
     ON CONFLICT DO NOTHING;
     INSERT INTO idempotency_keys
     SELECT *
-    FROM jsonb_populate_recordset(NULL::idempotency_keys, written -> 'requests')
+    FROM jsonb_populate_recordset(NULL::idempotency_keys, job_json -> 'requests')
     ON CONFLICT DO NOTHING;
+    -- A partner's API may have replied with ids, by which its answers name this delivery.
     PERFORM keep_reply_fields(job.id, job.attempt_id, detail -> 'api') FROM export_attempt_events
     WHERE job_id = job.id AND attempt_id = job.attempt_id AND detail ? 'api';
+    -- In the backup, the job may still be waiting for its final name to become free.
     DELETE FROM name_waits WHERE job_id = job.id;
-    PERFORM restore_turn(jsonb_populate_record(NULL::turns, written -> 'turn')) WHERE written ->> 'turn' IS NOT NULL;
-    PERFORM restore_files(job, written);
-    IF bound.job_id IS NOT NULL THEN
-        bound.chain := restore_period(job, bound, written -> 'schedule');
-        INSERT INTO scheduled_jobs SELECT bound.* ON CONFLICT DO NOTHING;
+    PERFORM restore_turn(jsonb_populate_record(NULL::turns, job_json -> 'turn'))
+    WHERE job_json ->> 'turn' IS NOT NULL;
+    PERFORM restore_files(job, job_json);
+    IF scheduled.job_id IS NOT NULL THEN
+        scheduled.chain := restore_period(job, scheduled, job_json -> 'schedule');
+        INSERT INTO scheduled_jobs SELECT scheduled.* ON CONFLICT DO NOTHING;
     END IF;
     IF job.status = 'OutcomeUnknown' THEN
         INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, detail)
         SELECT job.id, job.attempt_id, 'ResolvedByRecovery', 'database recover',
                '{"outcome": "OutcomeUnknown", "from_journal": true}'
-        WHERE written #>> '{job,status}' = 'Delivering'
+        WHERE job_json #>> '{job,status}' = 'Delivering'
         ON CONFLICT DO NOTHING;
         INSERT INTO looks (job_id, attempt_id, purpose, next_at)
         VALUES (job.id, job.attempt_id, 'outcome', clock_timestamp())
         ON CONFLICT DO NOTHING;
     END IF;
-    IF job.status IS DISTINCT FROM known.status THEN
+    IF job.status IS DISTINCT FROM existing.status THEN
+        -- The triggers are disabled, so the event is written and the ledger updated here.
         PERFORM announce_state(job);
         PERFORM review_row_batch(batch_id, false) FROM rows_in_file_of(job);
     END IF;
@@ -301,31 +330,37 @@ CREATE FUNCTION restore_delivery(line journal_lines) RETURNS void LANGUAGE plpgs
 DECLARE
     entry jsonb := line.content;
     outcome jsonb := (SELECT content FROM journal_lines WHERE attempt_id = line.attempt_id AND part = 'outcome');
-    first export_jobs := jsonb_populate_record(
+    -- The job that a request or schedule created: the set, run or original of the published job, or else that job
+    -- itself.
+    first_job export_jobs := jsonb_populate_record(
         NULL::export_jobs, coalesce(entry #> '{relatives,0,job}', entry #> '{own,job}')
     );
     repeated export_jobs;
-    own export_jobs;
+    published export_jobs;
 BEGIN
-    IF NOT EXISTS (SELECT FROM destinations WHERE id = first.destination_id) THEN
+    IF NOT EXISTS (SELECT FROM destinations WHERE id = first_job.destination_id) THEN
         RAISE EXCEPTION 'its destination is newer than the backup; start a host that serves it' USING ERRCODE = 'WB030';
     END IF;
     -- A client may have repeated its request in recovery mode, and so created another job with this delivery key. If
     -- that job is for the same delivery, the delivery is restored under its id, which is the one that the client has.
     SELECT * INTO repeated
     FROM export_jobs
-    WHERE tenant_id = first.tenant_id
-      AND delivery_key = first.delivery_key
+    WHERE tenant_id = first_job.tenant_id
+      AND delivery_key = first_job.delivery_key
       AND replaces_job_id IS NULL
-      AND id <> first.id;
+      AND id <> first_job.id;
     IF FOUND THEN
-        IF (repeated.destination_id, repeated.scope) <> (first.destination_id, first.scope) AND first.version = 1
-           OR (repeated.attempt_count > 0 AND repeated.created_at <> first.created_at)
+        -- It is not the same delivery if its destination or scope differs although the lost job was never edited
+        -- (version 1), or if it has another uploaded file. Nor can it be taken over once it has run. An equal
+        -- `created_at` shows that its attempts came from an earlier line of this delivery.
+        IF (repeated.destination_id, repeated.scope) <> (first_job.destination_id, first_job.scope)
+               AND first_job.version = 1
+           OR (repeated.attempt_count > 0 AND repeated.created_at <> first_job.created_at)
            OR EXISTS (
                SELECT FROM deliveries
                JOIN uploads ON id = upload_id
-               WHERE tenant_id = first.tenant_id
-                 AND delivery_key = first.delivery_key
+               WHERE tenant_id = first_job.tenant_id
+                 AND delivery_key = first_job.delivery_key
                  AND NOT coalesce(entry #> '{own,uploads}', '[]') @> jsonb_build_array(
                      jsonb_build_object('sha256', sha256)
                  )
@@ -333,45 +368,52 @@ BEGIN
         THEN
             RAISE EXCEPTION 'another job has got its key since the restore' USING ERRCODE = 'WB030';
         END IF;
-        entry := replace(entry::text, first.id::text, repeated.id::text)::jsonb;
+        entry := replace(entry::text, first_job.id::text, repeated.id::text)::jsonb;
     END IF;
-    -- A repeated request may also have created a job with another delivery key, which would send the file again.
+    -- A repeated request may also have created a job with another delivery key, which would send the file again. It is
+    -- found by the request's idempotency key, whose `answer` is the stored response.
     SELECT job.* INTO repeated
     FROM jsonb_populate_recordset(
         NULL::idempotency_keys, coalesce(entry #> '{relatives,0,requests}', entry #> '{own,requests}')
     ) AS lost
     JOIN idempotency_keys AS again USING (tenant_id, key)
     JOIN export_jobs AS job ON job.id = (again.answer ->> 'job')::uuid
-    WHERE job.delivery_key <> first.delivery_key AND job.status = 'Queued';
+    WHERE job.delivery_key <> first_job.delivery_key AND job.status = 'Queued';
     IF FOUND THEN
         RAISE EXCEPTION 'its request was repeated since the restore; settle the job % as delivered, and repeat this',
             repeated.id
             USING ERRCODE = 'WB030';
     END IF;
-    own := jsonb_populate_record(NULL::export_jobs, (entry #> '{own,job}') || coalesce(outcome, '{}'));
-    own.publish_intended_at := line.fenced_at;
+    published := jsonb_populate_record(NULL::export_jobs, (entry #> '{own,job}') || coalesce(outcome, '{}'));
+    published.publish_intended_at := line.fenced_at;
     -- All members of a set are created together, and are restored from the entry of its first file.
     IF (entry #>> '{own,delivery,position_in_set}')::integer > 1
-       AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = own.member_of AND delivery_key = own.delivery_key)
+       AND NOT EXISTS (
+           SELECT FROM export_jobs WHERE member_of = published.member_of AND delivery_key = published.delivery_key
+       )
     THEN
         RAISE EXCEPTION 'no journal has the first file of its set' USING ERRCODE = 'WB030';
     END IF;
     PERFORM restore_job(relative) FROM jsonb_array_elements(entry -> 'relatives') AS relative;
     PERFORM restore_job(
         (entry -> 'own') || jsonb_build_object(
-            'job', own,
+            'job', published,
             'events', (entry #> '{own,events}') || jsonb_build_object(
                 'kind', 'PublishIntended',
-                'worker_id', own.claimed_by,
+                'worker_id', published.claimed_by,
                 'detail', entry -> 'fence',
                 'recorded_at', line.fenced_at
             ) || coalesce(outcome -> 'events', '[]')
         )
     );
+    -- `looks_until` is the time until which the host was going to check for the partner's acknowledgment.
     INSERT INTO looks (job_id, attempt_id, purpose, next_at, until)
-    SELECT own.id, own.attempt_id, 'acknowledgment', clock_timestamp(), (outcome ->> 'looks_until')::timestamptz
+    SELECT published.id, published.attempt_id, 'acknowledgment', clock_timestamp(),
+           (outcome ->> 'looks_until')::timestamptz
     WHERE outcome ->> 'looks_until' IS NOT NULL ON CONFLICT DO NOTHING;
-    UPDATE journal_lines SET is_returned = true, job_id = own.id, lacks_rows = NOT restore_rows(own, entry -> 'batches')
+    -- `is_returned` marks the line as restored, and `lacks_rows` says that a ledger is still incomplete.
+    UPDATE journal_lines
+    SET is_returned = true, job_id = published.id, lacks_rows = NOT restore_rows(published, entry -> 'batches')
     WHERE attempt_id = line.attempt_id AND part = 'publish';
 END $$;
 COMMENT ON FUNCTION restore_delivery IS

@@ -1,27 +1,33 @@
--- Keeps write-offs and skips of rows from being lost in a restore, after which those rows would be sent.
+-- Keeps write-offs and skips of rows from being lost in a restore, after which those rows would be sent. Both are a
+-- person's decision that rows count as sent although no file has delivered them, and are batches of the kind `skip`.
 --
 -- `note_write_off` makes an audit entry for each such decision (`write_off_rows`), and for each decision to send rows
--- again (`resend_rows`). Hosts copy these entries to their journals together with the rows, and a recovery records the
--- written-off rows as skipped. `row_records` has the ledgers, and `row_debts` the owed rows. In `journal_lines`,
--- `is_returned` means that a line has been restored.
+-- again (`resend_rows`). Hosts copy these entries to their journals together with the rows, which are under the key
+-- `write_off` for both actions. A recovery records the written-off rows as skipped.
+--
+-- `row_records` has the ledgers, and `row_debts` the owed rows. `journal_lines` has the imported lines of the journals.
+-- There, `part` is `request` for an audit entry, and `is_returned` means that a line has been restored.
 
-CREATE FUNCTION journal_write_off(noted jsonb) RETURNS jsonb LANGUAGE sql STABLE AS $$
+CREATE FUNCTION journal_write_off(audit_detail jsonb) RETURNS jsonb LANGUAGE sql STABLE AS $$
     SELECT jsonb_build_object(
         'batch', batch,
         'record', ledger,
         'rows', coalesce(packed_rows(batch.id, lower(positions) >> 14, positions), '')
     )
     FROM row_batches AS batch
-    JOIN row_records AS ledger ON ledger.id = record_id, CAST(noted ->> 'positions' AS int4multirange) AS positions
-    WHERE batch.id = (noted ->> 'batch')::bigint
+    JOIN row_records AS ledger ON ledger.id = record_id,
+         CAST(audit_detail ->> 'positions' AS int4multirange) AS positions
+    WHERE batch.id = (audit_detail ->> 'batch')::bigint
 $$;
 COMMENT ON FUNCTION journal_write_off IS
-    'Returns what a journal stores for an audit entry of note_write_off: the batch, its ledger and the packed rows. '
-    'noted is the detail of that entry.';
+    'Returns what a journal stores for an audit entry of note_write_off: the batch, its ledger (record) and the packed '
+    'rows. audit_detail has the id of the batch and the positions of the rows in it, which all lie in one chunk of '
+    '16,384 (position >> 14).';
 
 CREATE FUNCTION write_offs_await_journal(OUT is_awaited boolean, OUT has_worker boolean)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT
+        -- `audit_copied_to` is the last audit entry that a journal has dealt with. One journal is enough.
         EXISTS (SELECT FROM audit WHERE id > (SELECT max(audit_copied_to) FROM journals) AND action = 'write_off_rows'),
         EXISTS (
             SELECT FROM hosts
@@ -38,20 +44,21 @@ GRANT EXECUTE ON FUNCTION write_offs_await_journal TO waybill_api, waybill_worke
 CREATE FUNCTION restore_write_off(line journal_lines) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     entry audit := jsonb_populate_record(NULL::audit, line.content -> 'entry');
-    written jsonb := line.content -> 'write_off';
-    was row_batches := jsonb_populate_record(NULL::row_batches, written -> 'batch');
-    known row_records := restore_ledger(entry.target::uuid, written -> 'record');
-    own row_batches;
+    rows_json jsonb := line.content -> 'write_off';
+    lost_batch row_batches := jsonb_populate_record(NULL::row_batches, rows_json -> 'batch');
+    -- The ledger in this database. The target of the audit entry is its destination.
+    known row_records := restore_ledger(entry.target::uuid, rows_json -> 'record');
+    skip_batch row_batches;
 BEGIN
     IF known.id IS NULL THEN
         RETURN;
     END IF;
     UPDATE journal_lines SET is_returned = true WHERE attempt_id = line.attempt_id;
     IF entry.action = 'resend_rows' THEN
-        -- This is repeated only for rows that were skipped or written off. A row that was delivered is sent again only
-        -- if a person repeats the request, because the partner may have accepted it since.
+        -- The decision is restored only for rows that were skipped or written off. A row that was delivered is sent
+        -- again only if a person repeats the request, because the partner may have accepted it since.
         PERFORM mark_rows_to_send_again(known.id, array_agg(key), entry.actor, entry.detail ->> 'reason')
-        FROM journaled_rows(written), batch_of_sent_row(key) AS sent_in
+        FROM journaled_rows(rows_json), batch_of_sent_row(key) AS sent_in
         WHERE sent_in.kind = 'skip' AND sent_in.began_at < entry.recorded_at
         HAVING count(*) > 0;
         RETURN;
@@ -60,11 +67,12 @@ BEGIN
         record_id, kind, decided_by, reason, send, began_at, built_at, is_open, rows_read, rows_taken, since,
         scope_digest
     )
-    SELECT known.id, 'skip', entry.actor, entry.detail ->> 'reason', was.send, entry.recorded_at, entry.recorded_at,
-           false, was.rows_read, count(*), was.since, was.scope_digest
-    FROM journaled_rows(written)
-    RETURNING * INTO own;
-    PERFORM restore_entries(own, written);
+    SELECT known.id, 'skip', entry.actor, entry.detail ->> 'reason', lost_batch.send,
+           entry.recorded_at, entry.recorded_at,
+           false, lost_batch.rows_read, count(*), lost_batch.since, lost_batch.scope_digest
+    FROM journaled_rows(rows_json)
+    RETURNING * INTO skip_batch;
+    PERFORM restore_entries(skip_batch, rows_json);
 END $$;
 COMMENT ON FUNCTION restore_write_off IS
     'Restores one lost decision about rows from a journal line. It records the rows of a write-off as skipped, and '
@@ -72,9 +80,9 @@ COMMENT ON FUNCTION restore_write_off IS
 
 CREATE FUNCTION restore_rows_to_send_again() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    rest record;
+    remaining record;
 BEGIN
-    FOR rest IN
+    FOR remaining IN
         -- `still_sent` means that the row counts as sent because of a batch from before the request, so no restored
         -- file has sent it again. If that holds for all rows of a request, a person can safely repeat it.
         WITH requested AS (
@@ -88,10 +96,10 @@ BEGIN
         SELECT record_id, actor, given, array_agg(DISTINCT key) AS keys FROM requested
         WHERE still_sent AND NOT can_be_repeated AND filters_sent_rows(record_id) GROUP BY record_id, actor, given
     LOOP
-        PERFORM mark_rows_to_send_again(rest.record_id, rest.keys, rest.actor, rest.given);
-        -- The partner may have accepted these rows since, so they wait for a person's decision.
-        UPDATE row_debts SET why = 'unsure' WHERE key = ANY (rest.keys);
-        PERFORM report_stuck_owed_rows(rest.record_id);
+        PERFORM mark_rows_to_send_again(remaining.record_id, remaining.keys, remaining.actor, remaining.given);
+        -- The partner may have accepted these rows since. `unsure` makes them wait for a person's decision.
+        UPDATE row_debts SET why = 'unsure' WHERE key = ANY (remaining.keys);
+        PERFORM report_stuck_owed_rows(remaining.record_id);
     END LOOP;
 END $$;
 COMMENT ON FUNCTION restore_rows_to_send_again IS
