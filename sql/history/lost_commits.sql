@@ -2,7 +2,8 @@
 --
 -- The database's "history" is a pair of a system identifier and a timeline. Jobs, schedules, counters, ledgers and
 -- automatic retries store the history in which they are known to be correct, as `known_system` and `known_timeline`. In
--- any other history they wait for a person.
+-- any other history they wait for a person. `database_origin` has the original history, which needs no acceptance.
+-- `restores` has the restores that a person or a host has declared.
 --
 -- `accepted_losses` has a row for each acceptance (`waybill database accept` or `recover`), which covers one job or, if
 -- `job_id` is null, all jobs. `fences_intact` declares that no publish fence was lost. `standing` also accepts later
@@ -16,6 +17,8 @@
 -- which applies to one system identifier, does not cover them.
 CREATE FUNCTION database_history(OUT system bigint, OUT timeline bigint) LANGUAGE plpgsql STABLE AS $$
 BEGIN
+    -- `#` is exclusive or, so the identifier is unchanged while the object id is the original one and no restore was
+    -- declared. The timeline is the first eight hexadecimal digits of the current WAL file's name.
     SELECT control.system_identifier
                # (origin.jobs_oid # 'public.export_jobs'::regclass::oid::bigint)
                # coalesce((SELECT mark FROM public.restores ORDER BY id DESC LIMIT 1), 0),
@@ -50,6 +53,7 @@ BEGIN
                               WHERE lost.id < accepted.id AND lost.job_id IS NULL AND lost.system = here.system
                                 AND NOT (lost.standing AND lost.fences_intact) AND lost.timeline > known_timeline));
     END IF;
+    -- A job needs an acceptance, for itself or for all jobs, that was made in this history or in advance.
     RETURN EXISTS (
         SELECT FROM public.accepted_losses AS accepted
         WHERE (accepted.job_id IS NULL OR accepted.job_id = job)
@@ -118,8 +122,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION check_witnessed_fence IS
     'Checks that the database has a publish fence that a host saw committed. If the fence is missing, records it in '
-    'forgotten_fences, and declares a restore unless the installation is already in recovery mode. Returns true if the '
-    'loss was not known before.';
+    'forgotten_fences, the list of publishes that are known to be lost, and declares a restore unless the installation '
+    'is already in recovery mode. Returns true if the loss was not known before.';
 GRANT EXECUTE ON FUNCTION check_witnessed_fence TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
@@ -127,10 +131,13 @@ CREATE FUNCTION may_have_lost_rules(destination uuid) RETURNS boolean
 LANGUAGE sql STABLE
 RETURN installation_in_recovery_mode()
     OR (
+        -- `in_force_since` marks the active version. A destination without one is new, and has no rules to lose.
         EXISTS (SELECT FROM destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL)
         AND EXISTS (
             SELECT FROM (SELECT * FROM accepted_losses WHERE job_id IS NULL ORDER BY id DESC LIMIT 1) AS accepted
             WHERE NOT (accepted.standing AND accepted.fences_intact)
+              -- No host has served the destination since that acceptance. As in `is_still_served`, a host counts as
+              -- running for 30 seconds after it was last seen.
               AND NOT EXISTS (
                   SELECT FROM served_versions AS served
                   LEFT JOIN hosts AS process ON process.id = served.host_id
@@ -147,9 +154,9 @@ RETURN installation_in_recovery_mode()
         )
     );
 COMMENT ON FUNCTION may_have_lost_rules IS
-    'True if a restore may have lost changes to a destination''s rules. That holds in recovery mode, and afterwards '
-    'until a host has served the destination again. A schedule or counter that appears during this time looks new, but '
-    'may already have been in use after the backup.';
+    'True if a restore may have lost changes to a destination''s rules, the settings that are stored in the database. '
+    'That holds in recovery mode, and afterwards until a host has served the destination again. A schedule or counter '
+    'that appears during this time looks new, but may already have been in use after the backup.';
 
 CREATE FUNCTION was_lost_since(moment timestamptz) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -160,6 +167,8 @@ BEGIN
             WHERE job_id IS NULL
               AND NOT (standing AND fences_intact)
               AND recorded_at > moment
+              -- `recovered_losses` has the losses that were restored from journals. `is_in_doubt` means that a ledger
+              -- needed a person all the same.
               AND NOT EXISTS (SELECT FROM public.recovered_losses WHERE loss_id = id AND NOT is_in_doubt)
         );
 END $$;

@@ -1,8 +1,11 @@
 -- Enforces recovery mode. After a restore or failover, the database may lack deliveries that did happen, so nothing is
--- sent and no failure is concluded until a person accepts the loss. lost_commits.sql detects the loss.
+-- sent and no failure is concluded until a person accepts the loss. lost_commits.sql detects the loss: `known_system`
+-- and `known_timeline` identify the database in which a row was written, and `history_is_known` says whether it can
+-- still be trusted.
 --
 -- The triggers, whose names begin with `hold_`, skip a write instead of raising an error. Other statements thus need no
--- condition of their own for recovery mode. `standing_orders` has each destination's settings for automatic retry.
+-- condition of their own for recovery mode. `standing_orders` has each destination's settings for automatic retry. The
+-- newest row applies, and its `times` is the number of retries, or 0 if they are turned off.
 
 CREATE FUNCTION job_in_recovery_mode(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -34,8 +37,9 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_job_in_recovery_mode IS
-    'Skips every change to a job in recovery mode, unless the job is recorded as delivered or is settled by a named '
-    'person. To the writer, it looks as if the statement matched no row.';
+    'Skips a change to the status, version, stop request or publish fence of a job in recovery mode, unless the job is '
+    'recorded as delivered or is settled by a named person. To the writer, it looks as if the statement matched no '
+    'row.';
 
 -- The trigger does not skip a purge, because the purge's statement would still delete the job's events. That statement
 -- checks for recovery mode itself.
@@ -73,14 +77,14 @@ CREATE TRIGGER hold_update BEFORE UPDATE OF deadline_missed ON deliveries FOR EA
 CREATE FUNCTION close_job_in_recovery_mode(tenant uuid, job uuid) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    UPDATE public.export_jobs AS closed
+    UPDATE public.export_jobs AS this_job
     SET status = 'Completed', delivery_forgotten = true, lease_expires_at = NULL, failure_reason = NULL
     WHERE tenant_id = tenant AND id = job AND NOT delivery_forgotten
-      AND ((status IN ('Queued', 'Running', 'Delivering') AND public.job_in_recovery_mode(closed))
+      AND ((status IN ('Queued', 'Running', 'Delivering') AND public.job_in_recovery_mode(this_job))
            -- The job failed, but a replacement that was lost in the restore may have delivered its key.
-           OR (status = 'Failed' AND replaces_job_id IS NULL AND public.job_in_recovery_mode(closed)
+           OR (status = 'Failed' AND replaces_job_id IS NULL AND public.job_in_recovery_mode(this_job)
                AND NOT EXISTS (SELECT FROM public.export_jobs AS other
-                               WHERE other.tenant_id = tenant AND other.delivery_key = closed.delivery_key
+                               WHERE other.tenant_id = tenant AND other.delivery_key = this_job.delivery_key
                                  AND other.status IN ('Queued', 'Running', 'Delivering', 'Completed')))
            -- The job ran again after the loss was accepted, and found its final name occupied. The file with that name
            -- may be its own, sent after the backup.
@@ -91,6 +95,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION close_job_in_recovery_mode IS
     'Records a job as delivered when a person has learned that the partner has its file, and marks it with '
-    'delivery_forgotten. This transition is not in allowed_transitions, and is possible only for a job that a restore '
-    'has affected. Returns false if the job does not qualify.';
+    'delivery_forgotten, which says that the database lacks its publish. This transition is not in '
+    'allowed_transitions, and is possible only for a job that a restore has affected. Returns false if the job does '
+    'not qualify.';
 GRANT EXECUTE ON FUNCTION close_job_in_recovery_mode TO waybill_corrector;
