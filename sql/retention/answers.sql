@@ -1,6 +1,10 @@
 -- Decides how long the content of a partner's answer is kept, and removes the text that was copied from it at the same
--- time. The content is stored in `uploads`, which files.sql cleans up. The columns named `words` have the identifiers
--- by which an answer names a row.
+-- time. The content is stored in `uploads`, which files.sql cleans up. `text_upload_id` is the text into which a reader
+-- has converted it.
+--
+-- An answer has a part (`answer_parts`) for each file that it is about, and `answer_rows` has what a part says about
+-- single rows. The columns named `words` have the identifiers by which an answer names a row. `manual_matches` has the
+-- jobs that people have matched to an answer, and `answer_differences` what changed when it was read again.
 
 CREATE FUNCTION answer_is_needed(upload uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -12,15 +16,17 @@ BEGIN
           AND (
               needs_person
               OR read_at IS NULL
+              -- The retention time counts from when the answer was found in the partner's folder.
               OR listed_at + make_interval(
                   secs => coalesce(
                       (
                           -- Use the present setting of the reader that read the answer, or else the longest of any
                           -- reader. Without readers, use the setting stored with the answer.
-                          SELECT own ->> 'keep_seconds'
-                          FROM answer_readers_in(destinations.rules) AS own
-                          ORDER BY (outcome = 'read' AND reader_key(own) = reader_key(answer.rules)) IS TRUE DESC,
-                                   own -> 'keep_seconds' DESC LIMIT 1
+                          SELECT reader_settings ->> 'keep_seconds'
+                          FROM answer_readers_in(destinations.rules) AS reader_settings
+                          ORDER BY (outcome = 'read' AND reader_key(reader_settings) = reader_key(answer.rules))
+                                       IS TRUE DESC,
+                                   reader_settings -> 'keep_seconds' DESC LIMIT 1
                       ),
                       answer.rules ->> 'keep_seconds'
                   )::float8

@@ -4,35 +4,43 @@
 -- (`kept_files`), and partners' answers. Removal has two steps. Setting `removed_at` retires the upload, so that no job
 -- may rely on it, and `erase_upload` then deletes its content. `review_at` says when to examine an upload again.
 -- `looks` has the planned checks of the partner's server.
+--
+-- A kept file has up to three uploads: the file as it is sent (`upload_id`), its content before encryption
+-- (`clear_upload_id`), and its first rows for an approver (`rows_upload_id`).
 
 CREATE FUNCTION kept_file_is_needed(kept kept_files) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = kept.job_id);
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = kept.job_id);
 BEGIN
-    RETURN own.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
+    RETURN job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
         -- The partner's server is still being checked, so the partner may yet refuse the file.
-        OR EXISTS (SELECT FROM looks WHERE job_id = own.id AND ended_at IS NULL)
+        OR EXISTS (SELECT FROM looks WHERE job_id = job.id AND ended_at IS NULL)
+        -- `owed_key` is the delivery key of the job, or of its set. `dismissed` means given up, and `rows_settled` that
+        -- the file failed or was refused, but none of its rows is still owed.
         OR (
-            state_of_file(file_facts(own.tenant_id, owed_key(own))) NOT IN (
+            state_of_file(file_facts(job.tenant_id, owed_key(job))) NOT IN (
                 'delivered', 'nothing_to_send', 'canceled', 'dismissed'
             )
-            AND (delivery_state(own.tenant_id, owed_key(own))).state <> 'rows_settled'
+            AND (delivery_state(job.tenant_id, owed_key(job))).state <> 'rows_settled'
         );
 END $$;
 COMMENT ON FUNCTION kept_file_is_needed IS
     'True while the delivery or set that a kept file belongs to is in progress, or needs attention.';
 
-CREATE FUNCTION remove_kept_files(named uuid) RETURNS text
+CREATE FUNCTION remove_kept_files(of_job uuid) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    -- The job that stands for the whole delivery: the set of a member, or the original of a replacement.
     original export_jobs := (
         SELECT one
         FROM export_jobs AS one
-        WHERE id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = named)
+        WHERE id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = of_job)
     );
     -- A resend shares the files of the first delivery, and only the first delivery refers to the uploaded file.
-    first export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id));
+    first_delivery export_jobs := (
+        SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id)
+    );
     jobs uuid[] := ARRAY(
         SELECT id
         FROM export_jobs
@@ -40,7 +48,7 @@ DECLARE
         UNION
         SELECT id
         FROM export_jobs
-        WHERE tenant_id = original.tenant_id AND delivery_key IN (original.delivery_key, first.delivery_key)
+        WHERE tenant_id = original.tenant_id AND delivery_key IN (original.delivery_key, first_delivery.delivery_key)
     );
     stored uuid[];
 BEGIN
@@ -57,7 +65,7 @@ BEGIN
                       (
                           SELECT upload_id
                           FROM deliveries
-                          WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key
+                          WHERE tenant_id = first_delivery.tenant_id AND delivery_key = first_delivery.delivery_key
                       )
                   ]
               )
@@ -81,12 +89,12 @@ BEGIN
     RETURN 'Removed';
 END $$;
 COMMENT ON FUNCTION remove_kept_files IS
-    'Retires the kept files and the uploaded file of the delivery of the job "named", before their retention time '
-    'ends. The next sweep erases their content. Returns Removed, NotKept if there are no such files, Held in recovery '
-    'mode, or StillNeeded.';
+    'Retires the kept files and the uploaded file of a job''s delivery, before their retention time ends. The next '
+    'sweep erases their content. Returns Removed, NotKept if there are no such files, Held in recovery mode, or '
+    'StillNeeded.';
 GRANT EXECUTE ON FUNCTION remove_kept_files TO waybill_api;
 
-CREATE FUNCTION upload_is_needed(upload uuid, keep interval) RETURNS boolean
+CREATE FUNCTION upload_is_needed(upload uuid, keep_for interval) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN answer_is_needed(upload) OR coalesce((
@@ -96,15 +104,18 @@ BEGIN
                          OR EXISTS (SELECT FROM looks WHERE job_id = job.id AND ended_at IS NULL)) THEN true
             -- A person may yet correct the outcome to not delivered, and the replacement would need the file.
             WHEN bool_or(job.status = 'Completed')
-                THEN max(coalesce(job.publish_intended_at, job.created_at)) + keep > clock_timestamp()
-            ELSE bool_or(job.id = key.original_job_id
+                THEN max(coalesce(job.publish_intended_at, job.created_at)) + keep_for > clock_timestamp()
+            -- If the original job has failed, a retry needs the file. That does not apply to an occupied final name,
+            -- unless it is a reused name that an earlier file blocked. A job that was canceled, stopped or rejected has
+            -- no `failure_reason`, and needs nothing.
+            ELSE bool_or(job.id = delivery.original_job_id
                          AND (job.failure_reason <> 'FinalNameOccupied' OR EXISTS (SELECT FROM blocking_file(job)))) END
-        FROM deliveries AS key JOIN export_jobs AS job USING (tenant_id, delivery_key)
-        WHERE key.upload_id = upload), false);
+        FROM deliveries AS delivery JOIN export_jobs AS job USING (tenant_id, delivery_key)
+        WHERE delivery.upload_id = upload), false);
 END $$;
 COMMENT ON FUNCTION upload_is_needed IS
     'True while an answer needs this upload, or the job that was created with it or a replacement may still need it. '
-    'keep is how long an uploaded file is kept after its delivery.';
+    'keep_for is how long an uploaded file is kept after its delivery.';
 
 CREATE FUNCTION erase_upload(upload uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -120,7 +131,7 @@ COMMENT ON FUNCTION erase_upload IS
     'is not retired.';
 GRANT EXECUTE ON FUNCTION erase_upload TO waybill_recovery;
 
-CREATE FUNCTION retire_uploads(keep interval, with_bucket boolean) RETURNS SETOF uploads
+CREATE FUNCTION retire_uploads(keep_for interval, with_bucket boolean) RETURNS SETOF uploads
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
@@ -137,13 +148,18 @@ BEGIN
         ORDER BY review_at LIMIT 1000
         FOR UPDATE SKIP LOCKED
     );
+    -- Each of the three reasons to keep an upload gives a time for its next review, or null if it does not apply.
+    -- Without any, the upload is retired. It still gets a review, so that it is returned again if erasing it fails.
     UPDATE uploads
-    SET review_at = coalesce(CASE WHEN removed_at IS NULL THEN next.at END, clock_timestamp() + least(keep, '1 hour')),
+    SET review_at = coalesce(
+            CASE WHEN removed_at IS NULL THEN next.at END, clock_timestamp() + least(keep_for, '1 hour')
+        ),
         removed_at = coalesce(removed_at, CASE WHEN next.at IS NULL THEN clock_timestamp() END)
     FROM (
         SELECT upload,
                least(
-                   CASE WHEN upload_is_needed(upload, keep) THEN clock_timestamp() + least(keep, '1 hour') END,
+                   CASE WHEN upload_is_needed(upload, keep_for) THEN clock_timestamp() + least(keep_for, '1 hour') END,
+                   -- The destination's `keep_files` setting.
                    (SELECT until FROM kept_until(upload) AS until WHERE until > clock_timestamp()),
                    -- Most deliveries settle soon, so a young file is reviewed often.
                    (
@@ -160,6 +176,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION retire_uploads IS
     'Examines up to 1,000 uploads that are due for review, and retires those that nothing can need any more. Returns '
-    'the retired ones, whose content the caller erases. with_bucket includes uploads in a bucket. Does nothing in '
-    'recovery mode.';
+    'the retired ones, whose content the caller erases. keep_for is how long an uploaded file is kept after its '
+    'delivery, and with_bucket includes uploads in a bucket. Does nothing in recovery mode.';
 GRANT EXECUTE ON FUNCTION retire_uploads TO waybill_recovery;

@@ -1,6 +1,10 @@
 -- Removes the value of a piece when its history is purged. The value, such as an order number, is what the query was
--- split by, and can appear in file names and messages, where it is masked. The file's final name is replaced by a
--- digest, so that the name still cannot be used again. `quotes` has the identifiers that an answer can quote.
+-- split by, and can appear in file names and messages, where `without_value` masks it. In `final_names` and
+-- `final_name_uses`, which reserve names on the partner's server, the name is replaced by a digest, so that it still
+-- cannot be used again.
+--
+-- `quotes` has the identifiers that an answer can quote, such as a file's name, its stem (the name without extension)
+-- and its reference. `incidents.announced` is what the last notification about an incident said.
 
 CREATE FUNCTION files_without_value(files jsonb, job uuid, piece_value text) RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
     SELECT jsonb_agg(
@@ -20,7 +24,7 @@ CREATE FUNCTION purge_piece_value(piece deliveries) RETURNS void LANGUAGE plpgsq
 DECLARE
     value text := piece.piece_value;
     job export_jobs;
-    as_listed jsonb;
+    has_this_job jsonb;
 BEGIN
     FOR job IN SELECT * FROM export_jobs WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key LOOP
         UPDATE file_references SET reference = without_value(reference, value)
@@ -35,15 +39,15 @@ BEGIN
         WHERE job_id = job.id AND type = 'job.contradicted';
         -- An incident stores the names of its files. They must be masked here, because that is impossible once the
         -- value is gone.
-        as_listed := jsonb_build_array(jsonb_build_object('job', job.id));
+        has_this_job := jsonb_build_array(jsonb_build_object('job', job.id));
         UPDATE events
         SET detail = jsonb_set(
             detail, '{incident,files}', files_without_value(detail #> '{incident,files}', job.id, value)
         )
-        WHERE type IN ('incident.opened', 'incident.closed') AND detail #> '{incident,files}' @> as_listed;
+        WHERE type IN ('incident.opened', 'incident.closed') AND detail #> '{incident,files}' @> has_this_job;
         UPDATE incidents
         SET announced = jsonb_set(announced, '{files}', files_without_value(announced -> 'files', job.id, value))
-        WHERE announced -> 'files' @> as_listed;
+        WHERE announced -> 'files' @> has_this_job;
         DELETE FROM quotes WHERE job_id = job.id AND kind IN ('name', 'stem', 'reference') AND strpos(quote, value) > 0;
     END LOOP;
     UPDATE final_names SET directory = '', folded_name = name_digest(directory, folded_name)

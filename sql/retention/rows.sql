@@ -1,68 +1,82 @@
 -- Purges old rows from a ledger. This happens only if the destination sets `keep_rows`, and only once the rows' file is
 -- settled.
 --
--- If a purge removed the key of a row that the query still returns, the next build would send that row again. A purge
--- cannot read the source, so builds record such rows in `reread_rows`, and the purge keeps their keys.
+-- If a purge removed the key of a row that the query still selects, the next build would send that row again. A purge
+-- cannot read the source, so builds record such rows in `reread_rows`, and the purge keeps their keys. A batch's
+-- `reads_since` is a guarantee: each already sent row that its build has read was taken, or recorded in `reread_rows`,
+-- at or after that time.
 --
--- `row_records` has the ledgers, and `of_record` is the id of one. A batch (`row_batches`) is the rows that one build
--- or one decision took, and `row_entries` has those rows. `has_debts` means that a batch may have owed rows.
+-- `row_records` has the ledgers, and `record_id` refers to one. A batch (`row_batches`) is the rows that one build or
+-- one decision took, and `row_entries` has those rows. `is_current` marks the entry because of which a row counts as
+-- sent. These columns of a batch are used here:
+-- - `is_open` means that it is not settled whether its rows have arrived.
+-- - `is_whole` means that its query gave it every row that was due.
+-- - `since` is the watermark with which its query ran, and `scope_digest` identifies the query's other parameters.
+-- - `has_debts` means that it may have owed rows, and `has_returns` that a bank has returned one of its payments.
+--
+-- A batch is purged in chunks of 16,384 positions (`position >> 14`). `OFFSET 0` makes the planner run a subquery as it
+-- is written, once for each row.
 
-CREATE FUNCTION note_rereads(named bigint, keys uuid[]) RETURNS void
+CREATE FUNCTION note_rereads(of_batch bigint, keys uuid[]) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
 BEGIN
-    PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+    -- `purge_rows` takes this lock too, so it cannot remove a key while the key is being recorded.
+    PERFORM FROM row_records WHERE id = this_batch.record_id FOR NO KEY UPDATE;
     -- A time that is recent enough is not updated, so that most builds write nothing.
     INSERT INTO reread_rows (key, read_at)
-    SELECT DISTINCT one, own.began_at
+    SELECT DISTINCT one, this_batch.began_at
     FROM unnest(keys) AS one
     WHERE coalesce(
         (SELECT read_at FROM reread_rows WHERE key = one),
         (SELECT began_at FROM row_batches WHERE id = (SELECT batch_id FROM row_entries WHERE key = one AND is_current))
-    ) < own.reads_since
+    ) < this_batch.reads_since
     ON CONFLICT (key) DO UPDATE SET read_at = excluded.read_at;
 END $$;
 COMMENT ON FUNCTION note_rereads IS
-    'Records that the build of the batch "named" has read these already sent rows again, within its usual lookback.';
+    'Records that the build of a batch has read these already sent rows again, within its usual lookback.';
 GRANT EXECUTE ON FUNCTION note_rereads TO waybill_worker;
 
 -- The time is counted back from the last builds, and not from the present, because a pause in building says nothing
 -- about what the query returns. A build without `reads_since` did not record what it read, so it may have read any row.
-CREATE FUNCTION keys_needed_since(of_record integer) RETURNS timestamptz LANGUAGE sql STABLE AS $$
+CREATE FUNCTION keys_needed_since(of_ledger integer) RETURNS timestamptz LANGUAGE sql STABLE AS $$
     SELECT coalesce(min(coalesce(reads_since, '-infinity')), '-infinity')
     FROM (
         SELECT DISTINCT ON (scope_digest) began_at, reads_since, max(began_at) OVER () AS latest
         FROM row_batches
-        WHERE record_id = of_record AND is_whole
+        WHERE record_id = of_ledger AND is_whole
         ORDER BY scope_digest, id DESC
     ) AS last_build
-    WHERE began_at >= latest - (SELECT keep_rows(of_record))
+    WHERE began_at >= latest - (SELECT keep_rows(of_ledger))
 $$;
 COMMENT ON FUNCTION keys_needed_since IS
-    'Returns the time from which a purge must keep keys. A row that was last read before it is no longer returned by '
-    'the query, in any scope that is in use.';
+    'Returns the time from which a purge must keep keys. A row that was last read before it is no longer selected by '
+    'the query, in any scope that is in use. A scope is in use if its last complete build is at most keep_rows older '
+    'than the ledger''s last one.';
 
 CREATE FUNCTION may_purge_rows(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    before timestamptz := statement_timestamp() - keep_rows(batch.record_id);
+    expired_before timestamptz := statement_timestamp() - keep_rows(batch.record_id);
 BEGIN
-    RETURN coalesce(coalesce(batch.built_at, batch.began_at) < before, false)
+    RETURN coalesce(coalesce(batch.built_at, batch.began_at) < expired_before, false)
         AND NOT installation_in_recovery_mode()
         AND NOT (status_of_batch(batch)).is_open
         -- An owed row keeps the watermark as early as it was for the batch that found the row. If the query then reads
-        -- purged rows, it cannot tell them from rows that were committed late.
+        -- purged rows, it cannot tell them from rows that were committed late. The limit lies halfway between the
+        -- purged time and now, as in `earliest_safe_watermark`, because the query subtracts its own lookback.
         AND NOT EXISTS (
             SELECT FROM row_batches AS origin
             WHERE record_id = batch.record_id
               AND has_debts
-              AND since < before + (statement_timestamp() - before) / 2
+              AND since < expired_before + (statement_timestamp() - expired_before) / 2
               AND EXISTS (SELECT FROM owed_rows_in(batch.record_id) WHERE batch_id = origin.id OFFSET 0)
         )
+        -- Rows that did not arrive must first be recorded as owed again, which the next build does.
         AND isempty(rows_to_owe_again(batch))
         AND NOT is_needed_for_returns(batch)
         -- A file may have been sent long after it was built.
-        AND NOT EXISTS (SELECT FROM jobs_with_batch(batch) WHERE (job).delivery_authorized_at >= before)
+        AND NOT EXISTS (SELECT FROM jobs_with_batch(batch) WHERE (job).delivery_authorized_at >= expired_before)
         -- The entries are needed while a file is kept, because only they can show that it is too outdated to send
         -- again.
         AND NOT EXISTS (
@@ -72,29 +86,29 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION may_purge_rows IS
-    'True if a batch may be purged: it is settled and older than keep_rows, and no owed row, possible return or kept '
-    'file depends on it.';
+    'True if a batch may be purged: it is settled and older than keep_rows, and no owed row, possible return of a '
+    'payment or kept file depends on it.';
 
 -- Sequential scans are turned off because a query plan that was cached for a few large batches would read the whole
 -- ledger again for each batch.
-CREATE FUNCTION rows_to_purge(of_record integer) RETURNS TABLE (batch bigint, chunk integer, read_before timestamptz)
+CREATE FUNCTION rows_to_purge(of_ledger integer) RETURNS TABLE (batch bigint, chunk integer, read_before timestamptz)
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     one row_batches;
     expired bigint[];
-    cutoff timestamptz := least(statement_timestamp() - keep_rows(of_record), keys_needed_since(of_record));
+    cutoff timestamptz := least(statement_timestamp() - keep_rows(of_ledger), keys_needed_since(of_ledger));
 BEGIN
     FOR one IN
         SELECT *
-        FROM row_batches AS own
-        WHERE record_id = of_record AND (is_open OR (SELECT true FROM row_entries WHERE batch_id = own.id LIMIT 1))
+        FROM row_batches AS unpurged
+        WHERE record_id = of_ledger AND (is_open OR (SELECT true FROM row_entries WHERE batch_id = unpurged.id LIMIT 1))
         ORDER BY id
     LOOP
         -- Batches are purged strictly in order. If a row's newer entry were removed before an older one, the older
         -- version would count as the last one sent.
         IF NOT may_purge_rows(one) THEN
-            -- Statements of what was sent treat every batch before `purged_until` as purged, so that time must not
-            -- advance past this batch.
+            -- The reports of what was sent treat every batch before the ledger's `purged_until` as purged, so that time
+            -- must not advance past this batch.
             cutoff := least(cutoff, one.began_at);
             EXIT;
         END IF;
@@ -102,7 +116,8 @@ BEGIN
     END LOOP;
     RETURN QUERY
     SELECT id, generate_series(0, (SELECT max(position >> 14) FROM row_entries WHERE batch_id = id)),
-           CASE WHEN filters_sent_rows(of_record) THEN cutoff ELSE 'infinity' END
+           -- Under `send = "all"`, no key keeps a row from being sent, so none needs to stay.
+           CASE WHEN filters_sent_rows(of_ledger) THEN cutoff ELSE 'infinity' END
     FROM unnest(expired) AS id;
 END $$;
 COMMENT ON FUNCTION rows_to_purge IS
@@ -110,59 +125,66 @@ COMMENT ON FUNCTION rows_to_purge IS
     'before the first batch that must be kept. A key is removed only if it was last read before read_before.';
 
 CREATE FUNCTION purge_rows(
-    named bigint, chunk integer, read_before timestamptz, is_dry_run boolean, OUT removed bigint, OUT kept bigint
+    of_batch bigint, chunk integer, read_before timestamptz, is_dry_run boolean, OUT removed bigint, OUT kept bigint
 )
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
-    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
     entries tid[];
     keys uuid[];
     last_read timestamptz;
 BEGIN
     IF NOT is_dry_run THEN
-        PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
-        IF NOT (SELECT may_purge_rows(batch) FROM row_batches AS batch WHERE id = named) THEN
+        -- The batch is checked again under the ledger's lock, because it may have changed since it was listed.
+        PERFORM FROM row_records WHERE id = this_batch.record_id FOR NO KEY UPDATE;
+        IF NOT (SELECT may_purge_rows(batch) FROM row_batches AS batch WHERE id = of_batch) THEN
             RETURN;
         END IF;
-        PERFORM review_row_batch(id, true) FROM row_batches WHERE id = named AND is_open;
+        -- The stored `is_open` may be out of date. The batch's final status is stored while its entries still exist.
+        PERFORM review_row_batch(id, true) FROM row_batches WHERE id = of_batch AND is_open;
     END IF;
-    SELECT count(*) FILTER (WHERE NOT stays), count(*) FILTER (WHERE is_read),
+    SELECT count(*) FILTER (WHERE NOT stays), count(*) FILTER (WHERE is_still_read),
            array_agg(entry.ctid) FILTER (WHERE NOT stays), array_agg(key) FILTER (WHERE is_current AND NOT stays),
            max(read_at) FILTER (WHERE NOT stays)
     INTO removed, kept, entries, keys, last_read
     FROM row_entries AS entry
     LEFT JOIN LATERAL (SELECT read_at FROM reread_rows WHERE key = entry.key AND is_current LIMIT 1) AS again ON true
-    CROSS JOIN LATERAL (SELECT is_current AND greatest(read_at, own.began_at) >= read_before AS is_read) AS query
-    -- A refused row keeps its entries, because only they show that it was sent again or written off. Without them, its
-    -- job would need attention again.
     CROSS JOIN LATERAL (
-        SELECT is_read OR EXISTS (SELECT FROM findings_about(entry.key) WHERE result = 'refused') AS stays OFFSET 0
+        SELECT is_current AND greatest(read_at, this_batch.began_at) >= read_before AS is_still_read
+    ) AS query
+    -- A row that an answer has refused keeps its entries, because only they show that it was sent again or written off.
+    -- Without them, its job would need attention again.
+    CROSS JOIN LATERAL (
+        SELECT is_still_read OR EXISTS (SELECT FROM findings_about(entry.key) WHERE result = 'refused') AS stays
+        OFFSET 0
     ) AS judged
-    WHERE batch_id = named AND position >> 14 = chunk;
+    WHERE batch_id = of_batch AND position >> 14 = chunk;
     IF is_dry_run THEN
         RETURN;
     END IF;
     DELETE FROM row_entries WHERE ctid = ANY (entries);
     DELETE FROM reread_rows WHERE key = ANY (keys);
     DELETE FROM row_search_terms WHERE key = ANY (keys);
-    DELETE FROM row_labels WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
-    DELETE FROM row_amounts WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
-    -- A build without `reads_since` may have read the purged rows later than is recorded. `checked_since` advances to
-    -- the last such build, so that a balance does not mistake those rows for unsent ones.
+    DELETE FROM row_labels WHERE batch_id = of_batch AND position >= chunk << 14 AND position < (chunk + 1) << 14;
+    DELETE FROM row_amounts WHERE batch_id = of_batch AND position >= chunk << 14 AND position < (chunk + 1) << 14;
+    -- A build without `reads_since` may have read the purged rows later than is recorded. `checked_since`, which is how
+    -- far back a balance can trust the ledger, advances to the last such build, so that a balance does not mistake
+    -- those rows for unsent ones.
     UPDATE row_records
-    SET purged_until = greatest(purged_until, own.began_at, last_read),
+    SET purged_until = greatest(purged_until, this_batch.began_at, last_read),
         checked_since = greatest(checked_since, (
             SELECT began_at
             FROM row_batches
-            WHERE keys IS NOT NULL AND record_id = own.record_id AND id > named AND is_whole AND reads_since IS NULL
+            WHERE keys IS NOT NULL AND record_id = this_batch.record_id AND id > of_batch
+              AND is_whole AND reads_since IS NULL
             ORDER BY id DESC LIMIT 1
         ))
-    WHERE id = own.record_id;
+    WHERE id = this_batch.record_id;
 END $$;
 COMMENT ON FUNCTION purge_rows IS
-    'Purges one chunk from rows_to_purge, or only counts it in a dry run. named is the batch, and kept counts the keys '
-    'that stay because the query may still return them. Amounts and labels are removed even where the key is kept. '
-    'Both counts are null if the batch may not be purged after all.';
+    'Purges one chunk from rows_to_purge, or only counts it in a dry run. removed counts the entries that go, and kept '
+    'the keys that stay because the query may still select them. Amounts and labels are removed even where the key is '
+    'kept. Both counts are null if the batch may not be purged after all.';
 
 CREATE FUNCTION is_needed_for_returns(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
