@@ -1,8 +1,10 @@
 -- Retires a destination, and undoes that when it is enabled again. A retired destination is disabled, has no schedules,
--- expects no files and accepts no new jobs. Whatever it still owes the partner continues to be reported.
+-- has no deadlines for files and accepts no new jobs. Whatever it still owes the partner continues to be reported.
 --
--- `retirements` stores the schedules and expected files for the undoing. A `chain` identifies a schedule's sequence of
--- periods, and `looks` has the planned checks of the partner's server.
+-- `expected_files` has those deadlines: the times by which `[destination.expected]` says that a file must be sent to
+-- the partner. `retirements` stores them and the schedules for the undoing. A `chain` identifies a schedule's sequence
+-- of periods, and `last_occurrence` is its last run. `removed_schedules.closed` means that the time after that run
+-- needs no file. `looks` has the planned checks of the partner's server.
 
 CREATE FUNCTION awaited_answers(destination uuid, OUT files bigint, OUT until timestamptz) LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -11,6 +13,8 @@ BEGIN
     FROM (
         SELECT job AS job_id, sent_at + period AS ends_at
         FROM public.answer_waits(destination, NULL, statement_timestamp())
+        -- `is_silent` means that the reader treats silence as acceptance. It then lacks no answer, but a refusal may
+        -- still come until the period ends.
         WHERE lacks_answer OR is_silent
         UNION ALL
         SELECT job_id, looks.until
@@ -43,6 +47,7 @@ BEGIN
             'problems', (
                 SELECT count(*)
                 FROM open_problems
+                -- Unknown outcomes are counted above.
                 WHERE destination_id = destination AND needs_person AND state <> 'unknown'
             ),
             'rows', (SELECT count(*) FROM owed_rows_at(destination)),
@@ -61,6 +66,7 @@ BEGIN
                     SELECT name, last_occurrence
                     FROM removed_schedules
                     WHERE destination_id = destination
+                      -- A schedule that only the retirement has closed is still listed.
                       AND (
                           NOT closed
                           OR chain IN (SELECT unnest(chains) FROM retirements WHERE destination_id = destination)
@@ -84,19 +90,20 @@ DECLARE
     definitions jsonb;
     owed jsonb;
 BEGIN
-    -- The scheduler and the registrar lock this row too. Another request can still create a job at this very moment.
-    -- That job stays queued, and `retirement_concerns` reports it.
+    -- The scheduler locks this row too, and so does the registrar, which stores a host's bundles in the database.
+    -- Another request can still create a job at this very moment. That job stays queued, and `retirement_concerns`
+    -- reports it.
     SELECT tenant_id INTO STRICT tenant FROM destinations WHERE id = destination FOR UPDATE;
     IF NOT is_retired(destination) THEN
         UPDATE destinations SET enabled = false WHERE id = destination;
         definitions := (SELECT jsonb_agg(definition) FROM schedules WHERE destination_id = destination);
         PERFORM sync_schedules(destination, '[]');
-        WITH ended AS (
+        WITH closed_schedules AS (
             UPDATE removed_schedules SET closed = true WHERE destination_id = destination AND NOT closed RETURNING chain
         ),
-        unexpected AS (DELETE FROM expected_files WHERE destination_id = destination RETURNING definition)
+        removed_deadlines AS (DELETE FROM expected_files WHERE destination_id = destination RETURNING definition)
         INSERT INTO retirements (destination_id, chains, schedules, expected)
-        VALUES (destination, ARRAY(TABLE ended), definitions, (TABLE unexpected));
+        VALUES (destination, ARRAY(TABLE closed_schedules), definitions, (TABLE removed_deadlines));
     END IF;
     owed := still_owed(destination);
     INSERT INTO audit (tenant_id, actor, action, target, detail)
@@ -147,6 +154,8 @@ BEGIN
                        EXISTS (SELECT FROM open_periods WHERE destination_id = retired.id AND closed_at IS NULL)
                    ),
                    (
+                       -- `attention_why` is an error at the destination that a person must fix. Answers are still
+                       -- fetched after a retirement, so they are a concern only if that may not work.
                        'awaited_answers', attention_why,
                        (
                            attention_since IS NOT NULL

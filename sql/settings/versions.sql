@@ -6,6 +6,10 @@
 -- `chosen_at` is when a version first became active or a person last edited the files into it, and `was_edited` means
 -- that such an edit was seen. `revision` is the number in partner.toml, or 0 if it has none. `served_versions` has the
 -- version that each host uses, and the directory that it reads. "Protection" means encryption, signing and approval.
+--
+-- The parameter `version` is the version that a host presents, as JSON with the columns of `destination_versions` and
+-- its `schedules`. `digest` identifies a version, `description` has its settings as flat keys, and `receiver` is the
+-- address to which it delivers. `this_host` is the calling host, and `host_directory` its partners directory.
 
 CREATE FUNCTION add_version(version jsonb) RETURNS destination_versions LANGUAGE sql
 BEGIN ATOMIC
@@ -35,15 +39,16 @@ COMMENT ON FUNCTION describe_changes IS
     'does.';
 GRANT EXECUTE ON FUNCTION describe_changes TO PUBLIC;
 
-CREATE FUNCTION audit_version(own_host text, destination uuid, what text, reason text) RETURNS void LANGUAGE sql
+CREATE FUNCTION audit_version(this_host text, destination uuid, audit_action text, reason text) RETURNS void
+LANGUAGE sql
 BEGIN ATOMIC
     INSERT INTO audit (tenant_id, actor, action, target, detail, origin, outcome)
-    SELECT tenant_id, 'host ' || own_host, what, id::text, jsonb_build_object('reason', reason),
+    SELECT tenant_id, 'host ' || this_host, audit_action, id::text, jsonb_build_object('reason', reason),
            format('%s, login %s', coalesce(host(inet_client_addr()), 'local socket'), session_user), 'Done'
     FROM destinations WHERE id = destination;
 END;
 COMMENT ON FUNCTION audit_version IS
-    'Writes an audit entry about a change in a host''s partners directory. what is the action.';
+    'Writes an audit entry about a change in a host''s partners directory.';
 
 CREATE FUNCTION describe_signers(version jsonb) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN (SELECT 'signed by ' || string_agg(name, ', ')
@@ -55,69 +60,79 @@ GRANT EXECUTE ON FUNCTION describe_signers TO PUBLIC;
 CREATE FUNCTION revision_of(revision integer, digest text) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN revision = 0 THEN split_part(digest, '-', 1) ELSE revision::text END;
 COMMENT ON FUNCTION revision_of IS
-    'Identifies the partner.toml of a version, by its number or else by the digest of its contents.';
+    'Identifies the partner.toml of a version, by its number or else by the digest of its contents, which is the part '
+    'of the version''s digest before the hyphen.';
 GRANT EXECUTE ON FUNCTION revision_of TO PUBLIC;
 
 CREATE FUNCTION may_take_effect(
-    own_host text, own_directory text, occasion text, destination uuid, own_revision integer, own_digest text
+    this_host text, host_directory text, occasion text, destination uuid, host_revision integer, host_digest text
 ) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     active public.destination_versions;
     -- This host's version, if it is stored.
-    known public.destination_versions;
-    own CONSTANT text := public.revision_of(own_revision, own_digest);
+    host_version public.destination_versions;
+    -- Identifies this host's partner.toml.
+    host_manifest CONSTANT text := public.revision_of(host_revision, host_digest);
     -- The revisions that this host's directory was last seen with.
-    seen text[];
+    seen_manifests text[];
 BEGIN
     SELECT * INTO active
     FROM public.destination_versions
     WHERE destination_id = destination AND in_force_since IS NOT NULL;
-    IF NOT FOUND OR active.digest = own_digest OR own_revision > nullif(active.revision, 0) THEN
+    -- There is nothing to decide if no version or this one is active. If both have a revision number, a higher one
+    -- wins.
+    IF NOT FOUND OR active.digest = host_digest OR host_revision > nullif(active.revision, 0) THEN
         RETURN true;
     END IF;
-    SELECT * INTO known FROM public.destination_versions WHERE destination_id = destination AND digest = own_digest;
+    SELECT * INTO host_version FROM public.destination_versions
+    WHERE destination_id = destination AND digest = host_digest;
     -- If an edit added protection, only another edit can bring back an earlier version without it. This does not apply
     -- if the change came with replaced hosts, because there, starting hosts with the earlier files is how one rolls
     -- back.
-    IF occasion <> 'edit' AND active.was_edited AND known.chosen_at < active.chosen_at
-       AND NOT public.protection_of(known.description) @> public.protection_of(active.description)
+    IF occasion <> 'edit' AND active.was_edited AND host_version.chosen_at < active.chosen_at
+       AND NOT public.protection_of(host_version.description) @> public.protection_of(active.description)
        AND NOT EXISTS (
            SELECT FROM public.served_versions
-           WHERE destination_id = destination AND directory = own_directory AND digest = active.digest
+           WHERE destination_id = destination AND directory = host_directory AND digest = active.digest
        )
     THEN
         RETURN false;
     END IF;
     -- Unless both versions have a revision number, only the order in which they were seen tells which partner.toml is
     -- newer.
-    IF 0 IN (own_revision, active.revision) AND own <> public.revision_of(active.revision, active.digest) THEN
-        seen := ARRAY(
+    IF 0 IN (host_revision, active.revision)
+       AND host_manifest <> public.revision_of(active.revision, active.digest)
+    THEN
+        seen_manifests := ARRAY(
             SELECT public.revision_of(revision, digest)
             FROM public.served_versions JOIN public.destination_versions USING (destination_id, digest)
-            WHERE destination_id = destination AND directory = own_directory
-              AND (occasion <> 'edit' OR host_id = own_host)
+            WHERE destination_id = destination AND directory = host_directory
+              AND (occasion <> 'edit' OR host_id = this_host)
         );
         -- An edit takes effect at once if it changed partner.toml. Editing destinations.toml alone does not make the
         -- partner.toml beside it newer.
-        IF occasion = 'edit' AND own <> ALL (seen) THEN
+        IF occasion = 'edit' AND host_manifest <> ALL (seen_manifests) THEN
             RETURN true;
         END IF;
         -- A superseded revision becomes active again only from a directory that had the active revision, which shows
         -- that somebody reverted it there.
-        IF public.revision_of(active.revision, active.digest) <> ALL (seen) AND EXISTS (
+        IF public.revision_of(active.revision, active.digest) <> ALL (seen_manifests) AND EXISTS (
             SELECT FROM public.destination_versions
-            WHERE destination_id = destination AND chosen_at IS NOT NULL AND public.revision_of(revision, digest) = own
+            WHERE destination_id = destination AND chosen_at IS NOT NULL
+              AND public.revision_of(revision, digest) = host_manifest
         ) THEN
             RETURN false;
         END IF;
-    ELSIF own_revision = active.revision
+    -- The two versions have the same revision, but differ in other ways, such as in destinations.toml. The one that a
+    -- person has edited last wins.
+    ELSIF host_revision = active.revision
        AND (
            occasion = 'edit'
            OR active.chosen_at < (
                SELECT chosen_at
                FROM public.destination_versions
-               WHERE destination_id = destination AND digest = own_digest AND was_edited
+               WHERE destination_id = destination AND digest = host_digest AND was_edited
            )
        )
     THEN
@@ -131,17 +146,17 @@ BEGIN
        AND EXISTS (
            SELECT FROM public.destination_versions
            WHERE destination_id = destination
-             AND digest = own_digest
+             AND digest = host_digest
              AND NOT EXISTS (SELECT FROM jsonb_object_keys(description) AS key WHERE key LIKE 'queries.%.row_key')
        )
     THEN
         RETURN false;
     END IF;
-    -- A version that was never active and adds protection does not wait for the other hosts. It may be a change that
-    -- was lost in a restore.
-    IF known.chosen_at IS NULL AND own_revision NOT BETWEEN 1 AND active.revision - 1
-       AND public.protection_of(known.description) @> public.protection_of(active.description)
-       AND public.protection_of(known.description) <> public.protection_of(active.description)
+    -- A version that was never active and adds protection does not wait for the other hosts, unless it has a lower
+    -- revision number. It may be a change that was lost in a restore.
+    IF host_version.chosen_at IS NULL AND host_revision NOT BETWEEN 1 AND active.revision - 1
+       AND public.protection_of(host_version.description) @> public.protection_of(active.description)
+       AND public.protection_of(host_version.description) <> public.protection_of(active.description)
     THEN
         RETURN true;
     END IF;
@@ -150,10 +165,10 @@ BEGIN
         LEFT JOIN public.hosts AS process ON process.id = other.host_id
         WHERE other.destination_id = destination
           AND other.digest = active.digest
-          AND other.host_id <> own_host
+          AND other.host_id <> this_host
           AND CASE occasion
               -- A process that read the same directory was killed, or is about to see the same edit.
-              WHEN 'start' THEN public.is_still_served(other) AND other.directory <> own_directory
+              WHEN 'start' THEN public.is_still_served(other) AND other.directory <> host_directory
               WHEN 'edit' THEN public.is_still_served(other)
               -- A host that has just stopped may be restarting, so it still counts. After a database outage, so does a
               -- host that has not stopped, because it has had no time to report.
@@ -169,13 +184,13 @@ COMMENT ON FUNCTION may_take_effect IS
     'a check soon after connecting to the database, when other hosts may not have reported yet).';
 GRANT EXECUTE ON FUNCTION may_take_effect TO PUBLIC;
 
-CREATE FUNCTION activate_version(own_host text, own_directory text, occasion text, version jsonb,
+CREATE FUNCTION activate_version(this_host text, host_directory text, occasion text, version jsonb,
                                      OUT changes text, OUT removed text[])
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     presented CONSTANT destination_versions := jsonb_populate_record(NULL::destination_versions, version);
     signers CONSTANT text := describe_signers(version);
-    own destination_versions := add_version(version);
+    stored destination_versions := add_version(version);
     former destination_versions;
     -- True if the files changed while this host ran, or since the last process read its directory.
     is_edit boolean := occasion = 'edit'
@@ -183,7 +198,7 @@ DECLARE
             occasion = 'start'
             AND EXISTS (
                 SELECT FROM served_versions
-                WHERE destination_id = own.destination_id AND directory = own_directory AND digest <> own.digest
+                WHERE destination_id = stored.destination_id AND directory = host_directory AND digest <> stored.digest
             )
         );
     -- This identifies the schedules that the current transaction has removed or restored. It is not used as a time.
@@ -194,78 +209,86 @@ BEGIN
     -- a version that never became active could otherwise lock out the others.
     UPDATE destination_versions
     SET signed_by = presented.signed_by, signed_at = presented.signed_at, signed_list = presented.signed_list
-    WHERE destination_id = own.destination_id AND digest = own.digest
+    WHERE destination_id = stored.destination_id AND digest = stored.digest
       AND presented.signed_at >= coalesce(signed_at, '-infinity');
-    IF own.in_force_since IS NOT NULL THEN
-        PERFORM sync_receiver(own, own);
-        IF presented.signed_by <> coalesce(own.signed_by, '{}') THEN
-            PERFORM audit_version(own_host, own.destination_id, 'destination.change', 'the same settings, ' || signers);
+    IF stored.in_force_since IS NOT NULL THEN
+        -- The version is already active, so only its receiver and signers can be new.
+        PERFORM sync_receiver(stored, stored);
+        IF presented.signed_by <> coalesce(stored.signed_by, '{}') THEN
+            PERFORM audit_version(
+                this_host, stored.destination_id, 'destination.change', 'the same settings, ' || signers
+            );
         END IF;
         RETURN;
     END IF;
     UPDATE destination_versions SET in_force_since = NULL
-    WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL RETURNING * INTO former;
+    WHERE destination_id = stored.destination_id AND in_force_since IS NOT NULL RETURNING * INTO former;
     -- A bundle that had no revision number for a while may reuse an earlier number for different contents, so the
     -- stored details of the version are replaced.
-    IF own.revision > 0
-       AND EXISTS (SELECT FROM destination_versions WHERE destination_id = own.destination_id AND revision = 0)
+    IF stored.revision > 0
+       AND EXISTS (SELECT FROM destination_versions WHERE destination_id = stored.destination_id AND revision = 0)
     THEN
         UPDATE destination_versions
         SET (query_digest, parameters, description, required_parameters, typed_parameters, receiver) = (
             SELECT query_digest, parameters, description, required_parameters, typed_parameters, receiver
             FROM jsonb_populate_record(NULL::destination_versions, version)
         )
-        WHERE destination_id = own.destination_id AND digest = own.digest RETURNING * INTO own;
+        WHERE destination_id = stored.destination_id AND digest = stored.digest RETURNING * INTO stored;
     END IF;
     -- An older version that is active only because other hosts are down keeps its `chosen_at`. It thus still counts as
     -- older, and their version becomes active again when they come back.
     UPDATE destination_versions
     SET in_force_since = clock_timestamp(), was_edited = was_edited OR is_edit,
         chosen_at = CASE WHEN chosen_at IS NULL OR is_edit THEN clock_timestamp() ELSE chosen_at END
-    WHERE destination_id = own.destination_id AND digest = own.digest;
+    WHERE destination_id = stored.destination_id AND digest = stored.digest;
     -- An unsigned copy of a version must not show the signers of an earlier, signed copy. `signed_at` is kept, so that
     -- older signed copies are still refused.
     UPDATE destination_versions SET signed_by = NULL
-    WHERE destination_id = own.destination_id AND digest = own.digest AND signers IS NULL AND signed_by IS NOT NULL;
-    PERFORM sync_receiver(own, former);
+    WHERE destination_id = stored.destination_id AND digest = stored.digest
+      AND signers IS NULL AND signed_by IS NOT NULL;
+    PERFORM sync_receiver(stored, former);
 
     -- `destinations` keeps the rules of the highest revision, so its trigger `follow_rules` does not see the schedules
     -- of a lower one.
-    PERFORM sync_schedules(own.destination_id, version -> 'schedules');
+    PERFORM sync_schedules(stored.destination_id, version -> 'schedules');
     -- A schedule that a newer version had removed must not run again merely because that version's hosts are down.
     -- Other schedules may have exported its rows since. Setting `known_system` to 0 makes it wait for a person, as
     -- after a restore. `returned_at` is when the schedule came back from `removed_schedules`.
     UPDATE schedules
     SET known_system = 0
-    WHERE destination_id = own.destination_id
+    WHERE destination_id = stored.destination_id
       AND returned_at = this_transaction
       AND (
-          SELECT chosen_at FROM destination_versions WHERE destination_id = own.destination_id AND digest = own.digest
+          SELECT chosen_at FROM destination_versions
+          WHERE destination_id = stored.destination_id AND digest = stored.digest
       ) < former.chosen_at;
     removed := ARRAY(SELECT name FROM removed_schedules
-                     WHERE destination_id = own.destination_id AND removed_at = this_transaction ORDER BY name);
+                     WHERE destination_id = stored.destination_id AND removed_at = this_transaction ORDER BY name);
 
-    -- Jobs and open periods from before the upgrade that added `query_digest` have none. They belong to the revision
-    -- that the database had at that upgrade.
-    IF own.revision = (SELECT revision FROM destinations WHERE id = own.destination_id) THEN
+    -- `query_digest` identifies the queries with which a period's file must be built. Jobs and open periods from before
+    -- the upgrade that added it have none. They belong to the revision that the database had at that upgrade.
+    IF stored.revision = (SELECT revision FROM destinations WHERE id = stored.destination_id) THEN
         UPDATE scheduled_jobs
-        SET query_digest = own.query_digest
-        WHERE destination_id = own.destination_id
+        SET query_digest = stored.query_digest
+        WHERE destination_id = stored.destination_id
           AND query_digest IS NULL
-          AND coalesce(revision_at_upgrade = own.revision, true);
+          AND coalesce(revision_at_upgrade = stored.revision, true);
         UPDATE open_periods
-        SET query_digest = own.query_digest
-        WHERE destination_id = own.destination_id AND query_digest IS NULL;
+        SET query_digest = stored.query_digest
+        WHERE destination_id = stored.destination_id AND query_digest IS NULL;
     END IF;
 
+    -- The audit entry for a first version lists its settings, but of partner.toml only the revision.
     IF former.digest IS NULL THEN
-        PERFORM audit_version(own_host, own.destination_id, 'destination.register', describe_changes('{}', (
-            SELECT jsonb_object_agg(key, value) FROM jsonb_each(own.description)
+        PERFORM audit_version(this_host, stored.destination_id, 'destination.register', describe_changes('{}', (
+            SELECT jsonb_object_agg(key, value) FROM jsonb_each(stored.description)
             WHERE key NOT LIKE 'partner.toml.%' OR key = 'partner.toml.revision'
         )) || coalesce('; ' || signers, ''));
     ELSE
-        changes := coalesce(describe_changes(former.description, own.description), 'the files were rearranged');
-        PERFORM audit_version(own_host, own.destination_id, 'destination.change', concat_ws('; ', changes, signers));
+        changes := coalesce(describe_changes(former.description, stored.description), 'the files were rearranged');
+        PERFORM audit_version(
+            this_host, stored.destination_id, 'destination.change', concat_ws('; ', changes, signers)
+        );
     END IF;
 END $$;
 COMMENT ON FUNCTION activate_version IS
@@ -274,39 +297,39 @@ COMMENT ON FUNCTION activate_version IS
     'active.';
 GRANT EXECUTE ON FUNCTION activate_version TO waybill_worker;
 
-CREATE FUNCTION record_served_version(own_host text, own_directory text, version jsonb) RETURNS boolean
+CREATE FUNCTION record_served_version(this_host text, host_directory text, version jsonb) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own destination_versions;
+    stored destination_versions;
 BEGIN
     -- A host without a worker cannot register a destination, and may see it first.
     IF NOT EXISTS (SELECT FROM destinations WHERE id = (version ->> 'destination_id')::uuid) THEN
         RETURN false;
     END IF;
-    own := add_version(version);
+    stored := add_version(version);
     INSERT INTO served_versions AS served (destination_id, host_id, digest, directory)
-    VALUES (own.destination_id, own_host, own.digest, own_directory)
+    VALUES (stored.destination_id, this_host, stored.digest, host_directory)
     ON CONFLICT (destination_id, host_id) DO UPDATE
     SET digest = excluded.digest, directory = excluded.directory, recorded_at = excluded.recorded_at
     WHERE served.digest <> excluded.digest;
     -- A worker delivers with its own version even if that is not the active one, so the difference goes into the audit
     -- log.
-    IF FOUND AND own.in_force_since IS NULL AND session_user = 'waybill_worker' THEN
+    IF FOUND AND stored.in_force_since IS NULL AND session_user = 'waybill_worker' THEN
         PERFORM audit_version(
-            own_host, own.destination_id, 'destination.serve_other_version',
-            concat_ws('; ', describe_changes(description, own.description), describe_signers(version))
+            this_host, stored.destination_id, 'destination.serve_other_version',
+            concat_ws('; ', describe_changes(description, stored.description), describe_signers(version))
         )
-        FROM destination_versions WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL;
+        FROM destination_versions WHERE destination_id = stored.destination_id AND in_force_since IS NOT NULL;
     END IF;
     DELETE FROM served_versions
     WHERE (destination_id, host_id) IN (
         SELECT destination_id, host_id
         FROM served_versions AS ended
-        WHERE destination_id = own.destination_id
-          AND host_id <> own_host
+        WHERE destination_id = stored.destination_id
+          AND host_id <> this_host
           AND NOT is_still_served(ended)
           AND (
-              directory = own_directory
+              directory = host_directory
               OR coalesce((SELECT seen_at FROM hosts WHERE id = host_id), recorded_at)
                   < clock_timestamp() - interval '1 day'
           )
@@ -319,17 +342,17 @@ COMMENT ON FUNCTION record_served_version IS
     'directory or were last seen over a day ago. Returns false if the destination is not registered.';
 GRANT EXECUTE ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
 
-CREATE FUNCTION withdraw_served_versions(own_host text, withdrawn uuid[], reason text) RETURNS void
+CREATE FUNCTION withdraw_served_versions(this_host text, of_destinations uuid[], reason text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     destination uuid;
 BEGIN
     FOR destination IN
         DELETE FROM served_versions
-        WHERE host_id = own_host AND destination_id = ANY (withdrawn)
+        WHERE host_id = this_host AND destination_id = ANY (of_destinations)
         RETURNING destination_id
     LOOP
-        PERFORM audit_version(own_host, destination, 'destination.withdraw', reason);
+        PERFORM audit_version(this_host, destination, 'destination.withdraw', reason);
     END LOOP;
 END $$;
 COMMENT ON FUNCTION withdraw_served_versions IS 'Records that a running host no longer serves these destinations.';
@@ -350,8 +373,8 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION sync_rules IS
-    'Applies a change of a destination''s rules: creates its serial number counter, updates its schedules, and wakes '
-    'the next job if in_order was turned off.';
+    'Applies a change of a destination''s rules, the settings that are stored in the database: creates its serial '
+    'number counter, updates its schedules, and wakes the next job if in_order was turned off.';
 
 CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations
 FOR EACH ROW
