@@ -1,59 +1,73 @@
 -- A balance compares a ledger with what the source has now, to find rows that were missed. It records them as owed, and
 -- puts none into a file. host/rows/src/balance.rs calls begin_balance, balance_rows for each chunk of the query's
--- result, and finish_balance.
+-- result, and finish_balance. Rows are passed as digests of their keys (`keys`) and of their values (`digests`).
 --
--- Each balance has a batch in `row_batches`, whose id is the parameter `named`. Its horizon is the earlier watermark
--- with which it runs the query. `row_records` has the ledgers, and `row_debts` the owed rows. Their reason (`why`) is
--- `due` if the next run will find the row, `late` if the row is older than the lookback, and `unsure` if it is late and
--- the ledger cannot tell whether it was sent. Late and unsure rows wait for a person's decision.
+-- `row_records` has the ledgers, and `record_id` is the id of one. A ledger's `checked_since` is the time before which
+-- it may lack rows that were sent, as after a restore or a change of its key. Each balance has a batch in
+-- `row_batches`. The batch's `since` is the usual watermark, and its `horizon` is the earlier time that the balance
+-- passes to the query as :delivered_until. A purge deletes old entries from the ledger, so rows from before it would
+-- look unsent.
+--
+-- `row_debts` has the owed rows, and `has_debts` marks a batch that may have some. Their reason (`why`) is `due` if the
+-- next run will find the row, `late` if the row is older than the lookback, and `unsure` if it is late and the ledger
+-- cannot tell whether it was sent. Late and unsure rows wait for a person's decision. `batch_id` is the batch that
+-- found the row first, and `owed_by` has all batches that owe it. `seen_by` is the latest batch whose query returned
+-- it, and `is_missing` means that a later query did not.
+--
+-- The rule `send` says whether a row is sent once ('once'), or again when its values change ('changes').
 
-CREATE FUNCTION begin_balance(of_record integer, asked jsonb, reach interval) RETURNS jsonb
+CREATE FUNCTION begin_balance(of_ledger integer, query_run jsonb, check_back interval) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     ledger row_records;
-    own row_batches;
+    this_batch row_batches;
     scope bytea;
 BEGIN
-    SELECT * INTO ledger FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
-    scope := sha256(ledger.secret || convert_to(asked ->> 'scope', 'UTF8'));
+    SELECT * INTO ledger FROM row_records WHERE id = of_ledger FOR NO KEY UPDATE;
+    scope := sha256(ledger.secret || convert_to(query_run ->> 'scope', 'UTF8'));
     IF installation_in_recovery_mode() OR why_rows_wait(ledger.destination_id) IS NOT NULL
-       OR ((asked -> 'covers')::boolean AND may_read_purged_rows(ledger, scope)) THEN
+       OR ((query_run -> 'covers')::boolean AND may_read_purged_rows(ledger, scope)) THEN
         RETURN NULL;
     END IF;
+    -- The horizon lies as far back as the caller asks, or as owed rows require. It stops short of purged rows, and is
+    -- never later than the usual watermark.
     INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon)
-    SELECT of_record, 'balance', ledger.send, false, scope, (asked ->> 'period_end')::timestamptz,
+    SELECT of_ledger, 'balance', ledger.send, false, scope, (query_run ->> 'period_end')::timestamptz,
            usual, least(usual, greatest(wanted, earliest_safe_watermark(ledger)))
-    FROM watermark(of_record, scope) AS usual,
-         least(clock_timestamp() - reach, delivered_until(of_record, scope)) AS wanted
-    RETURNING * INTO own;
-    RETURN jsonb_build_object('batch', own.id, 'delivered_until', own.since, 'horizon', own.horizon,
+    FROM watermark(of_ledger, scope) AS usual,
+         least(clock_timestamp() - check_back, delivered_until(of_ledger, scope)) AS wanted
+    RETURNING * INTO this_batch;
+    RETURN jsonb_build_object('batch', this_batch.id, 'delivered_until', this_batch.since,
+                              'horizon', this_batch.horizon,
                               'stops_at_purge',
-                              coalesce(earliest_safe_watermark(ledger) > clock_timestamp() - reach, false));
+                              coalesce(earliest_safe_watermark(ledger) > clock_timestamp() - check_back, false));
 END $$;
 COMMENT ON FUNCTION begin_balance IS
-    'Begins the balance of one ledger for the scope in `asked`. `reach` is how far back to check. Returns the batch, '
-    'the usual watermark, the horizon, and whether a purge has limited the horizon. Returns null in recovery mode, '
-    'while a ledger needs a person''s decision, or if a new scope could read purged rows.';
+    'Begins the balance of one ledger. query_run says how the query will be run: `scope` (its parameters apart from '
+    'the period), `covers` (true if it returns everything that has become due since :delivered_until) and '
+    '`period_end`. check_back is how far back to check. Returns the `batch`, the usual watermark (as '
+    '`delivered_until`), the `horizon`, and whether a purge has limited the horizon (`stops_at_purge`). Returns null '
+    'in recovery mode, while a ledger needs a person''s decision, or if a new scope could read purged rows.';
 GRANT EXECUTE ON FUNCTION begin_balance TO waybill_worker;
 
-CREATE FUNCTION begin_search(named bigint) RETURNS TABLE (batch bigint, back_to timestamptz)
+CREATE FUNCTION begin_search(of_batch bigint) RETURNS TABLE (batch bigint, back_to timestamptz)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
-    SELECT FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    SELECT FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
     INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon, began_at)
     SELECT record_id, kind, send, is_open, scope_digest, period_end, since, sought.earliest, began_at
-    FROM row_batches AS own,
+    FROM row_batches AS this_batch,
          LATERAL (
              SELECT least(
-                 min(horizon), withdrawn_since(own.record_id, own.scope_digest),
-                 delivered_until(own.record_id, own.scope_digest)
+                 min(horizon), withdrawn_since(this_batch.record_id, this_batch.scope_digest),
+                 delivered_until(this_batch.record_id, this_batch.scope_digest)
              ) AS earliest
              FROM row_batches AS origin
-             WHERE record_id = own.record_id
-               AND scope_digest = own.scope_digest
+             WHERE record_id = this_batch.record_id
+               AND scope_digest = this_batch.scope_digest
                AND has_debts
                AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person AND why = 'late' LIMIT 1)
          ) AS sought
-    WHERE id = named AND sought.earliest < horizon
+    WHERE id = of_batch AND sought.earliest < horizon
     RETURNING id, horizon
 $$;
 COMMENT ON FUNCTION begin_search IS
@@ -72,32 +86,34 @@ COMMENT ON FUNCTION sought_rows IS
 GRANT EXECUTE ON FUNCTION sought_rows TO waybill_worker;
 
 CREATE FUNCTION balance_rows(
-    named bigint, is_ordinary boolean, keys uuid[], digests bigint[], amounts numeric[], currencies text[],
+    of_batch bigint, in_lookback boolean, keys uuid[], digests bigint[], amounts numeric[], currencies text[],
     creations text[], OUT tallies jsonb, OUT found_places integer[], OUT changed_amounts jsonb,
     OUT reused_places integer[]
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET work_mem = '32MB' AS $$
 DECLARE
-    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
+    -- The reason with which newly found rows are recorded as owed.
     reason text := CASE
-        WHEN is_ordinary THEN 'due'
-        WHEN own.horizon < (SELECT checked_since FROM row_records WHERE id = own.record_id) THEN 'unsure'
+        WHEN in_lookback THEN 'due'
+        WHEN this_batch.horizon < (SELECT checked_since FROM row_records WHERE id = this_batch.record_id) THEN 'unsure'
         ELSE 'late'
     END;
     owed uuid[];
-    versions bigint[];
+    owed_digests bigint[];
     owed_amounts numeric[];
     owed_currencies text[];
-    changed uuid[];
-    changes bigint[];
+    changed_keys uuid[];
+    change_hashes bigint[];
     unpriced uuid[];
     come_back uuid[];
 BEGIN
-    -- `classified` has each row's status in the ledger, and `priced` adds its present amount and the one that was sent.
-    -- `edited` keeps the rows whose amount has changed or whose key was reused.
+    -- `classified` has each row's status in the ledger (`standing`), and `priced` adds its present amount and the one
+    -- that was sent. `edited` keeps the rows whose amount has changed or whose key was reused. `created_by` is the time
+    -- by which the recorded row had been created, so a source row that was created later has reused the key.
     WITH classified AS MATERIALIZED (
         SELECT place, standing, digest <> digests[place] AS differs,
-               CASE WHEN digest <> digests[place] AND own.send = 'once' THEN created_by END AS created_by,
+               CASE WHEN digest <> digests[place] AND this_batch.send = 'once' THEN created_by END AS created_by,
                -- The amount that was sent is looked up only if the row's values have changed. Otherwise it equals the
                -- amount in the source.
                job IS NOT NULL
@@ -109,11 +125,12 @@ BEGIN
                -- balance sees.
                standing IS NULL
                    OR coalesce(
-                       own.send = 'changes'
+                       this_batch.send = 'changes'
                            AND digest <> digests[place]
-                           AND built_at < own.began_at
+                           AND built_at < this_batch.began_at
                            AND (
                                standing = 'delivered'
+                               -- A payment that the bank has returned does not become due again by a change.
                                OR NOT was_returned(
                                    keys[place],
                                    (SELECT batch_id FROM row_entries WHERE key = keys[place] AND is_current)
@@ -139,13 +156,14 @@ BEGIN
                        WHERE key = keys[place] AND is_current
                    )
                END AS sent
+        -- Turning the statuses into arrays pairs them with the parameter arrays by position, without a join.
         FROM (
             SELECT array_agg(CASE WHEN is_new THEN 'owed' ELSE standing END) AS standings,
-                   array_agg(differs) AS differences, array_agg(needs_ledger) AS needs, array_agg(is_new) AS news,
-                   array_agg(created_by) AS limits
+                   array_agg(differs) AS differences, array_agg(needs_ledger) AS needs, array_agg(is_new) AS new_flags,
+                   array_agg(created_by) AS creation_limits
             FROM (SELECT * FROM classified ORDER BY place) AS sorted
         ) AS listed,
-             unnest(standings, differences, needs, news, limits, amounts, currencies, creations)
+             unnest(standings, differences, needs, new_flags, creation_limits, amounts, currencies, creations)
                  WITH ORDINALITY AS one (
                      standing, differs, needs_ledger, is_new, created_by, amount, currency, created, place
                  )
@@ -161,6 +179,8 @@ BEGIN
              ) AS compared
         WHERE standing <> 'on_its_way' AND (has_other_amount OR reused_at IS NOT NULL)
     )
+    -- `unsent` has the rows to record as owed. `suspect` has the changed rows that need attention, each with a hash of
+    -- its change. `unpriced` gets the rows whose sent amount is not stored.
     SELECT unsent.*, suspect.*, ARRAY(SELECT place FROM edited WHERE reused_at IS NOT NULL),
            ARRAY(SELECT keys[place] FROM priced WHERE needs_ledger AND (sent).amount IS NULL),
            ARRAY(
@@ -185,7 +205,7 @@ BEGIN
                               CASE WHEN needs_ledger AND standing <> 'owed' THEN (sent).amount ELSE amount END
                           )::text AS sum,
                           count(*) FILTER (
-                              WHERE differs AND own.send = 'once' AND standing IN ('delivered', 'written_off')
+                              WHERE differs AND this_batch.send = 'once' AND standing IN ('delivered', 'written_off')
                           ) AS with_other_values
                    FROM priced
                    GROUP BY 1, 2
@@ -196,7 +216,8 @@ BEGIN
                FROM edited
                WHERE has_other_amount AND reused_at IS NULL
            )
-    INTO owed, versions, owed_amounts, owed_currencies, changed, changes, reused_places, unpriced, found_places,
+    INTO owed, owed_digests, owed_amounts, owed_currencies, changed_keys, change_hashes,
+        reused_places, unpriced, found_places,
         tallies, changed_amounts
     FROM (
         SELECT array_agg(keys[place]), array_agg(digests[place]), array_agg(amount), array_agg(currency)
@@ -208,66 +229,75 @@ BEGIN
                    concat(reused_at, CASE WHEN has_other_amount THEN concat(trim_scale(amount), currency) END), 0
                ))
         FROM edited
-        WHERE reused_at IS NOT NULL OR (own.send = 'once' AND standing = 'delivered')
+        WHERE reused_at IS NOT NULL OR (this_batch.send = 'once' AND standing = 'delivered')
     ) AS suspect;
-    PERFORM note_changed_rows(own.record_id, keys, unpriced, changed, changes);
+    PERFORM note_changed_rows(this_batch.record_id, keys, unpriced, changed_keys, change_hashes);
     IF owed IS NULL THEN
         RETURN;
     END IF;
     -- The ledger is locked only now, so that builds do not wait for the comparison above.
-    PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE id = this_batch.record_id FOR NO KEY UPDATE;
+    -- Note that these owed rows are still in the source. A due row that was missing becomes late if it has come back
+    -- beyond the lookback.
     UPDATE row_debts
-    SET seen_by = named, is_missing = false,
-        why = CASE WHEN why <> 'due' THEN why WHEN is_ordinary THEN 'due' ELSE 'late' END
+    SET seen_by = of_batch, is_missing = false,
+        why = CASE WHEN why <> 'due' THEN why WHEN in_lookback THEN 'due' ELSE 'late' END
     WHERE key = ANY (owed) AND (why IN ('late', 'unsure') OR (why = 'due' AND is_missing));
+    -- `balanced_by` is the latest balance that found the row. It stays null once a build could have taken the row,
+    -- because only rows that no build has found are withdrawn automatically.
     INSERT INTO row_debts AS owed_row (key, batch_id, owed_by, digest, why, seen_by, balanced_by, amount, currency)
-    SELECT DISTINCT ON (key) key, named, (SELECT id_range_of(own)), digest, reason, named, named, amount,
+    SELECT DISTINCT ON (key) key, of_batch, (SELECT id_range_of(this_batch)), digest, reason, of_batch, of_batch,
+           amount,
            CASE WHEN amount IS NOT NULL THEN currency END
-    FROM unnest(owed, versions, owed_amounts, owed_currencies) AS one (key, digest, amount, currency)
+    FROM unnest(owed, owed_digests, owed_amounts, owed_currencies) AS one (key, digest, amount, currency)
     ON CONFLICT (key) DO UPDATE
-    SET balanced_by = CASE WHEN owed_row.balanced_by IS NOT NULL THEN greatest(owed_row.balanced_by, named) END,
+    SET balanced_by = CASE WHEN owed_row.balanced_by IS NOT NULL THEN greatest(owed_row.balanced_by, of_batch) END,
         amount = excluded.amount, currency = excluded.currency
-    WHERE owed_row.balanced_by < named OR owed_row.amount IS NULL AND excluded.amount IS NOT NULL;
+    WHERE owed_row.balanced_by < of_batch OR owed_row.amount IS NULL AND excluded.amount IS NOT NULL;
     UPDATE row_batches
     SET has_debts = true
-    WHERE id = named AND NOT has_debts AND (SELECT true FROM row_debts WHERE batch_id = named LIMIT 1);
-    come_back := end_withdrawals(own.record_id, owed);
+    WHERE id = of_batch AND NOT has_debts AND (SELECT true FROM row_debts WHERE batch_id = of_batch LIMIT 1);
+    -- A withdrawn row that has come back is sent however old it is, unless it was marked as needing a decision.
+    come_back := end_withdrawals(this_batch.record_id, owed);
     PERFORM make_due(come_back) WHERE come_back IS NOT NULL;
-    PERFORM link_owed_rows(own.record_id, owed);
+    -- A build may have taken some of these rows since the comparison. They are owed only until its file arrives.
+    PERFORM link_owed_rows(this_batch.record_id, owed);
 END $$;
 COMMENT ON FUNCTION balance_rows IS
-    'Compares a chunk of source rows with the ledger, and records those that no file has as owed. is_ordinary says '
-    'that the next regular run would also return the chunk. `tallies` has counts and sums by status and currency. The '
-    'other results name rows by their place in the chunk, from 1: found_places are the newly owed and the refused '
-    'rows, changed_amounts has the sent amount and currency of rows whose amount differs now, and reused_places are '
-    'new rows that reuse the key of an old one.';
+    'Compares a chunk of source rows with the ledger, and records those that no file has as owed. in_lookback says '
+    'that the next regular run would also return the chunk. `creations` are the rows'' creation times in the source. '
+    '`tallies` has an object for each status (`standing`) and `currency`, with the number of `rows`, their `sum`, and '
+    'how many have changed since they were sent or written off (`with_other_values`). The other results name rows by '
+    'their place in the chunk, from 1: found_places are the rows that no file has and the refused ones, '
+    'changed_amounts has the sent amount and currency of rows whose amount differs now, and reused_places are new rows '
+    'that reuse the key of an old one.';
 GRANT EXECUTE ON FUNCTION balance_rows TO waybill_worker;
 
-CREATE FUNCTION report_old_rows(named bigint, keys uuid[], digests bigint[]) RETURNS uuid[]
+CREATE FUNCTION report_old_rows(of_batch bigint, keys uuid[], digests bigint[]) RETURNS uuid[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
     report row_batches;
     reason text;
     unsent uuid[];
     reported uuid[];
-    versions bigint[];
+    reported_digests bigint[];
     is_past_purge boolean;
 BEGIN
-    SELECT CASE WHEN own.since < checked_since THEN 'unsure' ELSE 'late' END,
-           coalesce(own.since < earliest_safe_watermark(ledger), false)
+    SELECT CASE WHEN this_batch.since < checked_since THEN 'unsure' ELSE 'late' END,
+           coalesce(this_batch.since < earliest_safe_watermark(ledger), false)
     INTO reason, is_past_purge
     FROM row_records AS ledger
-    WHERE id = own.record_id
+    WHERE id = this_batch.record_id
     FOR NO KEY UPDATE;
-    -- must_wait is true for a row that already waits for a person's decision. It keeps waiting, even if its values have
-    -- changed. It is false for other owed or withdrawn rows, which the build may take, and null for the rest. If the
-    -- query has read back past a purge, those have most likely been sent and purged, so they are left out of the file
-    -- without being reported.
+    -- must_wait is true for a late row, and for a withdrawn one that needs a decision. Such a row keeps waiting, even
+    -- if its values have changed. It is false for other owed or withdrawn rows, which the build may take, and null for
+    -- rows that are neither. If the query has read back past a purge, those last rows have most likely been sent and
+    -- purged, so they are left out of the file without being recorded as owed.
     SELECT array_agg(key), array_agg(key) FILTER (WHERE must_wait OR NOT is_past_purge),
            array_agg(digests[place]) FILTER (WHERE must_wait OR NOT is_past_purge)
-    INTO unsent, reported, versions
-    FROM classify_offered_rows(own, keys, digests) AS one,
+    INTO unsent, reported, reported_digests
+    FROM classify_offered_rows(this_batch, keys, digests) AS one,
          coalesce(
              (SELECT why = 'late' FROM row_debts WHERE key = one.key),
              (SELECT needs_decision FROM withdrawn_rows WHERE key = one.key)
@@ -276,17 +306,19 @@ BEGIN
     IF reported IS NULL THEN
         RETURN coalesce(unsent, '{}');
     END IF;
+    -- The rows get a balance's batch of their own, so that the build's delivery does not owe them.
     INSERT INTO row_batches (
         record_id, kind, send, is_open, scope_digest, period_end, since, horizon, built_at, has_debts
     )
     VALUES (
-        own.record_id, 'balance', own.send, false, own.scope_digest, own.period_end, own.since, own.since,
+        this_batch.record_id, 'balance', this_batch.send, false, this_batch.scope_digest,
+        this_batch.period_end, this_batch.since, this_batch.since,
         clock_timestamp(), true
     )
     RETURNING * INTO report;
     INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by, balanced_by)
     SELECT DISTINCT ON (key) key, report.id, (SELECT id_range_of(report)), digest, reason, report.id, report.id
-    FROM unnest(reported, versions) AS one (key, digest)
+    FROM unnest(reported, reported_digests) AS one (key, digest)
     ON CONFLICT (key) DO UPDATE
     SET digest = excluded.digest;
     RETURN unsent;
@@ -296,40 +328,47 @@ COMMENT ON FUNCTION report_old_rows IS
     'unsent ones that the build must not take, and records them as late or unsure, as a balance would.';
 GRANT EXECUTE ON FUNCTION report_old_rows TO waybill_worker;
 
-CREATE FUNCTION store_row_keys(named bigint, names jsonb) RETURNS void
+CREATE FUNCTION store_row_keys(of_batch bigint, key_values jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
-    UPDATE row_debts SET words = ARRAY(SELECT jsonb_array_elements_text(names -> key::text))
-    WHERE key = ANY (ARRAY(SELECT jsonb_object_keys(names)::uuid)) AND words IS NULL;
-    UPDATE answer_rows SET row_key = ARRAY(SELECT jsonb_array_elements_text(names -> row_digest::text))
-    WHERE row_digest = ANY (ARRAY(SELECT jsonb_object_keys(names)::uuid)) AND result = 'refused' AND words IS NOT NULL
-      AND coalesce(row_key = '{}', to_jsonb(words) <> names -> row_digest::text);
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    -- In `row_debts`, `words` has the values of the key. In `answer_rows`, which has what answers say about single
+    -- rows, it has the identifier that the partner quoted.
+    UPDATE row_debts SET words = ARRAY(SELECT jsonb_array_elements_text(key_values -> key::text))
+    WHERE key = ANY (ARRAY(SELECT jsonb_object_keys(key_values)::uuid)) AND words IS NULL;
+    UPDATE answer_rows SET row_key = ARRAY(SELECT jsonb_array_elements_text(key_values -> row_digest::text))
+    WHERE row_digest = ANY (ARRAY(SELECT jsonb_object_keys(key_values)::uuid)) AND result = 'refused'
+      AND words IS NOT NULL
+      AND coalesce(row_key = '{}', to_jsonb(words) <> key_values -> row_digest::text);
 END $$;
 COMMENT ON FUNCTION store_row_keys IS
-    'Stores the values of row keys in plain text, so that people can list the rows. `names` maps the digest of each '
-    'key to its values. They are stored for owed rows, and for refused rows that the partner names by a label.';
+    'Stores the values of row keys in plain text, so that people can list the rows. `key_values` maps the digest of '
+    'each key to its values. They are stored for owed rows, and for refused rows that the partner names by a label.';
 GRANT EXECUTE ON FUNCTION store_row_keys TO waybill_worker;
 
-CREATE FUNCTION finish_balance(named bigint) RETURNS bigint
+CREATE FUNCTION finish_balance(of_batch bigint) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches;
+    this_batch row_batches;
 BEGIN
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
-    UPDATE row_batches SET built_at = clock_timestamp() WHERE id = named AND kind = 'balance' RETURNING * INTO own;
-    PERFORM withdraw_unseen_rows(own);
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    UPDATE row_batches SET built_at = clock_timestamp() WHERE id = of_batch AND kind = 'balance'
+    RETURNING * INTO this_batch;
+    PERFORM withdraw_unseen_rows(this_batch);
     RETURN (
         SELECT count(*)
         FROM withdrawn_rows
         WHERE batch_id = ANY (ARRAY(
             SELECT id
             FROM row_batches
-            WHERE record_id = own.record_id AND scope_digest = own.scope_digest AND withdrawn_at IS NOT NULL
+            WHERE record_id = this_batch.record_id AND scope_digest = this_batch.scope_digest
+              AND withdrawn_at IS NOT NULL
         ))
     );
 END $$;
-COMMENT ON FUNCTION finish_balance IS 'Ends a balance that has read all its rows, and returns how many are withdrawn.';
+COMMENT ON FUNCTION finish_balance IS
+    'Ends a balance that has read all its rows, and withdraws the owed rows that only balances had found and that it '
+    'did not find again. Returns how many rows of its ledger and scope are withdrawn in total.';
 GRANT EXECUTE ON FUNCTION finish_balance TO waybill_worker;
 
 CREATE FUNCTION claim_balance(served uuid[], query_digests text[]) RETURNS uuid
@@ -351,14 +390,15 @@ BEGIN
         query_digest = query_digests[array_position(served, destination_id)]
     WHERE destination_id = (
         SELECT last.destination_id
-        FROM unnest(served, query_digests) AS own (id, digest)
-        JOIN row_balances AS last ON last.destination_id = own.id
+        FROM unnest(served, query_digests) AS host (id, digest)
+        JOIN row_balances AS last ON last.destination_id = host.id
         JOIN destinations USING (id)
+        -- `in_force_since` is set only for the active version.
         JOIN destination_versions AS version
-            ON version.destination_id = own.id AND in_force_since IS NOT NULL AND version.query_digest = own.digest
+            ON version.destination_id = host.id AND in_force_since IS NOT NULL AND version.query_digest = host.digest
         WHERE enabled
-          AND (due_at <= clock_timestamp() OR last.query_digest <> own.digest)
-          AND why_rows_wait(own.id) IS NULL
+          AND (due_at <= clock_timestamp() OR last.query_digest <> host.digest)
+          AND why_rows_wait(host.id) IS NULL
           AND NOT installation_in_recovery_mode()
         ORDER BY due_at LIMIT 1
         FOR UPDATE OF last SKIP LOCKED
@@ -374,7 +414,8 @@ COMMENT ON FUNCTION claim_balance IS
 GRANT EXECUTE ON FUNCTION claim_balance TO waybill_worker;
 
 CREATE FUNCTION record_balance(
-    destination uuid, queries text, said text, failed boolean, batches bigint[], not_run text, counted jsonb
+    destination uuid, queries_digest text, summary text, failed boolean, batches bigint[], incomplete_reason text,
+    new_figures jsonb
 ) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
@@ -393,14 +434,16 @@ BEGIN
         destination_id, due_at, query_digest, ended_at, sentence, has_failed, why_incomplete, figures
     )
     VALUES (
-        destination, clock_timestamp() + interval '1 day', queries, clock_timestamp(), said, failed, not_run, counted
+        destination, clock_timestamp() + interval '1 day', queries_digest, clock_timestamp(), summary, failed,
+        incomplete_reason, new_figures
     )
     ON CONFLICT (destination_id) DO UPDATE
     SET due_at = CASE WHEN failed THEN last.due_at ELSE excluded.due_at END, ended_at = excluded.ended_at,
-        sentence = said, has_failed = failed, why_incomplete = not_run, figures = counted;
+        sentence = summary, has_failed = failed, why_incomplete = incomplete_reason, figures = new_figures;
 END $$;
 COMMENT ON FUNCTION record_balance IS
-    'Stores the result of a destination''s balance and, unless it failed, makes the next one due in a day. `queries` '
-    'is the digest of the queries, `said` the summary for people, not_run why the balance is incomplete, and `counted` '
-    'its figures.';
+    'Stores the result of a destination''s balance and, unless it failed, makes the next one due in a day. '
+    'queries_digest identifies the queries, and `batches` are those of the balance. `summary` is the text for people, '
+    'incomplete_reason says why not all queries ran to their end, and new_figures has the counts and sums of each '
+    'query.';
 GRANT EXECUTE ON FUNCTION record_balance TO waybill_worker;

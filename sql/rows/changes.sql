@@ -1,19 +1,21 @@
 -- Tracks rows that have changed in the source after they were sent. Most such changes are harmless, as when an order is
--- shipped. Under send = "once", only two of them suggest that the partner lacks something: a different amount, and a
--- creation time which shows that a new row has reused the key.
+-- shipped. Under send = "once", which sends each key only once, two of them suggest that the partner lacks something: a
+-- different amount, and a creation time which shows that a new row has reused the key.
 --
--- A balance stores those two kinds in `changed_rows`. `row_records` has the ledgers, and a batch is the rows of one
--- query in one build.
+-- A balance stores those two kinds in `changed_rows`. `row_records` has the ledgers, and `record_id` is the id of one.
+-- A batch is the rows of one query in one build. Rows are identified by the digests of their keys. Creation times are
+-- text in ISO format, so they can be compared as text.
 
-CREATE FUNCTION note_latest_creation(named bigint, created text) RETURNS void
+CREATE FUNCTION note_latest_creation(of_batch bigint, creation_time text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE row_batches SET latest_creation = greatest(latest_creation, created) WHERE id = named
+    UPDATE row_batches SET latest_creation = greatest(latest_creation, creation_time) WHERE id = of_batch
 $$;
 COMMENT ON FUNCTION note_latest_creation IS 'Records the latest creation time among some rows that a batch has taken.';
 GRANT EXECUTE ON FUNCTION note_latest_creation TO waybill_worker;
 
 -- `latest_creation` comes from the source, so it has the source's clock and time zone. If a batch has none, the time of
--- its build is used instead. That needs a margin, because the source's column may have the local time of any zone.
+-- its build is used instead. That needs a margin, because the source's column may have the local time of any zone,
+-- which can be up to 14 hours ahead of UTC.
 CREATE FUNCTION creation_limit(batch row_batches) RETURNS text LANGUAGE sql STABLE AS $$
     SELECT coalesce(
         batch.latest_creation,
@@ -22,29 +24,32 @@ CREATE FUNCTION creation_limit(batch row_batches) RETURNS text LANGUAGE sql STAB
 $$;
 COMMENT ON FUNCTION creation_limit IS 'A row that was created after this time cannot be one that the batch has taken.';
 
-CREATE FUNCTION note_changed_rows(of_record integer, compared uuid[], unpriced uuid[], keys uuid[], digests bigint[])
+CREATE FUNCTION note_changed_rows(
+    of_ledger integer, compared uuid[], unpriced uuid[], changed_keys uuid[], change_hashes bigint[]
+)
 RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
-    IF keys IS NULL AND (SELECT true FROM changed_rows WHERE record_id = of_record LIMIT 1) IS NULL THEN
+    -- Usually there is nothing to add or remove, and the ledger need not be locked.
+    IF changed_keys IS NULL AND (SELECT true FROM changed_rows WHERE record_id = of_ledger LIMIT 1) IS NULL THEN
         RETURN;
     END IF;
-    PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE id = of_ledger FOR NO KEY UPDATE;
     -- Remove the changes that were undone. A row whose sent amount was purged stays listed, because nothing can show
     -- that its amount is the same again.
     DELETE FROM changed_rows
     WHERE key = ANY (ARRAY(
-        SELECT key FROM changed_rows WHERE key = ANY (compared) EXCEPT SELECT unnest(keys || unpriced)
+        SELECT key FROM changed_rows WHERE key = ANY (compared) EXCEPT SELECT unnest(changed_keys || unpriced)
     ));
     INSERT INTO changed_rows AS earlier (key, record_id, digest)
-    SELECT DISTINCT ON (key) key, of_record, digest FROM unnest(keys, digests) AS one (key, digest)
+    SELECT DISTINCT ON (key) key, of_ledger, digest FROM unnest(changed_keys, change_hashes) AS one (key, digest)
     ON CONFLICT (key) DO UPDATE
     SET digest = excluded.digest, found_at = excluded.found_at
     WHERE earlier.digest <> excluded.digest;
 END $$;
 COMMENT ON FUNCTION note_changed_rows IS
-    'Updates changed_rows for the rows that a balance has compared. `keys` are those whose change needs attention, and '
-    '`digests` identify each change. `unpriced` are those whose sent amount is not stored. A change that is already '
-    'known keeps its time, so that a snooze still covers it.';
+    'Updates changed_rows for the rows that a balance has compared. `changed_keys` are those whose change needs '
+    'attention, and `change_hashes` identify each change. `unpriced` are those whose sent amount is not stored. A '
+    'change that is already known keeps its time, so that it does not end a person''s snooze of the warning.';
 
 CREATE FUNCTION rows_changed_at(destination uuid) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

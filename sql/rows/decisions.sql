@@ -1,41 +1,48 @@
 -- Carries out a person's decision about the rows that a delivery owes: send them in the next file, put them on hold,
 -- write them off, or withdraw them. The functions that handle many rows do one short step, and the host calls them
--- until nothing is left.
+-- until nothing is left. Rows are identified by the digests of their keys (`keys`). A job's delivery is found by
+-- owed_key, which is its delivery key or, for a member of a set, that of the set.
 --
--- `row_records` has the ledgers, and `row_debts` the owed rows. Their reason (`why`) is `held` for a row on hold,
--- `late` for one older than the lookback, and `unsure` for a late one that may have been sent. A write-off is stored as
--- a skip: a batch without a file, whose rows count as already sent. `words_of_person` is the person's reason.
+-- `row_records` has the ledgers, and `row_debts` the owed rows. Their reason (`why`) is `due` for a row that goes into
+-- the next file, `held` for one on hold, `late` for one older than the lookback, and `unsure` for a late one that may
+-- have been sent. `owed_by` has the batches that owe the row, and `is_missing` means that the query no longer returns
+-- it. `needs_person` means that no file has the row, and none will take it until a person acts.
+--
+-- A write-off is stored as a skip: a batch without a file, whose rows count as already sent.
 
 CREATE FUNCTION note_write_off(
-    named bigint, positions int4multirange, person text, why text, is_undone boolean DEFAULT false
+    of_batch bigint, positions int4multirange, person text, why text, sends_again boolean DEFAULT false
 ) RETURNS void
 LANGUAGE sql AS $$
     INSERT INTO audit (tenant_id, actor, action, target, detail)
-    SELECT tenant_id, person, CASE WHEN is_undone THEN 'resend_rows' ELSE 'write_off_rows' END, destination_id::text,
+    SELECT tenant_id, person, CASE WHEN sends_again THEN 'resend_rows' ELSE 'write_off_rows' END, destination_id::text,
            jsonb_build_object(
                'reason', why,
-               'batch', named,
+               'batch', of_batch,
                'positions', positions * int4multirange(int4range(chunk << 14, (chunk + 1) << 14))
            )
-    FROM row_records AS known
+    FROM row_records AS ledger
     JOIN destinations ON destinations.id = destination_id,
+        -- A shift by 14 bits converts between a position and the number of its chunk of 16,384 positions.
         generate_series(coalesce(lower(positions), 0) >> 14, coalesce(upper(positions) - 1, 0) >> 14) AS chunk
-    WHERE known.id = (SELECT record_id FROM row_batches WHERE id = named)
+    WHERE ledger.id = (SELECT record_id FROM row_batches WHERE id = of_batch)
 $$;
 COMMENT ON FUNCTION note_write_off IS
-    'Adds a write-off or skip of these positions of the batch `named` to the audit, in entries of at most 16,384 rows. '
-    'With is_undone, it adds a decision to send them again, which may undo a write-off. Hosts copy these entries to '
-    'their journals, so that the decision survives a restore.';
+    'Adds a person''s decision about the rows at these positions of a batch to the audit log, in entries of at most '
+    '16,384 rows. The decision is a write-off or skip or, with sends_again, to send the rows again, which may undo a '
+    'write-off. Hosts copy these entries to their journals, so that the decision survives a restore.';
 
-CREATE FUNCTION write_off(of_record integer, keys uuid[], person text, words_of_person text) RETURNS void
+CREATE FUNCTION write_off(of_ledger integer, keys uuid[], person text, stated_reason text) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     skip bigint;
 BEGIN
+    -- The skip keeps the earliest :delivered_until with which one of the rows was found: `since` for a build, and
+    -- `horizon` for a balance. If a person later sends the rows after all, the query reads back that far.
     INSERT INTO row_batches (
         record_id, kind, decided_by, reason, send, built_at, is_open, rows_read, rows_taken, since, scope_digest
     )
-    SELECT of_record, 'skip', person, words_of_person, send, clock_timestamp(), false, cardinality(keys),
+    SELECT of_ledger, 'skip', person, stated_reason, send, clock_timestamp(), false, cardinality(keys),
            cardinality(keys), least(since, horizon), scope_digest
     FROM row_batches
     WHERE id IN (SELECT batch_id FROM row_debts WHERE key = ANY (keys))
@@ -50,40 +57,41 @@ BEGIN
     INSERT INTO row_entries (key, digest, batch_id, position)
     SELECT key, digest, skip, row_number() OVER () - 1
     FROM ended;
-    PERFORM note_write_off(skip, int4multirange(int4range(0, cardinality(keys))), person, words_of_person);
+    PERFORM note_write_off(skip, int4multirange(int4range(0, cardinality(keys))), person, stated_reason);
 END $$;
 COMMENT ON FUNCTION write_off IS
     'Writes off these owed rows of a ledger. They move to a new skip, so that no later file takes them.';
 
-CREATE FUNCTION hold_rows_of(named uuid, holds boolean) RETURNS void
+CREATE FUNCTION hold_rows_of(of_job uuid, puts_on_hold boolean) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE destination_id = this_job.destination_id ORDER BY id FOR NO KEY UPDATE;
     UPDATE row_batches
-    SET holds_returned = holds
-    WHERE id = ANY (ARRAY(SELECT id FROM batches_of_delivery(own.tenant_id, owed_key(own))));
+    SET holds_returned = puts_on_hold
+    WHERE id = ANY (ARRAY(SELECT id FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job))));
 END $$;
 COMMENT ON FUNCTION hold_rows_of IS
-    'Sets whether the rows of the delivery of the job `named` go on hold if they become owed again. The host sets this '
-    'before it ends the delivery, so that no build can take the rows before the person''s decision about them is '
+    'Sets whether the rows of the delivery of the job `of_job` go on hold if they become owed again. The host sets '
+    'this before it ends the delivery, so that no build can take the rows before the person''s decision about them is '
     'applied.';
 GRANT EXECUTE ON FUNCTION hold_rows_of TO waybill_api;
 
 CREATE FUNCTION decide_rows_of(
-    named uuid, decision text, only_stuck boolean, person text, words_of_person text, selected uuid[] DEFAULT NULL
+    of_job uuid, decision text, only_stuck boolean, person text, stated_reason text, selected uuid[] DEFAULT NULL
 )
 RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
     batch row_batches;
     keys uuid[];
 BEGIN
-    FOR batch IN SELECT * FROM batches_of_delivery(own.tenant_id, owed_key(own)) ORDER BY record_id, id LOOP
+    FOR batch IN SELECT * FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) ORDER BY record_id, id LOOP
         PERFORM FROM row_records WHERE id = batch.record_id FOR NO KEY UPDATE;
         PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = batch.record_id AND is_open;
+        -- The owed rows must be up to date first. Returning 1 makes the caller call again.
         IF update_owed_rows(batch.record_id) THEN
             RETURN 1;
         END IF;
@@ -91,6 +99,8 @@ BEGIN
             SELECT key
             FROM owed_rows_in(batch.record_id)
             WHERE owed_by @> batch.id
+              -- A surplus row is one that the build left for a later file, for example because of max_rows. A decision
+              -- about this delivery covers it only if it needs a person.
               AND (needs_person OR NOT (is_surplus AND batch_id = batch.id))
               AND (selected IS NULL OR key IN (SELECT unnest(selected)))
               AND CASE decision
@@ -101,12 +111,13 @@ BEGIN
             LIMIT 16384
         );
         IF keys = '{}' THEN
+            -- Writing off everything also ends the warning about rows that the builder silently dropped.
             UPDATE row_batches
             SET rows_dropped = 0
             WHERE id = batch.id AND decision = 'written_off' AND selected IS NULL;
             CONTINUE;
         ELSIF decision = 'written_off' THEN
-            PERFORM write_off(batch.record_id, keys, person, words_of_person);
+            PERFORM write_off(batch.record_id, keys, person, stated_reason);
         ELSE
             UPDATE row_debts SET why = CASE decision WHEN 'held' THEN 'held' ELSE 'due' END WHERE key = ANY (keys);
         END IF;
@@ -115,7 +126,7 @@ BEGIN
     RETURN 0;
 END $$;
 COMMENT ON FUNCTION decide_rows_of IS
-    'Applies a decision to up to 16,384 rows that the delivery of the job `named` owes. The decision is owed (take '
+    'Applies a decision to up to 16,384 rows that the delivery of the job `of_job` owes. The decision is owed (take '
     'them off hold), held (put them on hold) or written_off. With only_stuck, it writes off only rows that need a '
     'person. If `selected` is not null, it considers only those keys. Call it until it returns 0.';
 GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
@@ -123,6 +134,8 @@ GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
 CREATE FUNCTION make_due(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     PERFORM extend_lookback_for(keys);
+    -- `seen_by` is the latest batch whose query returned the row. Advancing it keeps a build that is already running
+    -- from marking the row as missing.
     UPDATE row_debts SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
     WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held');
 END $$;
@@ -130,16 +143,16 @@ COMMENT ON FUNCTION make_due IS
     'Makes these rows due for the next file if they are late, unsure or on hold. For late and unsure rows, the query '
     'of that file reads as far back as the balance that found them.';
 
-CREATE FUNCTION withdraw_missing_rows(named uuid) RETURNS boolean
+CREATE FUNCTION withdraw_missing_rows(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE destination_id = this_job.destination_id ORDER BY id FOR NO KEY UPDATE;
     PERFORM withdraw_rows(array_agg(key))
     FROM (
         SELECT key
-        FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, rows_owed_by(batch)
+        FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) AS batch, rows_owed_by(batch)
         WHERE why = 'missing' AND needs_person
         LIMIT 16384
     ) AS missing
@@ -147,26 +160,26 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION withdraw_missing_rows IS
-    'Withdraws up to 16,384 rows that the delivery of the job `named` owes, and that its query no longer returns. '
+    'Withdraws up to 16,384 rows that the delivery of the job `of_job` owes, and that its query no longer returns. '
     'Returns true if the caller must call it again.';
 GRANT EXECUTE ON FUNCTION withdraw_missing_rows TO waybill_api;
 
-CREATE FUNCTION owed_rows_among(keys uuid[], is_due boolean) RETURNS uuid[]
+CREATE FUNCTION owed_rows_among(keys uuid[], wants_due boolean) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
         SELECT key
         FROM row_debts
         WHERE key = ANY (keys)
           AND CASE
-              WHEN is_due THEN why NOT IN ('late', 'unsure')
+              WHEN wants_due THEN why NOT IN ('late', 'unsure')
               ELSE needs_person AND why IN ('late', 'unsure', 'held')
           END
         UNION ALL
-        SELECT key FROM withdrawn_rows WHERE is_due AND key = ANY (keys) AND NOT needs_decision
+        SELECT key FROM withdrawn_rows WHERE wants_due AND key = ANY (keys) AND NOT needs_decision
     )
 $$;
 COMMENT ON FUNCTION owed_rows_among IS
-    'With is_due, returns those of these rows that a build may take even beyond its usual lookback: owed rows that are '
-    'neither late nor unsure, and withdrawn rows that need no decision. Otherwise it returns those that wait for a '
+    'With wants_due, returns those of these rows that a build may take even beyond its usual lookback: owed rows that '
+    'are neither late nor unsure, and withdrawn rows that need no decision. Otherwise it returns those that wait for a '
     'person to send them, because they are late, unsure or on hold.';
 GRANT EXECUTE ON FUNCTION owed_rows_among TO waybill_api, waybill_worker;

@@ -1,9 +1,14 @@
 -- Describes what the ledger (`row_records`) says about the rows of a job, for people. Nothing here writes.
 --
--- A batch is the rows of one query in one build, and its `held` has the positions of those that have arrived or still
--- may. `returned_at` is when rows of it turned out not to have arrived, and so became owed again. `revived_at` is when
--- such rows turned out to have possibly arrived after all. An entry has `released_by` if a person has decided to send
--- its row again.
+-- A batch is the rows of one query in one build. Its `held` has the positions of those that have arrived or still may,
+-- and `is_open` means that this is not settled. `returned_at` is when rows of it turned out not to have arrived, and so
+-- became owed again. `revived_at` is when such rows turned out to have possibly arrived after all. `repeats` is set if
+-- the batch only repeats the rows of an earlier file, and `rows_deferred` counts changed rows that had to wait for the
+-- file with their older version.
+--
+-- A row's current entry (`row_entries`) is the one by which it counts as sent. An entry has `released_by` if a person
+-- has decided to send its row again. The rule `send` says whether a row is sent once ('once'), again when its values
+-- change ('changes'), or in every file ('all').
 
 CREATE FUNCTION sample_of_rows(keys uuid[]) RETURNS TABLE (batch_id bigint, chunk integer) LANGUAGE sql STABLE AS $$
     SELECT entry.batch_id, entry.position >> 14
@@ -21,6 +26,7 @@ BEGIN
     END IF;
     RETURN (
         SELECT (later).job_id
+        -- Only the next 1,000 batches are examined, to bound the cost of computing their status.
         FROM (
             SELECT later
             FROM public.row_batches AS later
@@ -45,35 +51,37 @@ COMMENT ON FUNCTION successor_of_batch IS
     'the same scope after the rows became owed again, and delivered all rows that were due. Null if there is none.';
 
 -- For a small file, planning the statement takes longer than running it, so the function uses a generic plan.
-CREATE FUNCTION describe_rows_of(named uuid) RETURNS jsonb
+CREATE FUNCTION describe_rows_of(of_job uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
 SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
-    of_set uuid := set_of(own);
-    senders export_jobs[] := ARRAY[own];
-    rows_outcome text := outcome_of_rows(own);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    of_set uuid := set_of(this_job);
+    file_jobs export_jobs[] := ARRAY[this_job];
+    rows_outcome text := outcome_of_rows(this_job);
 BEGIN
-    -- The description of a set's own job covers all files of the set.
-    IF of_set IS NOT NULL AND own.member_of IS NULL THEN
-        senders := senders || ARRAY(SELECT job FROM jobs_of_set(of_set) WHERE (job).member_of IS NOT NULL);
+    -- A set has one job that builds it, and the jobs of its other files are `member_of` that one. Its description
+    -- covers all files of the set.
+    IF of_set IS NOT NULL AND this_job.member_of IS NULL THEN
+        file_jobs := file_jobs || ARRAY(SELECT job FROM jobs_of_set(of_set) WHERE (job).member_of IS NOT NULL);
     END IF;
     RETURN jsonb_build_object(
-        'fate', CASE WHEN is_unconfirmed_member(own) THEN 'in_doubt' ELSE rows_outcome END,
-        'owed', owed_rows_of(own),
+        'fate', CASE WHEN is_unconfirmed_member(this_job) THEN 'in_doubt' ELSE rows_outcome END,
+        'owed', owed_rows_of(this_job),
         'has_unconfirmed_rows', CASE
             WHEN of_set IS NULL THEN false
-            WHEN own.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped')
-                OR (own.status = 'Completed' AND own.member_of IS NULL AND partner_has_refused(own))
-                THEN EXISTS (SELECT FROM unconfirmed_entries(own))
+            WHEN this_job.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped')
+                OR (this_job.status = 'Completed' AND this_job.member_of IS NULL AND partner_has_refused(this_job))
+                THEN EXISTS (SELECT FROM unconfirmed_entries(this_job))
             ELSE false
         END,
-        'is_before_loss', was_lost_since(own.created_at),
+        -- A restore may have lost later events about these rows.
+        'is_before_loss', was_lost_since(this_job.created_at),
         'has_purged_rows', EXISTS (
             SELECT FROM row_records
-            WHERE destination_id = own.destination_id AND retired_at IS NULL AND purged_until IS NOT NULL
+            WHERE destination_id = this_job.destination_id AND retired_at IS NULL AND purged_until IS NOT NULL
         ),
-        'sums', (SELECT sums FROM sums_of(senders)),
+        'sums', (SELECT sums FROM sums_of(file_jobs)),
         'queries', ARRAY(
             SELECT jsonb_build_object(
                 'query', ledger.query,
@@ -81,10 +89,11 @@ BEGIN
                 'taken', rows_taken,
                 'deferred', rows_deferred,
                 'withheld', CASE
-                    WHEN own.piece_of IS NULL THEN rows_read - rows_taken - rows_deferred - rows_left
+                    WHEN this_job.piece_of IS NULL THEN rows_read - rows_taken - rows_deferred - rows_left
                     ELSE 0
                 END,
                 'left_owed', rows_left,
+                -- Some of the file's rows still count as already sent.
                 'withholds_taken', ledger.retired_at IS NULL
                     AND (
                         SELECT true
@@ -92,6 +101,7 @@ BEGIN
                         WHERE batch_id = batch.id AND position <@ carried.positions AND is_current
                         LIMIT 1
                     ) IS NOT NULL,
+                -- How many rows of the waiting file a later build no longer found in the source.
                 'gone', CASE rows_outcome WHEN 'pending' THEN rows_gone ELSE 0 END,
                 'delivered_until', since,
                 'is_complete', built_at IS NOT NULL,
@@ -104,20 +114,23 @@ BEGIN
                     )
                 )
             )
-            FROM rows_in_file_of(own) AS carried
+            FROM rows_in_file_of(this_job) AS carried
             JOIN row_batches AS batch ON batch.id = carried.batch_id
             JOIN row_records AS ledger ON ledger.id = batch.record_id
             ORDER BY ledger.query
         ),
+        -- A query that uses :period_start hides older rows, so a later job may not get the rows of this one.
+        -- `in_force_since` marks the destination's active version.
         'depends_on_period', EXISTS (
             SELECT FROM destination_versions
-            WHERE destination_id = own.destination_id
+            WHERE destination_id = this_job.destination_id
               AND in_force_since IS NOT NULL
               AND 'period_start' = ANY (parameters)
         )
     ) || (
         SELECT jsonb_build_object(
             'arrived_twice', coalesce(sum(count), 0),
+            -- This lists the first 20 other files, each with the first 100 rows that it shares.
             'also_in', coalesce(jsonb_agg(to_jsonb(shared) - 'place' ORDER BY place) FILTER (WHERE place <= 20), '[]')
         )
         FROM (
@@ -127,20 +140,20 @@ BEGIN
                    row_number() OVER (ORDER BY file, other_job, query) AS place
             FROM (
                 SELECT twice.*, row_number() OVER (PARTITION BY query, file, other_job ORDER BY own_row) AS rank
-                FROM generate_subscripts(senders, 1) AS at, rows_that_arrived_twice(senders[at]) AS twice
+                FROM generate_subscripts(file_jobs, 1) AS at, rows_that_arrived_twice(file_jobs[at]) AS twice
             ) AS ranked
             GROUP BY query, file, other_job, other_delivery_key, other_file
         ) AS shared
     );
 END $$;
 COMMENT ON FUNCTION describe_rows_of IS
-    'Describes the rows of the job `named`: how many it took, what has become of them, and which arrived twice. In the '
-    'result, `fate` is the outcome of the rows, where `returned` means owed again, and `withheld` counts the rows that '
-    'were left out as already sent. RowsOfJob in host/store/src/rows/of_job.rs describes all fields.';
+    'Describes the rows of a job: how many it took, what has become of them, and which arrived twice. In the result, '
+    '`fate` is the outcome of the rows, where `returned` means owed again, and `withheld` counts the rows that were '
+    'left out as already sent. RowsOfJob in host/store/src/rows/of_job.rs describes all fields.';
 GRANT EXECUTE ON FUNCTION describe_rows_of TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION rows_that_arrived_twice(sender export_jobs) RETURNS TABLE (
+CREATE FUNCTION rows_that_arrived_twice(this_job export_jobs) RETURNS TABLE (
     query text, file text, own_row bigint, other_job uuid, other_delivery_key text, other_file text, other_row bigint
 )
 LANGUAGE plpgsql STABLE AS $$
@@ -151,10 +164,10 @@ BEGIN
     -- arrived twice only if such a file later turned out to have arrived, which sets `revived_at`.
     FOR carried IN
         SELECT batch.id, batch.send, own.positions, ledger.query
-        FROM public.rows_in_file_of(sender) AS own
+        FROM public.rows_in_file_of(this_job) AS own
         JOIN public.row_batches AS batch ON batch.id = own.batch_id
         JOIN public.row_records AS ledger ON ledger.id = batch.record_id
-        WHERE sender.status = 'Completed'
+        WHERE this_job.status = 'Completed'
           AND batch.send <> 'all'
           AND EXISTS (SELECT FROM public.row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at)
     LOOP
@@ -164,6 +177,8 @@ BEGIN
             FROM public.row_entries
             WHERE batch_id = carried.id AND position <@ carried.positions
         ),
+        -- The entries of the same rows in other batches, unless a person decided to send them twice. Current and
+        -- earlier entries are read separately, because each kind has its own partial index.
         pair AS MATERIALIZED (
             SELECT own.number, other.batch_id, other.position, own.digest = other.digest AS is_same
             FROM own,
@@ -187,10 +202,11 @@ BEGIN
             WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM pair))
               AND batch.send <> 'all'
               AND (carrier.job).status = 'Completed'
-              AND public.owed_key(carrier.job) <> public.owed_key(sender)
+              -- owed_key is a job's delivery key or, for a member of a set, that of the set.
+              AND public.owed_key(carrier.job) <> public.owed_key(this_job)
             ORDER BY batch.id, carrier.positions, (carrier.job).created_at
         )
-        SELECT carried.query, sender.expected_file_name, max(place.own_number), arrived.job_id, arrived.delivery_key,
+        SELECT carried.query, this_job.expected_file_name, max(place.own_number), arrived.job_id, arrived.delivery_key,
                arrived.expected_file_name, max(place.other_number)
         FROM arrived,
              LATERAL (
@@ -205,6 +221,7 @@ BEGIN
                  WHERE batch_id = arrived.batch_id AND (is_same OR (carried.send = 'once' AND arrived.send = 'once'))
              ) AS place
         GROUP BY arrived.job_id, arrived.delivery_key, arrived.expected_file_name, place.position
+        -- A position with two rows is in both lists.
         HAVING count(*) = 2;
     END LOOP;
 END $$;

@@ -9,7 +9,7 @@ BEGIN
         SELECT FROM row_records AS ledger
         WHERE destination_id = destination
           -- `last_answer` shows that a person has answered a question about the ledger, and `checked_since` that one
-          -- has confirmed it.
+          -- has confirmed it. A finished skip is a batch by which one has marked rows as already sent.
           AND (last_answer IS NOT NULL OR checked_since > '-infinity' OR EXISTS (
               SELECT FROM row_batches WHERE record_id = ledger.id AND kind = 'skip' AND built_at IS NOT NULL
           ))
@@ -29,7 +29,8 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     -- Other destinations of the bundle may deliver to the same folder, so a name that any job of this installation has
-    -- used does not count.
+    -- used does not count. `final_names` has those names, or only a digest if the name was purged.
+    -- `lacks_earlier_files` makes the jobs wait.
     UPDATE row_records
     SET lacks_earlier_files = true
     WHERE destination_id = destination
@@ -42,6 +43,7 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION note_earlier_files IS
-    'Takes the names of data files that were found in a folder on the partner''s server. If the destination''s ledger '
-    'is new and this installation did not send one of those files, makes its jobs wait for a person and returns true.';
+    'Takes the names of data files that were found in a folder on the partner''s server, with their letter case '
+    'folded. If the destination''s ledger is new and this installation did not send one of those files, makes its jobs '
+    'wait for a person and returns true.';
 GRANT EXECUTE ON FUNCTION note_earlier_files TO waybill_worker;

@@ -1,42 +1,44 @@
 -- Records the rows that a builder fails on or silently drops, so that people see them. An invalid row stays owed.
 --
--- `row_records` has the ledgers, and `named` is the id of the build's batch, the rows that it takes from one query.
+-- `row_records` has the ledgers. A batch is the rows that a build takes from one query. It can be changed while it is
+-- open and has no `built_at`. `counts_debts` says that it tracks owed rows, and `has_debts` that it may have some.
 -- `row_debts` has the owed rows. There, the reason `'bad'` marks an invalid row, `words` has the values of its key,
--- `batch_id` is the batch that found it first, and `owed_by` has all batches that owe it.
+-- `batch_id` is the batch that found it first, and `owed_by` has all batches that owe it. `carried_by` and `position`
+-- say which batch has the row in its file.
 
-CREATE FUNCTION note_invalid_rows(named bigint, bad jsonb, leaves_out boolean) RETURNS boolean
+CREATE FUNCTION note_invalid_rows(of_batch bigint, invalid jsonb, leaves_out boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches;
+    this_batch row_batches;
     one record;
     entry row_entries;
 BEGIN
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
-    SELECT * INTO own FROM row_batches WHERE id = named AND is_open AND built_at IS NULL AND counts_debts;
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    SELECT * INTO this_batch FROM row_batches WHERE id = of_batch AND is_open AND built_at IS NULL AND counts_debts;
     IF NOT FOUND THEN
         RETURN false;
     END IF;
-    FOR one IN SELECT * FROM jsonb_to_recordset(bad) AS listed (key uuid, words text[], cause text) LOOP
-        SELECT * INTO STRICT entry FROM entries_of_row(one.key) WHERE batch_id = named;
-        PERFORM add_owed_rows(own, ARRAY[entry.key], ARRAY[entry.digest], 'bad');
+    FOR one IN SELECT * FROM jsonb_to_recordset(invalid) AS listed (key uuid, words text[], cause text) LOOP
+        SELECT * INTO STRICT entry FROM entries_of_row(one.key) WHERE batch_id = of_batch;
+        PERFORM add_owed_rows(this_batch, ARRAY[entry.key], ARRAY[entry.digest], 'bad');
         UPDATE row_debts SET why = 'bad', words = one.words, cause = one.cause, carried_by = NULL, position = NULL,
-                             owed_by = CASE WHEN leaves_out THEN owed_by ELSE owed_by + id_range_of(own) END
+                             owed_by = CASE WHEN leaves_out THEN owed_by ELSE owed_by + id_range_of(this_batch) END
         WHERE key = one.key;
         -- Problems are reported for a delivery, and a balance has none. So if a balance found the invalid row first,
         -- the row moves to the first later file that owes it.
         WITH moved AS (
             UPDATE row_debts AS owed_row
-            SET owed_by = owed_by + id_range_of(own),
+            SET owed_by = owed_by + id_range_of(this_batch),
                 batch_id = (
                     SELECT min(id)
                     FROM row_batches
-                    WHERE record_id = own.record_id
+                    WHERE record_id = this_batch.record_id
                       AND id > owed_row.batch_id
                       AND kind = 'file'
-                      AND (id = named OR owed_by @> id)
+                      AND (id = of_batch OR owed_by @> id)
                 )
             WHERE key = one.key
-              AND batch_id < named
+              AND batch_id < of_batch
               AND (SELECT job_id IS NULL FROM row_batches WHERE id = owed_row.batch_id)
             RETURNING batch_id
         )
@@ -44,26 +46,29 @@ BEGIN
         SET has_debts = true
         WHERE id = (TABLE moved);
         CONTINUE WHEN NOT leaves_out;
-        DELETE FROM row_entries WHERE key = one.key AND is_current AND batch_id + 0 = named;
-        DELETE FROM row_amounts WHERE batch_id = named AND position = entry.position;
+        -- Take the row out of the batch. An earlier version of it that was sent then becomes its current entry again.
+        -- `+ 0` keeps the planner from using the index on batch_id, so that each entry is found by its key.
+        DELETE FROM row_entries WHERE key = one.key AND is_current AND batch_id + 0 = of_batch;
+        DELETE FROM row_amounts WHERE batch_id = of_batch AND position = entry.position;
         PERFORM choose_current(ARRAY[one.key]);
     END LOOP;
+    -- `rows_left` counts the due rows that the batch has left owed.
     UPDATE row_batches
-    SET rows_taken = rows_taken - jsonb_array_length(bad), rows_left = rows_left + jsonb_array_length(bad)
-    WHERE id = named AND leaves_out;
+    SET rows_taken = rows_taken - jsonb_array_length(invalid), rows_left = rows_left + jsonb_array_length(invalid)
+    WHERE id = of_batch AND leaves_out;
     RETURN true;
 END $$;
 COMMENT ON FUNCTION note_invalid_rows IS
-    'Records the rows on which the builder fails as owed and invalid. `bad` lists the digest (key), key values (words) '
-    'and error (cause) of each. With leaves_out, they are removed from the batch, so that the file can be built '
-    'without them. Returns false if the batch has ended or does not track owed rows.';
+    'Records the rows on which the builder fails as owed and invalid. `invalid` lists the digest (key), key values '
+    '(words) and error (cause) of each. With leaves_out, they are removed from the batch, so that the file can be '
+    'built without them. Returns false if the batch has ended or does not track owed rows.';
 GRANT EXECUTE ON FUNCTION note_invalid_rows TO waybill_worker;
 
-CREATE FUNCTION note_dropped_rows(named bigint, dropped integer) RETURNS void
+CREATE FUNCTION note_dropped_rows(of_batch bigint, dropped integer) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     UPDATE row_batches
     SET rows_dropped = dropped, has_debts = true
-    WHERE id = named AND counts_debts AND built_at IS NULL
+    WHERE id = of_batch AND counts_debts AND built_at IS NULL
 $$;
 COMMENT ON FUNCTION note_dropped_rows IS
     'Records how many fewer rows the builder has reported than it received. The file is still sent, and then needs '

@@ -1,14 +1,17 @@
 -- Creates, retires and confirms ledgers. `row_records` has one ledger for each query of a destination and each row key
--- that the query has had.
+-- that the query has had. `record_id` is the id of a ledger. A retired ledger is kept, but no build uses it. A skip is
+-- a batch without a file, by which a person has marked rows as already sent or written them off.
 --
 -- A ledger is valid only while its key, source and receiver (the account and folder that get the files) are unchanged.
--- Otherwise a person must confirm it; see also questions.sql. Jobs wait for that if `lacks_earlier_files` is set, which
--- means that the ledger may lack rows that were sent, or if `known_system` and `known_timeline` show that the database
--- was restored.
+-- Otherwise a person must confirm it (see also questions.sql). Jobs wait for that if `lacks_earlier_files` is set,
+-- which means that the ledger may lack rows that were sent. They also wait if the database was restored. That shows
+-- when PostgreSQL's system identifier and timeline differ from the ledger's `known_system` and `known_timeline`.
+-- why_ledger_waits calls these two reasons 'earlier_files' and 'restored'.
 
 CREATE FUNCTION sync_ledgers() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    -- Maps the name of each query that has a row key to its settings, such as `row_key`, `send` and `created`.
     queries jsonb := coalesce(NEW.rules #> '{rows,queries}', '{}');
     renamed record;
 BEGIN
@@ -30,6 +33,7 @@ BEGIN
         UPDATE row_records
         SET query = renamed.name
         WHERE destination_id = NEW.id AND query = renamed.former AND row_key = renamed.row_key;
+        -- `former_query` names the query of a ledger that was set aside for another receiver or source.
         UPDATE row_records
         SET former_query = renamed.name
         WHERE destination_id = NEW.id AND former_query = renamed.former;
@@ -42,7 +46,8 @@ BEGIN
     WHERE destination_id = NEW.id
       AND retired_at IS NULL
       AND queries #> ARRAY[query, 'row_key'] IS DISTINCT FROM to_jsonb(row_key);
-    -- If `created` names a different column now, the stored creation times cannot be compared with its values.
+    -- The setting `created` names the column with a row's creation time. If it names a different column, the stored
+    -- creation times cannot be compared with its values.
     UPDATE row_batches
     SET latest_creation = NULL
     WHERE latest_creation IS NOT NULL
@@ -69,6 +74,8 @@ BEGIN
                OR former_write_offs(NEW.id) > 0,
            CASE WHEN may_have_lost_rules(NEW.id) THEN 0 ELSE system END, timeline
     FROM jsonb_each(queries) AS rule, database_history()
+    -- A retired ledger whose key comes back is used again. It needs confirmation if files were sent or rows skipped
+    -- while it was retired.
     ON CONFLICT (destination_id, query, row_key) DO UPDATE
     SET send = excluded.send, retired_at = NULL,
         lacks_earlier_files = ledger.lacks_earlier_files
@@ -95,11 +102,12 @@ EXECUTE FUNCTION sync_ledgers();
 CREATE TRIGGER follow_row_rules AFTER UPDATE OF rules ON destinations FOR EACH ROW
     WHEN (NEW.rules -> 'rows' IS DISTINCT FROM OLD.rules -> 'rows') EXECUTE FUNCTION sync_ledgers();
 
-CREATE FUNCTION written_off_rows(of_record integer) RETURNS bigint LANGUAGE sql STABLE AS $$
+CREATE FUNCTION written_off_rows(of_ledger integer) RETURNS bigint LANGUAGE sql STABLE AS $$
     SELECT (
         SELECT coalesce(
             sum(
                 CASE
+                    -- `was_passed` means that some of the skip's rows were since taken or marked to be sent again.
                     WHEN was_passed THEN (SELECT count(*) FROM row_entries WHERE batch_id = id AND is_current)
                     ELSE rows_taken
                 END
@@ -107,8 +115,9 @@ CREATE FUNCTION written_off_rows(of_record integer) RETURNS bigint LANGUAGE sql 
             0
         )
         FROM row_batches
-        WHERE record_id = of_record AND kind = 'skip' AND built_at IS NOT NULL
+        WHERE record_id = of_ledger AND kind = 'skip' AND built_at IS NOT NULL
     ) + (
+        -- Refused rows are written off by dismissing the problem of their delivery.
         SELECT count(*)
         FROM status_of_rows(ARRAY(
             SELECT DISTINCT entry.key
@@ -116,8 +125,8 @@ CREATE FUNCTION written_off_rows(of_record integer) RETURNS bigint LANGUAGE sql 
                  LATERAL (SELECT key FROM row_entries WHERE batch_id = batch.id AND is_current OFFSET 0) AS entry
             WHERE closed_as = 'dismissed'
               AND state IN ('rows_refused', 'contradicted')
-              AND batch.record_id = of_record
-              AND destination_id = (SELECT destination_id FROM row_records WHERE id = of_record)
+              AND batch.record_id = of_ledger
+              AND destination_id = (SELECT destination_id FROM row_records WHERE id = of_ledger)
         ))
         WHERE standing = 'written_off'
     )
@@ -136,9 +145,9 @@ COMMENT ON FUNCTION former_write_offs IS
     'How many rows people have skipped or written off in the retired ledgers that a destination had for its present '
     'receiver.';
 
-CREATE FUNCTION require_ledger_confirmation(of_record integer) RETURNS void
+CREATE FUNCTION require_ledger_confirmation(of_ledger integer) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE row_records SET lacks_earlier_files = true WHERE id = of_record
+    UPDATE row_records SET lacks_earlier_files = true WHERE id = of_ledger
 $$;
 COMMENT ON FUNCTION require_ledger_confirmation IS 'Makes jobs wait until a person has confirmed the ledger.';
 GRANT EXECUTE ON FUNCTION require_ledger_confirmation TO waybill_worker;
@@ -159,6 +168,9 @@ BEGIN
         JOIN row_batches AS origin ON record_id = ledger.id AND withdrawn_at IS NOT NULL
         WHERE why_rows_wait(destination) IN ('restored', 'earlier_files')
     ));
+    -- A balance that reads back before `checked_since` reports unknown rows as possibly sent, and not merely as late.
+    -- 'infinity' makes that apply to all times. `restored_after` is the last batch before this confirmation. Under send
+    -- = "changes", builds use it to send rows again whose latest sent version may have been lost.
     UPDATE row_records AS ledger
     SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline,
         checked_since = CASE
@@ -171,6 +183,7 @@ BEGIN
         END
     FROM database_history() AS here
     WHERE destination_id = destination AND retired_at IS NULL;
+    -- The limit keeps the transaction short. Further jobs go on at their next regular wake-up.
     PERFORM wake_job(id)
     FROM (
         SELECT id

@@ -1,19 +1,28 @@
 -- A ledger (`row_records`) is valid for one receiver, one source and one type of key. The receiver is the account and
--- folder that get the files, and the source is the database that the query reads. The type (`spelling`) matters because
--- keys are compared as text. When one of them changes, jobs wait until a person answers a question with yes or no.
--- These answers have nothing to do with the partner's answers.
+-- folder that get the files, and the source is the database that the query reads. `sources` lists the databases that
+-- are known to have the same rows. The type (`key_type`) matters because keys are compared as text. When one of them
+-- changes, jobs wait until a person answers a question with yes or no. In this file, an answer is always that person's,
+-- and never a partner's report.
 --
--- The questions are other_receiver (is it the same receiver?), other_source (does it have the same rows under the same
--- keys?), other_key_type (is every key written as before?), takeover (does this destination replace another?) and
--- purged (does the partner already have the old rows of a new scope?). `question_about` has the new source, the new
--- type, the other destination or the scope. A parameter named `known` is a ledger.
+-- These are the questions. why_ledger_waits returns the open one of a ledger, and why_rows_wait that of a destination.
+-- - other_receiver: is it the same receiver?
+-- - other_source: does the new source have the same rows under the same keys?
+-- - other_key_type: is every key written as before?
+-- - takeover: does this destination replace another?
+-- - purged: does the partner already have the old rows of a new scope? The ledger cannot tell, because its old entries
+--   were deleted.
+--
+-- `question_about` has the new source, the new type, the other destination or the scope. `lacks_earlier_files` makes
+-- jobs wait until a person has confirmed that the ledger has every row that was sent. A skip is a batch without a file,
+-- whose rows count as already sent. A destination's active version is the one that has `in_force_since`.
 
-CREATE FUNCTION has_sent_rows(of_record integer) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION has_sent_rows(of_ledger integer) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
         SELECT FROM row_batches AS batch
-        WHERE record_id = of_record
+        WHERE record_id = of_ledger
           AND rows_taken > 0
+          -- `held` has the positions of the batch's rows that have arrived or still may.
           AND NOT isempty(held)
           AND (
               kind = 'skip'
@@ -28,84 +37,92 @@ COMMENT ON FUNCTION has_sent_rows IS
     'True if a ledger has a row that was skipped, was or may have been sent, or is being sent. Until then, no change '
     'of settings can make the ledger wrong.';
 
-CREATE FUNCTION former_ledger(known row_records, source text) RETURNS integer LANGUAGE sql STABLE
+CREATE FUNCTION former_ledger(this_ledger row_records, source text) RETURNS integer LANGUAGE sql STABLE
     RETURN (SELECT max(id) FROM row_records
-            WHERE destination_id = (known).destination_id AND former_query = (known).query AND row_key = (known).row_key
+            WHERE destination_id = (this_ledger).destination_id AND former_query = (this_ledger).query
+              AND row_key = (this_ledger).row_key
               AND receiver = active_receiver(destination_id) AND (source IS NULL OR source = ANY (sources)));
 COMMENT ON FUNCTION former_ledger IS
     'Returns the retired ledger that the query of this ledger had when it last delivered to the present receiver. If '
     'source is not null, that ledger must also have read from that source.';
 
-CREATE FUNCTION ledger_to_resume(known row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION ledger_to_resume(this_ledger row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN CASE why_ledger_waits(known)
-        WHEN 'other_receiver' THEN former_ledger(known, NULL)
-        WHEN 'other_source' THEN former_ledger(known, known.question_about)
+    RETURN CASE why_ledger_waits(this_ledger)
+        WHEN 'other_receiver' THEN former_ledger(this_ledger, NULL)
+        WHEN 'other_source' THEN former_ledger(this_ledger, this_ledger.question_about)
     END;
 END $$;
 COMMENT ON FUNCTION ledger_to_resume IS
     'If the open question is about going back to an earlier receiver or source, returns the ledger that was in use '
     'then. That ledger is resumed whether the answer is yes or no.';
 
-CREATE FUNCTION sync_receiver(own destination_versions, former destination_versions) RETURNS void
+CREATE FUNCTION sync_receiver(new_version destination_versions, old_version destination_versions) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
     earlier uuid;
 BEGIN
+    -- A ledger adopts the new receiver without a question if it has sent nothing, unless an earlier ledger for that
+    -- receiver can be resumed.
     UPDATE row_records AS ledger
-    SET receiver = own.receiver
-    WHERE destination_id = own.destination_id
+    SET receiver = new_version.receiver
+    WHERE destination_id = new_version.destination_id
       AND retired_at IS NULL
       AND (
           receiver IS NULL
-          OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_ledger(ledger, NULL) IS NULL)
+          OR (receiver <> new_version.receiver AND NOT has_sent_rows(id) AND former_ledger(ledger, NULL) IS NULL)
       );
     -- A ledger from an earlier release has no recorded source, and adopts that of the next build. If the query's
     -- address is edited before that build, this placeholder makes the build ask whether the source is the same.
     UPDATE row_records SET sources = '{the database at its former address}'
-    WHERE destination_id = own.destination_id AND sources = '{}' AND former.digest IS NOT NULL AND EXISTS (
+    WHERE destination_id = new_version.destination_id AND sources = '{}' AND old_version.digest IS NOT NULL AND EXISTS (
         SELECT FROM unnest('{url,url_file,url_env}'::text[]) AS name, format('queries.%s.%s', query, name) AS key
-        WHERE own.description -> key IS DISTINCT FROM former.description -> key);
+        WHERE new_version.description -> key IS DISTINCT FROM old_version.description -> key);
     -- A query with both a new name and new SQL may return other rows under the same keys. This placeholder matches no
     -- source, so the next build asks.
     UPDATE row_records
     SET sources = '{renamed_query}'
-    WHERE destination_id = own.destination_id
+    WHERE destination_id = new_version.destination_id
       AND retired_at IS NULL
-      AND NOT former.description ? format('queries.%s.sql', query)
+      AND NOT old_version.description ? format('queries.%s.sql', query)
       AND (
-          SELECT bool_and(value <> own.description -> format('queries.%s.sql', query))
-          FROM jsonb_each(former.description)
-          WHERE key LIKE 'queries.%.sql' AND NOT own.description ? key
+          SELECT bool_and(value <> new_version.description -> format('queries.%s.sql', query))
+          FROM jsonb_each(old_version.description)
+          WHERE key LIKE 'queries.%.sql' AND NOT new_version.description ? key
       );
     -- The edit may have undone the change that raised the question. If it has not, the next build asks again.
     UPDATE row_records
     SET question = NULL
-    WHERE destination_id = own.destination_id AND question <> 'takeover' AND own.digest <> former.digest;
-    IF own.receiver <> former.receiver THEN
+    WHERE destination_id = new_version.destination_id AND question <> 'takeover'
+      AND new_version.digest <> old_version.digest;
+    -- An approval was given for the former receiver, so it must not let the file go to another.
+    IF new_version.receiver <> old_version.receiver THEN
         UPDATE kept_files
         SET approved_by = NULL, approved_at = NULL, approved_by_second_person = false, token_issued_by = NULL
         WHERE approved_by IS NOT NULL
           AND job_id IN (
               SELECT id
               FROM export_jobs
-              WHERE destination_id = own.destination_id AND status IN ('Queued', 'Running', 'Failed')
+              WHERE destination_id = new_version.destination_id AND status IN ('Queued', 'Running', 'Failed')
           );
     END IF;
-    IF former.digest IS NULL OR own.receiver <> former.receiver THEN
+    -- A destination that is new, or has a new receiver, may replace one with the same name or receiver. With an empty
+    -- ledger, it would send that destination's rows again.
+    IF old_version.digest IS NULL OR new_version.receiver <> old_version.receiver THEN
         SELECT other.id
         INTO earlier
         FROM destinations AS new
         JOIN destinations AS other ON other.tenant_id = new.tenant_id AND other.id <> new.id
-        JOIN destination_versions AS its ON its.destination_id = other.id AND its.in_force_since IS NOT NULL
-        WHERE new.id = own.destination_id
+        JOIN destination_versions AS other_version
+            ON other_version.destination_id = other.id AND other_version.in_force_since IS NOT NULL
+        WHERE new.id = new_version.destination_id
           AND new.rules ? 'rows'
-          AND (other.name = new.name OR its.receiver = own.receiver)
+          AND (other.name = new.name OR other_version.receiver = new_version.receiver)
           -- Two destinations may send different rows to one folder. So this is a takeover only if the other one is
           -- disabled, has the same queries, or is not served by any host.
           AND (
               NOT other.enabled
-              OR its.query_digest = own.query_digest
+              OR other_version.query_digest = new_version.query_digest
               OR NOT EXISTS (
                   SELECT FROM served_versions AS served WHERE destination_id = other.id AND is_still_served(served)
               )
@@ -114,29 +131,31 @@ BEGIN
               SELECT FROM row_records
               WHERE destination_id = other.id AND retired_at IS NULL AND send <> 'all' AND has_sent_rows(id)
           )
-        ORDER BY other.name = new.name DESC, its.query_digest = own.query_digest DESC, other.enabled,
+        ORDER BY other.name = new.name DESC, other_version.query_digest = new_version.query_digest DESC, other.enabled,
                  other.updated_at DESC LIMIT 1;
         UPDATE row_records
         SET question = 'takeover', question_about = earlier
-        WHERE destination_id = own.destination_id
+        WHERE destination_id = new_version.destination_id
           AND retired_at IS NULL
           AND earlier IS NOT NULL
           AND NOT has_sent_rows(id);
     END IF;
 END $$;
 COMMENT ON FUNCTION sync_receiver IS
-    'Updates a destination''s ledgers when the version `own` becomes active in place of `former`. Ledgers that have '
-    'sent nothing adopt the new receiver. If the receiver has changed, it withdraws the approvals of unsent files. If '
-    'the destination seems to replace another one, it raises the question takeover.';
+    'Updates a destination''s ledgers when new_version becomes active in place of old_version, which is null for a new '
+    'destination. Ledgers that have sent nothing adopt the new receiver. If the receiver has changed, it withdraws the '
+    'approvals of unsent files. If the destination seems to replace another one, it raises the question takeover.';
 
-CREATE FUNCTION question_about_source(known row_records, source text, spelling text) RETURNS text
+CREATE FUNCTION question_about_source(this_ledger row_records, source text, new_key_type text) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN CASE
-        WHEN known.sources = '{}' OR known.send = 'all' THEN NULL
-        WHEN source = ANY (known.sources)
-            THEN CASE WHEN known.key_type <> spelling AND has_sent_rows(known.id) THEN 'other_key_type' END
-        WHEN has_sent_rows(known.id) OR former_ledger(known, source) IS NOT NULL THEN 'other_source'
+        WHEN this_ledger.sources = '{}' OR this_ledger.send = 'all' THEN NULL
+        WHEN source = ANY (this_ledger.sources)
+            THEN CASE
+                WHEN this_ledger.key_type <> new_key_type AND has_sent_rows(this_ledger.id) THEN 'other_key_type'
+            END
+        WHEN has_sent_rows(this_ledger.id) OR former_ledger(this_ledger, source) IS NOT NULL THEN 'other_source'
     END;
 END $$;
 COMMENT ON FUNCTION question_about_source IS
@@ -145,28 +164,30 @@ COMMENT ON FUNCTION question_about_source IS
 GRANT EXECUTE ON FUNCTION question_about_source TO waybill_worker;
 
 CREATE FUNCTION check_source_of_batch(
-    named bigint, source text, spelling text, complete_until timestamptz, is_behind boolean
+    of_batch bigint, source text, new_key_type text, complete_until timestamptz, is_behind boolean
 ) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
     ledger row_records;
-    asked text;
+    new_question text;
 BEGIN
-    SELECT * INTO ledger FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
-    IF ledger.key_type IS DISTINCT FROM spelling OR NOT source = ANY (ledger.sources) THEN
-        asked := question_about_source(ledger, source, spelling);
-        IF asked IS NULL THEN
-            UPDATE row_records SET sources = ARRAY[source], key_type = spelling WHERE id = ledger.id;
+    SELECT * INTO ledger FROM row_records WHERE id = this_batch.record_id FOR NO KEY UPDATE;
+    IF ledger.key_type IS DISTINCT FROM new_key_type OR NOT source = ANY (ledger.sources) THEN
+        new_question := question_about_source(ledger, source, new_key_type);
+        IF new_question IS NULL THEN
+            UPDATE row_records SET sources = ARRAY[source], key_type = new_key_type WHERE id = ledger.id;
         ELSE
             UPDATE row_records
-            SET question = asked, question_about = CASE WHEN source = ANY (sources) THEN spelling ELSE source END
+            SET question = new_question,
+                question_about = CASE WHEN source = ANY (sources) THEN new_key_type ELSE source END
             WHERE id = ledger.id;
             RETURN 'Waits';
         END IF;
     END IF;
+    -- A lagging replica would make older values look like a change, and the partner would get them last.
     IF is_behind
-       AND own.send = 'changes'
+       AND this_batch.send = 'changes'
        AND complete_until < (
            SELECT coalesce(source_time, began_at)
            FROM row_batches
@@ -176,95 +197,103 @@ BEGIN
     THEN
         RETURN 'Behind';
     END IF;
+    -- `covers_until` is the time to which the batch moves the watermark. It must not pass changes that the source does
+    -- not have yet.
     UPDATE row_batches
     SET source_time = complete_until,
         covers_until = CASE WHEN covers_until > complete_until THEN complete_until ELSE covers_until END
-    WHERE id = named;
+    WHERE id = of_batch;
     RETURN 'Open';
 END $$;
 COMMENT ON FUNCTION check_source_of_batch IS
-    'Checks the source and key type of the batch `named` before any row is offered to it. The source has all changes '
-    'up to complete_until, and is_behind says that it is a replica that may lag. Returns Open if the batch can go on, '
-    'Waits if a person must answer a question first, or Behind if the source may have older versions of rows than an '
-    'earlier file had.';
+    'Checks the source and key type of a batch before any row is offered to it. The source has all changes up to '
+    'complete_until, and is_behind says that it is a replica that may lag. Returns Open if the batch can go on, Waits '
+    'if a person must answer a question first, or Behind if the source may have older versions of rows than an earlier '
+    'file had.';
 GRANT EXECUTE ON FUNCTION check_source_of_batch TO waybill_worker;
 
-CREATE FUNCTION start_new_ledger(known row_records, why text) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION start_new_ledger(this_ledger row_records, of_question text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    former integer := ledger_to_resume(known);
+    former integer := ledger_to_resume(this_ledger);
     -- In the time that a restore has lost, a person may have given the same answer, and rows may have been sent after
     -- it. The new ledger would lack those rows, so it needs confirmation.
-    may_have_sent boolean := known.restored_after IS NOT NULL
-        AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND id > known.restored_after AND is_whole);
+    may_have_sent boolean := this_ledger.restored_after IS NOT NULL
+        AND NOT EXISTS (
+            SELECT FROM row_batches WHERE record_id = this_ledger.id AND id > this_ledger.restored_after AND is_whole
+        );
 BEGIN
+    -- The retired ledger gets another query name, because name and row key must be unique in a destination.
     UPDATE row_records
     SET retired_at = clock_timestamp(), former_query = query, query = format('%s (former record %s)', query, id),
         question = NULL
-    WHERE id = known.id;
+    WHERE id = this_ledger.id;
     UPDATE row_records
-    SET retired_at = NULL, query = former_query, former_query = NULL, send = known.send
+    SET retired_at = NULL, query = former_query, former_query = NULL, send = this_ledger.send
     WHERE id = former;
+    -- Create an empty ledger only if there was none to resume. After a change of the key's type, the partner still has
+    -- the old rows, so that ledger needs confirmation.
     INSERT INTO row_records (
         destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline, receiver, sources
     )
-    SELECT known.destination_id, known.query, known.row_key, known.send, why = 'other_key_type' OR may_have_sent,
-           known.known_system, known.known_timeline, active_receiver(known.destination_id),
-           CASE why WHEN 'other_source' THEN ARRAY[known.question_about] ELSE '{}' END
+    SELECT this_ledger.destination_id, this_ledger.query, this_ledger.row_key, this_ledger.send,
+           of_question = 'other_key_type' OR may_have_sent,
+           this_ledger.known_system, this_ledger.known_timeline, active_receiver(this_ledger.destination_id),
+           CASE of_question WHEN 'other_source' THEN ARRAY[this_ledger.question_about] ELSE '{}' END
     WHERE NOT FOUND;
 END $$;
 COMMENT ON FUNCTION start_new_ledger IS
     'Retires a ledger because the receiver, the source or the keys have changed, and replaces it with ledger_to_resume '
-    'or else with an empty one. `why` is the question that was answered. People can still find the rows of the retired '
-    'ledger.';
+    'or else with an empty one. `of_question` is the question that was answered. People can still find the rows of the '
+    'retired ledger.';
 
-CREATE FUNCTION take_over_ledger(known row_records) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION take_over_ledger(this_ledger row_records) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     earlier row_records := (
         SELECT one
         FROM row_records AS one
-        WHERE destination_id = known.question_about::uuid
-          AND query = known.query
-          AND row_key = known.row_key
+        WHERE destination_id = this_ledger.question_about::uuid
+          AND query = this_ledger.query
+          AND row_key = this_ledger.row_key
           AND retired_at IS NULL
     );
 BEGIN
-    UPDATE row_records SET question = NULL, lacks_earlier_files = true WHERE id = known.id;
+    UPDATE row_records SET question = NULL, lacks_earlier_files = true WHERE id = this_ledger.id;
     IF earlier.id IS NOT NULL THEN
         -- The two destinations swap ledgers. The earlier one gets the empty, unconfirmed ledger, so its jobs wait for a
         -- person if it is ever used again. The empty query name avoids a unique violation during the swap.
-        UPDATE row_records SET query = '' WHERE id = known.id;
+        UPDATE row_records SET query = '' WHERE id = this_ledger.id;
         UPDATE row_records
-        SET destination_id = known.destination_id, send = known.send, receiver = known.receiver
+        SET destination_id = this_ledger.destination_id, send = this_ledger.send, receiver = this_ledger.receiver
         WHERE id = earlier.id;
         UPDATE row_records
         SET destination_id = earlier.destination_id, send = earlier.send, receiver = earlier.receiver,
             query = earlier.query
-        WHERE id = known.id;
+        WHERE id = this_ledger.id;
     END IF;
 END $$;
 COMMENT ON FUNCTION take_over_ledger IS
     'Gives a new destination the ledger of the destination that it replaces. If that has no ledger with the same query '
     'name and row key, jobs wait until a person has skipped the rows that were sent and confirmed the ledger.';
 
-CREATE FUNCTION answer_ledger_question(destination uuid, asked text, is_yes boolean, person text, why text)
+CREATE FUNCTION answer_ledger_question(destination uuid, of_question text, is_yes boolean, person text, why text)
 RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     ledger row_records;
 BEGIN
     PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
-    IF installation_in_recovery_mode() OR why_rows_wait(destination) IS DISTINCT FROM asked THEN
+    IF installation_in_recovery_mode() OR why_rows_wait(destination) IS DISTINCT FROM of_question THEN
         RETURN false;
     END IF;
     FOR ledger IN
         SELECT *
         FROM row_records AS one
-        WHERE destination_id = destination AND retired_at IS NULL AND why_ledger_waits(one) = asked
+        WHERE destination_id = destination AND retired_at IS NULL AND why_ledger_waits(one) = of_question
     LOOP
-        UPDATE row_records SET question = NULL WHERE id = ledger.id AND question = asked;
-        IF asked = 'takeover' THEN
+        UPDATE row_records SET question = NULL WHERE id = ledger.id AND question = of_question;
+        IF of_question = 'takeover' THEN
             PERFORM take_over_ledger(ledger) WHERE is_yes;
-        ELSIF asked = 'purged' AND is_yes THEN
+        ELSIF of_question = 'purged' AND is_yes THEN
             -- The partner has the old rows. An empty skip moves the watermark of the new scope past the purged ones.
             INSERT INTO row_batches (
                 record_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, covers_until
@@ -275,21 +304,24 @@ BEGIN
             FROM (
                 SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = ledger.id AND covers_until IS NOT NULL
             ) AS earlier;
-        ELSIF asked = 'purged' THEN
+        ELSIF of_question = 'purged' THEN
+            -- The partner lacks the old rows, so the new scope may read from the beginning.
             UPDATE row_records
             SET scopes_past_purge = scopes_past_purge || decode(question_about, 'hex')
             WHERE id = ledger.id;
         ELSIF is_yes AND ledger_to_resume(ledger) IS NULL THEN
+            -- Only the address or type has changed, so the ledger stays in use and adopts it.
             UPDATE row_records
             SET receiver = active_receiver(destination),
-                sources = CASE asked WHEN 'other_source' THEN sources || question_about ELSE sources END,
-                key_type = CASE asked WHEN 'other_key_type' THEN question_about ELSE key_type END
+                sources = CASE of_question WHEN 'other_source' THEN sources || question_about ELSE sources END,
+                key_type = CASE of_question WHEN 'other_key_type' THEN question_about ELSE key_type END
             WHERE id = ledger.id;
         ELSE
-            PERFORM start_new_ledger(ledger, asked);
+            PERFORM start_new_ledger(ledger, of_question);
         END IF;
     END LOOP;
     UPDATE row_records SET last_answer = is_yes WHERE destination_id = destination;
+    -- The limit keeps the transaction short. Further jobs go on at their next regular wake-up.
     PERFORM wake_job(id)
     FROM (
         SELECT id
@@ -300,9 +332,9 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION answer_ledger_question IS
-    'Applies a person''s answer to the question `asked`, and wakes the destination''s queued jobs. Yes always means '
-    'that rows which were sent before still count as sent. Returns false in recovery mode, or if that question is not '
-    'the open one.';
+    'Applies a person''s answer to the question `of_question`, and wakes the destination''s queued jobs. Yes always '
+    'means that rows which were sent before still count as sent. Returns false in recovery mode, or if that question '
+    'is not the open one.';
 GRANT EXECUTE ON FUNCTION answer_ledger_question TO waybill_api;
 
 CREATE FUNCTION last_ledger_decision(destination uuid) RETURNS boolean
@@ -339,49 +371,54 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     LIMIT 1
 $$;
 COMMENT ON FUNCTION describe_ledger_question IS
-    'Returns the facts behind the open question about a destination''s ledgers, such as the former and the new '
-    'receiver. Null if there is no question.';
+    'Returns the facts behind the open question about a destination''s ledgers, or null if there is none. `wait` is '
+    'its code, and `was` and `now` are the former and the new receiver, source or key type. was_used_before says that '
+    'an earlier ledger would be resumed. For a ledger that needs confirmation (earlier_files), write_offs counts the '
+    'rows written off in retired ledgers, and is_new says that the destination has never sent a file.';
 GRANT EXECUTE ON FUNCTION describe_ledger_question TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION ledgers_with_same_question(destination uuid)
 RETURNS TABLE (other uuid, ledger integer, question text, about text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT its.destination_id, its.id, own.question, own.question_about
-    FROM row_records AS own, row_records AS its
-    WHERE own.destination_id = destination
-      AND own.retired_at IS NULL
-      AND its.retired_at IS NULL
-      AND its.destination_id <> own.destination_id
-      AND own.question = why_rows_wait(own.destination_id)
+    SELECT theirs.destination_id, theirs.id, ours.question, ours.question_about
+    FROM row_records AS ours, row_records AS theirs
+    WHERE ours.destination_id = destination
+      AND ours.retired_at IS NULL
+      AND theirs.retired_at IS NULL
+      AND theirs.destination_id <> ours.destination_id
+      AND ours.question = why_rows_wait(ours.destination_id)
       -- The answer holds only for the same query and key. In a new database, one table can keep its keys while another
       -- starts again at 1.
-      AND (its.query, its.row_key) = (own.query, own.row_key)
+      AND (theirs.query, theirs.row_key) = (ours.query, ours.row_key)
+      -- The active versions of both destinations have identical queries.
       AND (
           SELECT count(DISTINCT query_digest) = 1 AND count(*) = 2
           FROM destination_versions
-          WHERE destination_id IN (own.destination_id, its.destination_id) AND in_force_since IS NOT NULL
+          WHERE destination_id IN (ours.destination_id, theirs.destination_id) AND in_force_since IS NOT NULL
       )
-      AND former_ledger(own, own.question_about) IS NULL
-      AND former_ledger(its, own.question_about) IS NULL
-      AND CASE own.question
+      AND former_ledger(ours, ours.question_about) IS NULL
+      AND former_ledger(theirs, ours.question_about) IS NULL
+      AND CASE ours.question
           WHEN 'other_source'
-              THEN its.sources && own.sources
-                  AND own.question_about <> ALL (its.sources)
-                  AND own.sources[1] <> 'renamed_query'
+              THEN theirs.sources && ours.sources
+                  AND ours.question_about <> ALL (theirs.sources)
+                  -- That placeholder (see sync_receiver) is about a changed query, and not about a database.
+                  AND ours.sources[1] <> 'renamed_query'
           WHEN 'other_key_type'
-              THEN its.key_type = own.key_type
-                  AND (its.question, its.question_about) = (own.question, own.question_about)
+              THEN theirs.key_type = ours.key_type
+                  AND (theirs.question, theirs.question_about) = (ours.question, ours.question_about)
       END
-      AND its.send <> 'all'
-      AND coalesce(why_rows_wait(its.destination_id) = own.question, true)
+      AND theirs.send <> 'all'
+      AND coalesce(why_rows_wait(theirs.destination_id) = ours.question, true)
+      -- One answer applies to all ledgers of the other destination, so it must have no question that this one lacks.
       AND NOT EXISTS (
           SELECT FROM row_records AS asking
-          WHERE destination_id = its.destination_id
+          WHERE destination_id = theirs.destination_id
             AND question IS NOT NULL
             AND NOT EXISTS (
                 SELECT FROM row_records AS alike
-                WHERE alike.destination_id = own.destination_id
+                WHERE alike.destination_id = ours.destination_id
                   AND (alike.query, alike.question, alike.question_about)
                       = (asking.query, asking.question, asking.question_about)
             )

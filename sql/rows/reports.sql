@@ -1,26 +1,33 @@
 -- Read-only reports on owed rows and on the amounts in files. Everybody who may read can see counts and sums. The
--- values of row keys are only for those who may see content.
+-- values of row keys are only for those who may see content. Parameters named `keys` are digests of row keys.
 --
 -- `row_records` has the ledgers. A batch is the rows of one query in one build, and a row's position is its index in
--- the query's result. `row_debts` has the owed rows, with the values of their keys in `words`. Their reason (`why`) is
--- `due` (goes into the next file), `bad` (invalid), `held` (on hold), `late` (older than the lookback) or `unsure`
--- (late, and may have been sent). Reports add `missing` (no longer in the query) and `on_its_way` (in a later file).
+-- the query's result. A batch `is_open` while it is not settled whether its rows have arrived. `row_debts` has the owed
+-- rows, with the values of their keys in `words`. Their reason (`why`) is `due` (goes into the next file), `bad`
+-- (invalid), `held` (on hold), `late` (older than the lookback) or `unsure` (late, and may have been sent). Reports add
+-- `missing` (no longer in the query) and `on_its_way` (in a later file). `carried_by` is the batch of that later file,
+-- and `is_carried` says that there is one. A surplus row is one that its build left for a later file.
+--
+-- A job's delivery is found by owed_key, which is its delivery key or, for a member of a set, that of the set.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written. `+ 0` keeps it
+-- from using an index on that column, so that a row is found by its key.
 
 -- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
 -- each batch.
-CREATE FUNCTION owed_rows_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+CREATE FUNCTION owed_rows_of(this_job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
-    batches row_batches[] := ARRAY(SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one);
+    batches row_batches[] := ARRAY(SELECT one FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) AS one);
     -- A row that an earlier build owes may be waiting in this job's own file or set. It must not be reported as being
     -- in a later file.
     own_batches bigint[] := ARRAY(
         SELECT batch.id
         FROM unnest(batches) AS batch
-        WHERE (SELECT created_at FROM export_jobs WHERE id = batch.job_id) <= own.created_at
+        WHERE (SELECT created_at FROM export_jobs WHERE id = batch.job_id) <= this_job.created_at
     );
 BEGIN
     RETURN jsonb_build_object(
-        'state', (delivery_state(own.tenant_id, owed_key(own))).state,
+        'state', (delivery_state(this_job.tenant_id, owed_key(this_job))).state,
         'dropped', (SELECT coalesce(sum(rows_dropped), 0) FROM unnest(batches)),
         'withdrawn', (
             SELECT count(DISTINCT key)
@@ -63,11 +70,15 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION owed_rows_of IS
-    'Counts the rows that a job''s delivery owes, by reason, and those that its builder dropped or that were '
-    'withdrawn. OwedByDelivery in host/store/src/rows/of_job.rs describes the fields.';
+    'Describes the rows that a job''s delivery owes. `counts` has their number for each reason, and `surplus` how many '
+    'of them were never in its file. `dropped` counts the rows that its builder dropped, and `withdrawn` those that '
+    'were withdrawn. `state` is the delivery''s state. is_known says that a build has read all its rows, and '
+    'has_counted that it has taken rows which an active ledger tracks.';
 
 CREATE FUNCTION amounts_between(batch bigint, first integer, until integer)
 RETURNS TABLE (currency text, decimals integer, rows integer, amount numeric) LANGUAGE sql STABLE AS $$
+    -- `>> 10` divides by the chunk size of 1,024, and `& ~1023` rounds down to a multiple of it. Adding 1023 first
+    -- rounds up instead.
     SELECT currency, decimals, rows, amount
     FROM row_sums
     WHERE batch_id = batch AND chunk >= (first + 1023) >> 10 AND chunk < until >> 10
@@ -86,21 +97,27 @@ COMMENT ON FUNCTION amounts_between IS
     '`until`. They are the stored sums of the whole chunks of 1,024 rows in that range, and the single amounts before '
     'and after those.';
 
--- To avoid reading every row, this sums whole ranges of positions under the verdict that applies to rows which no
--- answer names. It then corrects the sums for each row that an answer does name.
+-- A verdict is the partner's result for a row: accepted, received or refused. A row is called named if an answer
+-- mentions it singly, and unnamed otherwise. `job_answers` sums up all answers to a job, and `parts` are the ids of the
+-- sections of answers that are about its file.
+--
+-- To avoid reading every row, this sums whole ranges of positions under the verdict that applies to unnamed rows. It
+-- then corrects the sums for each named row. The verdicts sort alphabetically from best to worst, so max and greatest
+-- choose the worst.
 --
 -- PostgreSQL inlines this function into its caller, which must set enable_seqscan to off. Otherwise a plan that was
 -- cached while the tables were small would scan a whole table for each row.
-CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUAGE sql STABLE AS $$
+CREATE FUNCTION sums_of(of_jobs export_jobs[]) RETURNS TABLE (sums jsonb) LANGUAGE sql STABLE AS $$
     -- The range of positions that each file has in each batch. `unnamed` is the verdict on rows that no answer names.
     WITH file AS MATERIALIZED (
         SELECT batch.id AS batch_id, batch.query, bounds.*, job_parts.parts, said.*,
                answers.pending_rows > 0 AS has_pending_rows,
-               -- If the answers name many rows, reading all rows in order is cheaper than looking up each named one.
+               -- If the answers name more than a quarter of the rows, reading all rows in order is cheaper than looking
+               -- up each named one.
                coalesce(said.unnamed IS NULL AND answers.accepted_rows * 4 > answers.total_rows, false) AS names_many
-        FROM unnest(senders) AS sender
-        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = sender.id OFFSET 0) AS answers ON true
-        CROSS JOIN LATERAL (SELECT array_agg((part).id) AS parts FROM parts_of_job(sender.id)) AS job_parts
+        FROM unnest(of_jobs) AS file_job
+        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = file_job.id OFFSET 0) AS answers ON true
+        CROSS JOIN LATERAL (SELECT array_agg((part).id) AS parts FROM parts_of_job(file_job.id)) AS job_parts
         CROSS JOIN LATERAL (
             SELECT is_clear AND answers.result <> 'refused' AS is_judged_by_row,
                    CASE
@@ -108,13 +125,15 @@ CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUA
                        WHEN answers.result = 'refused' THEN 'refused'
                        WHEN NOT answers.accepts_the_rest THEN NULL
                        WHEN answers.refused_rows = 0 THEN 'accepted'
-                       WHEN NOT EXISTS (SELECT FROM refused_rows_in_ledger(sender.id) WHERE record_id IS NULL)
+                       -- If the partner refuses a key that the file did not have, any row may be meant.
+                       WHEN NOT EXISTS (SELECT FROM refused_rows_in_ledger(file_job.id) WHERE record_id IS NULL)
                            THEN 'accepted'
                    END AS unnamed
+            -- The answers are clear if they do not both accept and refuse the file or one of its rows.
             FROM coalesce(NOT answers.is_disputed AND answers.disputed_rows = 0, false) AS is_clear
             OFFSET 0
         ) AS said
-        CROSS JOIN rows_in_file_of(sender) AS carried
+        CROSS JOIN rows_in_file_of(file_job) AS carried
         CROSS JOIN LATERAL (
             SELECT id, built_at, rows_read, (SELECT query FROM row_records WHERE id = record_id)
             FROM row_batches
@@ -127,13 +146,13 @@ CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUA
         WHERE batch.built_at IS NOT NULL AND bounds.first < bounds.until
     ),
     -- The rows whose verdict may differ from that of their file's unnamed rows.
-    named AS (
-        SELECT file.batch_id, file.query, own.position, own.currency, own.amount,
+    named_row AS (
+        SELECT file.batch_id, file.query, priced.position, priced.currency, priced.amount,
                -- This is verdict_of_row, without reading the job's answers again for each row.
                max(coalesce(
                    (
                        SELECT nullif(result, CASE WHEN NOT has_pending_rows THEN 'received' END)
-                       FROM findings_about(own.key)
+                       FROM findings_about(priced.key)
                        WHERE part_id + 0 = ANY (parts) AND NOT is_group
                        ORDER BY severity(result) DESC LIMIT 1
                    ),
@@ -170,9 +189,9 @@ CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUA
             ) AS found
             WHERE entry.position >= first AND entry.position < until
             OFFSET 0
-        ) AS own
+        ) AS priced
         WHERE is_judged_by_row
-        GROUP BY file.batch_id, file.query, own.position, own.currency, own.amount
+        GROUP BY file.batch_id, file.query, priced.position, priced.currency, priced.amount
     ),
     -- Several files of a set can have the same row, which must count once, with the worst of their verdicts. So this
     -- sweeps over the positions of each batch. `step` is 1 where a file begins, -1 where it ends, and 0 at a named row,
@@ -188,7 +207,7 @@ CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUA
                sum(step) FILTER (WHERE unnamed = 'accepted') OVER walk > accepting_files AS is_accepted_unnamed
         FROM (
             SELECT batch_id, query, position, currency, amount, verdict, accepting_files, 0 AS step, NULL AS unnamed
-            FROM named
+            FROM named_row
             UNION ALL
             SELECT batch_id, query, edge.position, NULL, NULL, NULL, NULL, edge.step, unnamed
             FROM file, LATERAL (VALUES (first, 1), (until, -1)) AS edge (position, step)
@@ -214,6 +233,8 @@ CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUA
                (sum(amount) FILTER (WHERE verdict = 'accepted'))::text AS accepted,
                (sum(amount) FILTER (WHERE verdict = 'refused'))::text AS refused
         FROM (
+            -- Grouping by the number of decimals too keeps a row that was moved to another verdict from adding decimal
+            -- places to the sum that it has left.
             SELECT query, currency, verdict, sum(rows) AS rows, sum(amount) AS amount
             FROM term
             GROUP BY query, currency, verdict, decimals
@@ -246,6 +267,7 @@ LANGUAGE sql STABLE AS $$
              FROM public.owed_rows_in(ledger.id)
              UNION ALL
              -- The rows of files that did not arrive are owed even before the next build adds them to `row_debts`.
+             -- `held <> applied` marks a batch whose entries do not yet reflect its outcome.
              SELECT one.id, 'due', NULL, NULL
              FROM public.row_batches AS one, public.rows_to_owe_again(one) AS positions,
                   LATERAL (
@@ -265,7 +287,7 @@ COMMENT ON FUNCTION owed_rows_at IS
     'Returns the rows that a destination owes, each with the batch that found it. `words` has the values of the key if '
     'they are stored, and `cause` the builder''s error for an invalid row.';
 
-CREATE FUNCTION list_owed_rows(destination uuid, most integer) RETURNS jsonb
+CREATE FUNCTION list_owed_rows(destination uuid, max_items integer) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT coalesce(
         jsonb_agg(jsonb_build_object(
@@ -287,12 +309,12 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         SELECT query, batch, why, words, cause, count(*)
         FROM owed_rows_at(destination)
         GROUP BY query, batch, why, words, cause
-        ORDER BY why IN ('due', 'on_its_way'), batch, length(words::text), words LIMIT most
+        ORDER BY why IN ('due', 'on_its_way'), batch, length(words::text), words LIMIT max_items
     ) AS listed
 $$;
 COMMENT ON FUNCTION list_owed_rows IS
-    'Lists the owed rows of a destination in up to `most` items, beginning with those that need a person. Rows whose '
-    'keys are not stored are counted by file.';
+    'Lists the owed rows of a destination in up to max_items items, beginning with those that need a person. Rows '
+    'whose keys are not stored are grouped by batch and reason, and `rows` is their number.';
 GRANT EXECUTE ON FUNCTION list_owed_rows TO waybill_api;
 
 CREATE FUNCTION describe_ledger_of(destination uuid) RETURNS jsonb
@@ -319,8 +341,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     )
 $$;
 COMMENT ON FUNCTION describe_ledger_of IS
-    'Returns the number of rows that a destination owes for each reason, the watermark of each query, and the result '
-    'of the last balance.';
+    'Returns the number of rows that a destination owes for each reason (`owed`), the next :delivered_until of each '
+    'query for its latest scope, and the time, figures and summary of the last balance.';
 GRANT EXECUTE ON FUNCTION describe_ledger_of TO waybill_api, waybill_reader, waybill_worker;
 
 CREATE FUNCTION look_up_rows(keys uuid[]) RETURNS jsonb
@@ -360,6 +382,7 @@ BEGIN
     SELECT DISTINCT 'rows_to_follow', keyed.id, query, NULL::text
     FROM keyed
     JOIN row_records AS ledger ON destination_id = keyed.id AND retired_at IS NULL
+    -- `has_debts` marks a batch that may have owed rows. Queued pieces are passed over only to save time.
     JOIN row_batches AS batch ON record_id = ledger.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
     WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1)
     UNION ALL
@@ -382,10 +405,10 @@ BEGIN
     WHERE notes.kind = 'source_in_doubt' AND NOT is_retired(id);
 END $$;
 COMMENT ON FUNCTION row_findings IS
-    'Returns the doctor''s notes about rows and sources. Findings that need a person are in open_concerns instead. The '
-    'kinds are rows_to_follow (owed rows wait for the next file), deletions_unsent (send = "changes" does not report '
-    'deleted rows), no_balance (no daily balance is set), query_unchecked (a query has an error that is not certain) '
-    'and source_in_doubt (a build has left a note about its source).';
+    'Returns the notes about rows and sources that `waybill doctor` shows. Those that need a person are in '
+    'open_concerns instead. The kinds are rows_to_follow (owed rows wait for the next file), deletions_unsent (send = '
+    '"changes" does not report deleted rows), no_balance (no daily balance is set), query_unchecked (a query has an '
+    'error that is not certain) and source_in_doubt (a build has left a note about its source).';
 GRANT EXECUTE ON FUNCTION row_findings TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 

@@ -1,13 +1,16 @@
 -- Brings the ledger up to date with the outcomes of files. The rows of a file that did not arrive become owed again and
 -- go into a later file. The rows of a file that has arrived, or may have, do not.
 --
--- A batch (`row_batches`) is the rows of one query in one build, and `held` has the positions of those that have
--- arrived or still may. review_row_batch recomputes `held` from the jobs. apply_row_batch then updates the single rows
--- in `row_entries` in short steps, and notes its progress in `applied`.
+-- A batch (`row_batches`) is the rows of one query in one build. `held` has the positions of those that have arrived or
+-- still may, and `is_open` means that this is not settled. review_row_batch recomputes both from the jobs.
+-- apply_row_batch then updates the single rows in `row_entries` in short steps, and `applied` is the value of `held`
+-- that the entries reflect so far. `position >> 14` is the number of an entry's chunk of 16,384 positions, by which
+-- `row_entries` is indexed.
 --
--- `row_records` has the ledgers, and `row_debts` the owed rows, which a batch tracks if `counts_debts` is set. An entry
--- has `released_by` if a person has decided to send its row again. `returned_at` is when rows of a batch last turned
--- out not to have arrived, and `revived_at` when such rows last turned out to have possibly arrived after all.
+-- `row_records` has the ledgers, and `row_debts` the owed rows. A batch tracks owed rows if `counts_debts` is set, and
+-- may have some if `has_debts` is. A row's current entry is the one by which it counts as sent. An entry has
+-- `released_by` if a person has decided to send its row again. `returned_at` is when rows of a batch last turned out
+-- not to have arrived, and `revived_at` when such rows last turned out to have possibly arrived after all.
 
 CREATE FUNCTION reopen_refusals(batch row_batches) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
@@ -25,6 +28,7 @@ BEGIN
             SELECT FROM problems
             WHERE tenant_id = refused.tenant_id AND delivery_key = owed_key(refused) AND closed_at IS NULL
         );
+        -- owed_key is the job's delivery key or, for a member of a set, that of the set.
         INSERT INTO problems (tenant_id, destination_id, delivery_key, is_about_rows)
         SELECT refused.tenant_id, refused.destination_id, owed_key(refused), true
         FROM delivery_state(refused.tenant_id, owed_key(refused))
@@ -36,7 +40,8 @@ COMMENT ON FUNCTION reopen_refusals IS
     'Reopens the problems of the files of a batch that the partner has refused wholly or partly. A newer version of a '
     'refused row closes such a problem, so it must open again if that version does not arrive.';
 
--- These statements avoid joins, so that the planner cannot choose to compare every key with every entry.
+-- These statements avoid joins, so that the planner cannot choose to compare every key with every entry. `+ 0` keeps
+-- the planner from using the index on batch_id, so that each entry is found by its key.
 CREATE FUNCTION choose_current(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     revived bigint[];
@@ -72,11 +77,12 @@ COMMENT ON FUNCTION choose_current IS
 
 CREATE FUNCTION apply_row_batch(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
+    -- The positions in which `held` and `applied` differ. One call handles the first chunk that has any.
     stale int4multirange := (
         (batch.held - batch.applied) + (batch.applied - batch.held)
     ) * int4multirange(int4range(0, batch.rows_read));
     chunk integer := lower(stale) >> 14;
-    part int4multirange := stale * int4multirange(int4range(chunk << 14, (chunk + 1) << 14));
+    stale_part int4multirange := stale * int4multirange(int4range(chunk << 14, (chunk + 1) << 14));
     keys uuid[];
 BEGIN
     IF isempty(stale) OR batch.rows_taken = 0 THEN
@@ -84,14 +90,14 @@ BEGIN
         RETURN;
     END IF;
     keys := ARRAY(
-        SELECT key FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ part
+        SELECT key FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ stale_part
     );
     PERFORM owe_again(batch, array_agg(key), array_agg(digest))
     FROM row_entries
     WHERE batch.counts_debts
       AND batch_id = batch.id
       AND position >> 14 = chunk
-      AND position <@ (part - batch.held)
+      AND position <@ (stale_part - batch.held)
       AND released_by IS NULL;
     -- Only a file that has passed cutoff 2, the authorization to send, can later turn out to have arrived, so the
     -- entries of other files can be deleted. Those of a file that an approver has refused stay, to be compared with the
@@ -101,20 +107,20 @@ BEGIN
        AND NOT is_batch_of_piece(batch)
     THEN
         DELETE FROM row_entries
-        WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held);
+        WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ (stale_part - batch.held);
         DELETE FROM row_labels
         WHERE batch_id = batch.id
-          AND position >= lower(part)
-          AND position < upper(part)
-          AND position <@ (part - batch.held);
+          AND position >= lower(stale_part)
+          AND position < upper(stale_part)
+          AND position <@ (stale_part - batch.held);
         -- Move the amounts to the owed rows. This is an update written as an upsert, so that each owed row is found
         -- through the index. It never inserts a row.
         WITH gone AS (
             DELETE FROM row_amounts
             WHERE batch_id = batch.id
-              AND position >= lower(part)
-              AND position < upper(part)
-              AND position <@ (part - batch.held)
+              AND position >= lower(stale_part)
+              AND position < upper(stale_part)
+              AND position <@ (stale_part - batch.held)
             RETURNING *
         )
         INSERT INTO row_debts (key, batch_id, owed_by, why, seen_by, amount, currency)
@@ -126,37 +132,44 @@ BEGIN
     END IF;
     PERFORM choose_current(keys);
     PERFORM link_owed_rows(batch.record_id, keys);
-    UPDATE row_batches SET applied = (applied - part) + (held * part) WHERE id = batch.id;
+    UPDATE row_batches SET applied = (applied - stale_part) + (held * stale_part) WHERE id = batch.id;
 END $$;
 COMMENT ON FUNCTION apply_row_batch IS
     'Applies a change of a batch''s held positions to at most 16,384 of its rows. Rows that did not arrive become owed '
     'again, and the current entry of each row is chosen anew.';
 
-CREATE FUNCTION review_row_batch(named bigint, may_return boolean) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION review_row_batch(of_batch bigint, may_owe_again boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    batch row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
     batch_status record := status_of_batch(batch);
-    read int4multirange := int4multirange(int4range(0, batch.rows_read));
+    read_positions int4multirange := int4multirange(int4range(0, batch.rows_read));
 BEGIN
-    IF NOT may_return THEN
+    IF NOT may_owe_again THEN
         batch_status.held := batch_status.held + batch.held;
         batch_status.is_open := true;
     END IF;
     -- If the batch does not track owed rows, only an earlier watermark makes the query find its undelivered rows again.
-    IF NOT batch.counts_debts AND batch.rows_taken > 0 AND NOT isempty((batch.held - batch_status.held) * read) THEN
+    IF NOT batch.counts_debts AND batch.rows_taken > 0
+       AND NOT isempty((batch.held - batch_status.held) * read_positions)
+    THEN
         PERFORM rewind_watermark(batch);
     END IF;
     UPDATE row_batches
     SET held = batch_status.held, is_open = batch_status.is_open,
+        -- `covers_until` is the time to which the batch moves the watermark. A build that ended before it had read all
+        -- rows must not move it.
         covers_until = CASE WHEN built_at IS NOT NULL OR batch_status.is_open THEN covers_until END,
+        -- Rows that the builder dropped need no attention if the whole file is owed again.
         rows_dropped = CASE WHEN isempty(batch_status.held) THEN 0 ELSE rows_dropped END,
         returned_at = CASE WHEN held <@ batch_status.held THEN returned_at ELSE clock_timestamp() END,
-        revived_at = CASE WHEN isempty((batch_status.held - held) * read) THEN revived_at ELSE clock_timestamp() END
-    WHERE id = named AND (held, is_open) <> (batch_status.held, batch_status.is_open);
+        revived_at = CASE
+            WHEN isempty((batch_status.held - held) * read_positions) THEN revived_at ELSE clock_timestamp()
+        END
+    WHERE id = of_batch AND (held, is_open) <> (batch_status.held, batch_status.is_open);
 END $$;
 COMMENT ON FUNCTION review_row_batch IS
-    'Stores the status of the batch `named`, as it follows from the state of its jobs. If may_return is false, the '
-    'batch stays open and gives up no rows, so that a replacement can still send them from the kept file.';
+    'Stores the status of a batch, as it follows from the state of its jobs. If may_owe_again is false, the batch '
+    'stays open and none of its rows becomes owed again, so that a replacement can still send them from the kept file.';
 
 CREATE FUNCTION reopen_rows(tenant uuid, destination uuid, of_key text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -168,19 +181,19 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION reopen_rows IS
-    'Reviews the batches of a delivery whose recorded outcome was corrected or is disputed. Rows that may have arrived '
-    'count as sent again immediately, without waiting for the next build.';
+    'Reviews the batches of the delivery with the key of_key, after its recorded outcome was corrected or '
+    'contradicted. Rows that may have arrived count as already sent at once, without waiting for the next build.';
 
 -- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
 -- each batch.
-CREATE FUNCTION update_owed_rows(of_record integer) RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
+CREATE FUNCTION update_owed_rows(of_ledger integer) RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     batch row_batches;
     delivered record;
     handled bigint := 0;
     removed bigint;
 BEGIN
-    FOR batch IN SELECT * FROM row_batches WHERE record_id = of_record AND held <> applied LOOP
+    FOR batch IN SELECT * FROM row_batches WHERE record_id = of_ledger AND held <> applied LOOP
         PERFORM apply_row_batch(batch);
         -- One call can handle many small batches. The overhead of each batch is about the cost of 64 rows.
         handled := handled + batch.rows_taken + 64;
@@ -188,10 +201,12 @@ BEGIN
     END LOOP;
     IF handled > 0 THEN
         RETURN true;
-    ELSIF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND has_debts) THEN
+    ELSIF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_ledger AND has_debts) THEN
         RETURN false;
     END IF;
-    FOR delivered IN SELECT * FROM batches_delivering_owed_rows(of_record) LOOP
+    -- Delete the owed rows that a later file has delivered. `payer` is the id of that file's batch, to which
+    -- `carried_by` points. The limits in this function keep each call, and so the lock on the ledger, short.
+    FOR delivered IN SELECT * FROM batches_delivering_owed_rows(of_ledger) LOOP
         DELETE FROM row_debts
         WHERE ctid = ANY (ARRAY(
             SELECT ctid FROM row_debts WHERE carried_by = delivered.payer AND position <@ delivered.arrived LIMIT 65536
@@ -203,13 +218,14 @@ BEGIN
     IF handled > 0 THEN
         RETURN true;
     END IF;
+    -- A batch keeps `has_debts` while it has rows that its builder dropped, because those still need attention.
     UPDATE row_batches AS origin
     SET has_debts = false
-    WHERE record_id = of_record
+    WHERE record_id = of_ledger
       AND has_debts
       AND rows_dropped = 0
       AND (SELECT true FROM row_debts WHERE batch_id = origin.id LIMIT 1) IS NULL;
-    PERFORM report_stuck_owed_rows(of_record);
+    PERFORM report_stuck_owed_rows(of_ledger);
     RETURN false;
 END $$;
 COMMENT ON FUNCTION update_owed_rows IS

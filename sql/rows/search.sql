@@ -7,14 +7,16 @@
 CREATE FUNCTION note_search_terms(of_batch bigint, columns text[], terms uuid[], keys uuid[]) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
+    this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
 BEGIN
+    -- `searchable_since` maps each find_by column to the time since which its values are recorded. It is rewritten only
+    -- if the set of columns has changed, so that most calls do not lock the ledger.
     UPDATE row_records
     SET searchable_since = (
-        SELECT jsonb_object_agg(name, coalesce(searchable_since -> name, to_jsonb(own.began_at)))
+        SELECT jsonb_object_agg(name, coalesce(searchable_since -> name, to_jsonb(this_batch.began_at)))
         FROM unnest(columns) AS name
     )
-    WHERE id = own.record_id AND (searchable_since ?& columns AND searchable_since - columns = '{}') IS NOT TRUE;
+    WHERE id = this_batch.record_id AND (searchable_since ?& columns AND searchable_since - columns = '{}') IS NOT TRUE;
     -- A build and a balance may insert the same terms concurrently. Both insert in sorted order, so they cannot
     -- deadlock.
     INSERT INTO row_search_terms (term, key)
@@ -34,18 +36,20 @@ $$;
 COMMENT ON FUNCTION rows_with_terms IS 'Returns the key digests of up to 100 rows for each of these search terms.';
 GRANT EXECUTE ON FUNCTION rows_with_terms TO waybill_api;
 
-CREATE FUNCTION batches_with_row(digest uuid) RETURNS SETOF row_batches
+CREATE FUNCTION batches_with_row(key_digest uuid) RETURNS SETOF row_batches
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 ROWS 2 AS $$
 BEGIN
     RETURN QUERY
+    -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written, and looks
+    -- up each batch by its id.
     SELECT batch.*
     FROM (
-        SELECT batch_id FROM entries_of_row(digest)
+        SELECT batch_id FROM entries_of_row(key_digest)
         UNION
-        SELECT batch_id FROM row_debts WHERE key = batches_with_row.digest
+        SELECT batch_id FROM row_debts WHERE key = batches_with_row.key_digest
         UNION
-        SELECT batch_id FROM withdrawn_rows WHERE key = digest
+        SELECT batch_id FROM withdrawn_rows WHERE key = key_digest
     ) AS found, LATERAL (SELECT * FROM row_batches WHERE id = found.batch_id OFFSET 0) AS batch;
 END $$;
 COMMENT ON FUNCTION batches_with_row IS

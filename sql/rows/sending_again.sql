@@ -1,37 +1,45 @@
 -- A row that may have arrived is sent again only after a person decides so. This file records and cancels such
--- decisions.
+-- decisions. Rows are identified by the digests of their keys (`keys`).
 --
 -- The tables and result codes call the decision a release. It is stored as a batch of the kind `'release'`, to which
--- `row_entries.released_by` points. The entry is then not current, so the next build takes the row.
+-- `row_entries.released_by` points. The entry is then not current, so the row does not count as sent, and the next
+-- build takes it.
 --
--- `row_records` has the ledgers, and `row_debts` the owed rows. A batch's `held` has the positions of its rows that
--- have arrived or still may.
+-- `row_records` has the ledgers. A batch's `held` has the positions of its rows that have arrived or still may.
+-- `row_debts` has the owed rows, and `carried_by` there is the batch whose file has the row now. An owed row is unsure
+-- if it is late and the ledger cannot tell whether it was sent.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written, and looks up
+-- each row by its key.
 
 -- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
 -- each row.
-CREATE FUNCTION mark_rows_to_send_again(of_record integer, keys uuid[], person text, why text) RETURNS integer
+CREATE FUNCTION mark_rows_to_send_again(of_ledger integer, keys uuid[], person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     decision_batch bigint;
     holders bigint[];
     marked_rows integer;
-    places int4multirange[];
+    holder_positions int4multirange[];
 BEGIN
-    PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE id = of_ledger FOR NO KEY UPDATE;
     INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open, counts_debts)
     SELECT id, 'release', person, why, send, clock_timestamp(), false, true
     FROM row_records
-    WHERE id = of_record
+    WHERE id = of_ledger
     RETURNING id
     INTO decision_batch;
     -- A row that has arrived may still be listed as owed from before. Remove that, because the row is owed anew from
-    -- this decision.
-    DELETE FROM row_debts AS owed_row USING batches_delivering_owed_rows(of_record)
+    -- this decision. `payer` is the batch that has delivered the row. `+ 0` keeps the planner from using the index on
+    -- `carried_by`, so that rows are found by their keys.
+    DELETE FROM row_debts AS owed_row USING batches_delivering_owed_rows(of_ledger)
     WHERE key = ANY (keys) AND carried_by + 0 = payer AND owed_row.position <@ arrived;
     DELETE FROM changed_rows WHERE key = ANY (keys);
     PERFORM make_due(keys);
+    -- Under send = "all", the ledger filters nothing and tracks no owed rows, so only an earlier watermark makes the
+    -- query return the rows again.
     PERFORM CASE
-        WHEN filters_sent_rows(of_record) THEN owe_again(batch, latest.owed, latest.digests)
+        WHEN filters_sent_rows(of_ledger) THEN owe_again(batch, latest.owed, latest.digests)
         ELSE rewind_watermark(batch)
     END
     FROM (
@@ -41,7 +49,9 @@ BEGIN
         GROUP BY batch_id
     ) AS latest
     JOIN row_batches AS batch ON batch.id = latest.batch_id;
-    WITH freed AS (
+    -- Mark every entry by which one of the rows counts as sent. Current and earlier entries are read separately,
+    -- because each kind has its own partial index.
+    WITH marked AS (
         UPDATE row_entries AS entry
         SET released_by = decision_batch, is_current = false
         WHERE ctid = ANY (ARRAY(
@@ -62,16 +72,19 @@ BEGIN
           AND position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id)
         RETURNING key, batch_id, position
     )
-    SELECT array_agg(batch_id), array_agg(positions), (SELECT count(DISTINCT key) FROM freed)
-    INTO holders, places, marked_rows
+    SELECT array_agg(batch_id), array_agg(positions), (SELECT count(DISTINCT key) FROM marked)
+    INTO holders, holder_positions, marked_rows
     FROM (
-        SELECT batch_id, range_agg(int4range(position, position + 1)) AS positions FROM freed GROUP BY batch_id
+        SELECT batch_id, range_agg(int4range(position, position + 1)) AS positions FROM marked GROUP BY batch_id
     ) AS holder;
-    -- The audit entry takes the decision to the journals. In recovery mode, the decision is being restored from a
-    -- journal, which already has it.
+    -- Add the decision to the audit log, from which hosts copy it to their journals. The last argument says that the
+    -- rows are sent again, and not written off. In recovery mode, the decision is being restored from a journal, which
+    -- already has it.
     PERFORM note_write_off(holder, positions, person, why, true)
-    FROM unnest(holders, places) AS one (holder, positions)
+    FROM unnest(holders, holder_positions) AS one (holder, positions)
     WHERE NOT installation_in_recovery_mode();
+    -- `was_passed` makes the guard at cutoff 2 check the rows of these batches, so that a waiting file which has one of
+    -- them is not sent as well.
     UPDATE row_batches SET was_passed = true WHERE id = ANY (holders);
     -- A running build may already have filtered these rows out as sent. Advancing `seen_by` keeps it from marking them
     -- as missing from the query when it ends.
@@ -95,7 +108,8 @@ DECLARE
     label_doubt text;
 BEGIN
     -- These locks keep builds from taking a row, and answers from changing its result, between selecting the rows and
-    -- marking them.
+    -- marking them. The advisory lock is the one under which a job's answers are summed up (sql/answers/verdicts.sql).
+    -- The seed 71 only sets it apart from other locks on the same id.
     PERFORM FROM row_records WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
     PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
     SELECT * INTO answer_summary FROM job_answers WHERE job_id = job.id;
@@ -120,9 +134,9 @@ BEGIN
     IF outcome <> 'Released' THEN
         released := 0;
     ELSIF person IS NOT NULL THEN
-        PERFORM mark_rows_to_send_again(record_id, digests, person, why)
+        PERFORM mark_rows_to_send_again(record_id, keys, person, why)
         FROM (
-            SELECT record_id, array_agg(row_digest) AS digests
+            SELECT record_id, array_agg(row_digest) AS keys
             FROM refused_rows_in_ledger(job.id)
             WHERE is_current AND NOT is_disputed AND (selected IS NULL OR row_digest IN (SELECT unnest(selected)))
             GROUP BY record_id
@@ -134,9 +148,10 @@ COMMENT ON FUNCTION send_refused_rows_again IS
     'If person is null, it only counts them. `released` counts the marked rows, released_before those that were '
     'already marked or sent again, `disputed` those on which the answers disagree, and not_on_record those that the '
     'ledger does not have in this file. The outcome is Released, or says why nothing was marked: ReadDifferently (a '
-    'second reading of an answer awaits review), WhollyRefused (the file was refused as a whole), Disputed, SendsAll '
-    '(the query has send = "all"), NothingToRelease, NotCompleted, a code of doubt_about_labels, or BeforeLoss (a '
-    'restore may have lost later deliveries).';
+    'second reading of an answer awaits review), WhollyRefused (the file was refused as a whole), Disputed (the '
+    'partner has both refused the whole file and accepted some of it), SendsAll (the query has send = "all"), '
+    'NothingToRelease, NotCompleted (the job is not recorded as delivered), a code of doubt_about_labels (the labels '
+    'may point to the wrong rows), or BeforeLoss (a restore may have lost later deliveries).';
 GRANT EXECUTE ON FUNCTION send_refused_rows_again TO waybill_api;
 
 CREATE FUNCTION cancel_sending_again(job export_jobs, keys uuid[], accepted_times timestamptz[]) RETURNS void
@@ -166,23 +181,24 @@ COMMENT ON FUNCTION cancel_sending_again IS
     'accepted them or did not refuse them. A decision is canceled only if it was made before the row''s time in '
     'accepted_times, and no build has taken the row since.';
 
-CREATE FUNCTION send_unconfirmed_rows_again(named uuid, person text, why text) RETURNS integer
+CREATE FUNCTION send_unconfirmed_rows_again(of_job uuid, person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE destination_id = this_job.destination_id ORDER BY id FOR NO KEY UPDATE;
     RETURN (
         SELECT coalesce(sum(mark_rows_to_send_again(record_id, keys, person, why)), 0)
         FROM (
             SELECT (SELECT record_id FROM row_batches WHERE id = batch_id), array_agg(key) AS keys
-            FROM (SELECT * FROM unconfirmed_entries(own) LIMIT 16384) AS entry
+            FROM (SELECT * FROM unconfirmed_entries(this_job) LIMIT 16384) AS entry
             GROUP BY batch_id
         ) AS chosen
-        WHERE NOT set_can_be_completed(set_of(own))
+        WHERE NOT set_can_be_completed(set_of(this_job))
     );
 END $$;
 COMMENT ON FUNCTION send_unconfirmed_rows_again IS
-    'For a set that was given up, marks up to 16,384 rows of its delivered but unconfirmed files to be sent again. '
-    '`named` is a job of the set. Call it until it returns 0.';
+    'For a set that was given up before it was complete, marks up to 16,384 rows of the files that did arrive to be '
+    'sent again. The partner may not have imported those files, because it waits for the set''s last file. of_job is a '
+    'job of the set. Nothing is marked while the set can still be completed. Call it until it returns 0.';
 GRANT EXECUTE ON FUNCTION send_unconfirmed_rows_again TO waybill_api;

@@ -1,10 +1,18 @@
 -- The details of single rows, for the page of one row and for the table of a file's refused and invalid rows.
 --
--- A row is identified by the digest of its key (`wanted`). `row_records` has the ledgers, and `row_debts` the owed
--- rows. The reason `'bad'` marks an invalid row, and `words` has the values of a row's key.
+-- A row is identified by the digest of its key. `row_records` has the ledgers. A batch is the rows of one query in one
+-- build, or in one skip, by which a person marks rows as already sent or writes them off. A row has an entry for each
+-- batch that has taken it, and the current entry is the one by which it counts as sent.
+--
+-- `row_debts` has the owed rows. Their reason (`why`) is 'due' (goes into the next file), 'bad' (invalid), 'held' (on
+-- hold), 'late' (older than the lookback) or 'unsure' (late, and may have been sent). `words` has the values of a row's
+-- key, `is_missing` means that the query no longer returns it, and `carried_by` is the batch whose file has it now.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written, with a lookup
+-- by index.
 
 CREATE FUNCTION row_in_file(
-    of_job uuid, wanted uuid, OUT query text, OUT amount text, OUT currency text, OUT is_skipped boolean
+    of_job uuid, key_digest uuid, OUT query text, OUT amount text, OUT currency text, OUT is_skipped boolean
 )
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 BEGIN
@@ -14,9 +22,9 @@ BEGIN
                WHERE id = (SELECT record_id FROM row_batches WHERE id = entry.batch_id)
            ),
            sent.amount, sent.currency,
-           CASE WHEN NOT entry.is_current THEN (batch_of_sent_row(wanted)).kind = 'skip' END
+           CASE WHEN NOT entry.is_current THEN (batch_of_sent_row(key_digest)).kind = 'skip' END
     INTO query, amount, currency, is_skipped
-    FROM (SELECT * FROM entries_of_row(wanted) OFFSET 0) AS entry
+    FROM (SELECT * FROM entries_of_row(key_digest) OFFSET 0) AS entry
     JOIN rows_in_file_of((SELECT job FROM export_jobs AS job WHERE id = of_job)) AS carried
         ON carried.batch_id = entry.batch_id AND entry.position <@ carried.positions
     LEFT JOIN LATERAL (
@@ -32,7 +40,7 @@ GRANT EXECUTE ON FUNCTION row_in_file TO waybill_api;
 CREATE FUNCTION invalid_rows_of(of_job uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
     RETURN (
         SELECT coalesce(
@@ -44,7 +52,8 @@ BEGIN
         )
         FROM (
             SELECT DISTINCT one.key, (SELECT query FROM row_records WHERE id = batch.record_id)
-            FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, rows_owed_by(batch) AS one
+            -- owed_key is the job's delivery key or, for a member of a set, that of the set.
+            FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) AS batch, rows_owed_by(batch) AS one
             WHERE one.why = 'bad' AND one.needs_person
         ) AS owed, LATERAL (SELECT words, cause FROM row_debts WHERE key = owed.key LIMIT 1) AS owed_row
     );
@@ -53,12 +62,12 @@ COMMENT ON FUNCTION invalid_rows_of IS
     'Lists the invalid rows that a job''s delivery owes, each with its key and the error that the builder gave for it.';
 GRANT EXECUTE ON FUNCTION invalid_rows_of TO waybill_api;
 
-CREATE FUNCTION describe_row(wanted uuid) RETURNS jsonb
+CREATE FUNCTION describe_row(key_digest uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 BEGIN
     RETURN jsonb_build_object(
-        'record', (SELECT record_id FROM batches_with_row(wanted) LIMIT 1),
-        'is_withdrawn', (SELECT true FROM withdrawn_rows WHERE key = wanted) IS NOT NULL,
+        'record', (SELECT record_id FROM batches_with_row(key_digest) LIMIT 1),
+        'is_withdrawn', (SELECT true FROM withdrawn_rows WHERE key = key_digest) IS NOT NULL,
         'owed', (
             SELECT jsonb_build_object(
                 'why', CASE WHEN is_missing THEN 'missing' ELSE why END,
@@ -68,8 +77,11 @@ BEGIN
             )
             FROM row_debts AS owed_row,
                  LATERAL (SELECT * FROM row_batches WHERE id = owed_row.batch_id OFFSET 0) AS origin
-            WHERE key = wanted AND carried_by IS NULL
+            WHERE key = key_digest AND carried_by IS NULL
         ),
+        -- A finding is what an answer says about one row, or about a group of rows (`is_group`). It belongs to a part,
+        -- the section of the answer that is about one file. A part has `returned_at` if it reports a bank's returns,
+        -- and `job_id` once it is matched to a job.
         'findings', ARRAY(
             SELECT jsonb_build_object(
                 'at', answer.listed_at,
@@ -77,16 +89,16 @@ BEGIN
                 'answer', answer.id,
                 'answer_name', answer.name,
                 'reader', answer.reader,
-                'result', said.result,
-                'code', said.code,
-                'reason', said.reason,
+                'result', finding.result,
+                'code', finding.code,
+                'reason', finding.reason,
                 'is_return', part.returned_at IS NOT NULL
             )
-            FROM findings_about(wanted) AS said,
-                 LATERAL (SELECT * FROM answer_parts WHERE id = said.part_id OFFSET 0) AS part,
+            FROM findings_about(key_digest) AS finding,
+                 LATERAL (SELECT * FROM answer_parts WHERE id = finding.part_id OFFSET 0) AS part,
                  LATERAL (SELECT * FROM answers WHERE id = part.answer_id OFFSET 0) AS answer
-            WHERE NOT said.is_group AND part.job_id IS NOT NULL AND answer.outcome = 'read'
-            ORDER BY answer.listed_at, said.number LIMIT 200
+            WHERE NOT finding.is_group AND part.job_id IS NOT NULL AND answer.outcome = 'read'
+            ORDER BY answer.listed_at, finding.number LIMIT 200
         )
     );
 END $$;

@@ -1,20 +1,28 @@
 -- Finds the rows that a person's decision about a file or ledger would affect, and writes off refused rows.
 -- host/rules/src/verbs/ plans commands such as retry and give up from the counts and sums.
 --
--- `row_records` has the ledgers, `row_entries` the rows in files, and `row_debts` the owed rows. A batch is the rows of
--- one query in one build, and its `held` has the positions of those that have arrived or still may. A skip is a batch
--- without a file, whose rows count as already sent. The reason `'held'` marks an owed row that is on hold.
+-- `row_records` has the ledgers, `row_entries` the rows in files, and `row_debts` the owed rows. A row's current entry
+-- is the one by which it counts as sent, and an entry has `released_by` if a person has decided to send its row again.
+-- A batch is the rows of one query in one build, and its `held` has the positions of those that have arrived or still
+-- may. A skip is a batch without a file, whose rows count as already sent. In `row_debts.why`, `'held'` has another
+-- meaning: a person has put the row on hold.
+--
+-- Under send = "all", every file has all rows of its query, so there is nothing to decide about single rows.
+-- filters_sent_rows is false for such a ledger. A job's delivery is found by owed_key, which is its delivery key or,
+-- for a member of a set, that of the set.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written.
 
 -- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
 -- each row.
-CREATE FUNCTION refused_entries(of_job uuid, is_whole boolean) RETURNS SETOF row_entries
+CREATE FUNCTION refused_entries(of_job uuid, is_refused_whole boolean) RETURNS SETOF row_entries
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
 SET enable_seqscan = off AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
     carried record;
 BEGIN
-    IF NOT is_whole THEN
+    IF NOT is_refused_whole THEN
         RETURN QUERY
         SELECT entry.*
         FROM refused_rows_in_ledger(of_job) AS refused,
@@ -29,7 +37,7 @@ BEGIN
                one.positions - (
                    SELECT coalesce(range_agg(other.positions), '{}')
                    FROM jobs_with_batch(batch) AS other
-                   WHERE (other.job).delivery_key <> own.delivery_key
+                   WHERE (other.job).delivery_key <> this_job.delivery_key
                      AND other.positions <@ one.positions
                      AND coalesce(
                          (
@@ -43,7 +51,7 @@ BEGIN
                          )
                      )
                ) AS positions
-        FROM rows_in_file_of(own) AS one
+        FROM rows_in_file_of(this_job) AS one
         JOIN row_batches AS batch ON batch.id = one.batch_id
         JOIN row_records AS ledger ON ledger.id = record_id
         WHERE ledger.retired_at IS NULL AND ledger.send <> 'all'
@@ -54,22 +62,23 @@ BEGIN
         WHERE batch_id = carried.id
           AND position <@ carried.positions
           AND is_current
+          -- Leave out rows that an earlier answer refused singly, and that a person has written off.
           AND is_refused_in((SELECT written_off_parts(of_job)), key) IS NOT TRUE;
     END LOOP;
 END $$;
 COMMENT ON FUNCTION refused_entries IS
     'Returns the ledger entries of the rows that the partner has refused in a job''s file, and that still count as '
-    'sent. is_whole says that the partner has refused the whole file, and not single rows.';
+    'sent. is_refused_whole says that the partner has refused the whole file, and not single rows.';
 GRANT EXECUTE ON FUNCTION refused_entries TO waybill_api;
 
 CREATE FUNCTION has_decided_rows(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
 SET enable_seqscan = off AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
-    RETURN partner_has_refused(own) AND EXISTS (
-        SELECT FROM rows_in_file_of(own) AS carried,
+    RETURN partner_has_refused(this_job) AND EXISTS (
+        SELECT FROM rows_in_file_of(this_job) AS carried,
              LATERAL (
                  SELECT * FROM row_entries WHERE batch_id = carried.batch_id AND position <@ carried.positions OFFSET 0
              ) AS entry
@@ -79,14 +88,15 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION has_decided_rows IS
-    'True if the partner has refused a job''s file, and a person has retried or skipped one of its rows.';
+    'True if the partner has refused a job''s file, and a person has skipped one of its rows or marked one to be sent '
+    'again.';
 GRANT EXECUTE ON FUNCTION has_decided_rows TO waybill_api;
 
-CREATE FUNCTION note_refusals_written_off(of_job uuid, is_whole boolean, person text, why text) RETURNS void
+CREATE FUNCTION note_refusals_written_off(of_job uuid, is_refused_whole boolean, person text, why text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     PERFORM note_write_off(batch_id, range_agg(int4range(position, position + 1)), person, why)
-    FROM refused_entries(of_job, is_whole)
+    FROM refused_entries(of_job, is_refused_whole)
     GROUP BY batch_id;
 END $$;
 COMMENT ON FUNCTION note_refusals_written_off IS
@@ -96,7 +106,7 @@ GRANT EXECUTE ON FUNCTION note_refusals_written_off TO waybill_api;
 
 -- Giving up a whole file closes its problem, which writes off all its refused rows. To write off only some of them,
 -- this moves them to a skip instead.
-CREATE FUNCTION write_off_refused_rows(of_job uuid, is_whole boolean, selected uuid[], person text, why text)
+CREATE FUNCTION write_off_refused_rows(of_job uuid, is_refused_whole boolean, selected uuid[], person text, why text)
 RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
@@ -104,15 +114,17 @@ DECLARE
     skip bigint;
     written_off bigint := 0;
 BEGIN
-    -- These locks keep other people from retrying a row, and answers from changing its result, between selecting the
-    -- rows and writing them off.
+    -- These locks keep other people from sending a row again, and answers from changing its result, between selecting
+    -- the rows and writing them off. The advisory lock is the one under which a job's answers are summed up
+    -- (sql/answers/verdicts.sql). The seed 71 only sets it apart from other locks on the same id.
     PERFORM FROM row_records
     WHERE destination_id = (SELECT destination_id FROM export_jobs WHERE id = of_job)
     ORDER BY id FOR NO KEY UPDATE;
     PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
     FOR refused IN
         SELECT batch_id, array_agg(key) AS keys, array_agg(digest) AS digests, count(*)::integer
-        FROM refused_entries(of_job, is_whole)
+        FROM refused_entries(of_job, is_refused_whole)
+        -- `IS TRUE` keeps the planner from turning this test into a join.
         WHERE (key IN (SELECT unnest(selected))) IS TRUE
         GROUP BY batch_id
     LOOP
@@ -126,6 +138,7 @@ BEGIN
         RETURNING id
         INTO skip;
         UPDATE row_entries SET is_current = false WHERE key = ANY (refused.keys) AND is_current;
+        -- `was_passed` marks a batch from which a later one has taken rows.
         UPDATE row_batches SET was_passed = true WHERE id = refused.batch_id;
         INSERT INTO row_entries (key, digest, batch_id, position)
         SELECT key, digest, skip, place - 1
@@ -144,12 +157,14 @@ RETURNS TABLE (kind text, query text, currency text, count bigint, total text, d
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off SET work_mem = '32MB' AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
     batches row_batches[] := ARRAY(
-        SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one WHERE with_unsent
+        SELECT one FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) AS one WHERE with_unsent
     );
 BEGIN
     RETURN QUERY
+    -- The rows that the delivery owes, and those in its file that still waits. Surplus rows, which its build left for a
+    -- later file, are not affected by a decision about this one.
     WITH unsent AS MATERIALIZED (
         SELECT batch.record_id, one.*
         FROM unnest(batches) AS batch,
@@ -180,7 +195,8 @@ BEGIN
     ),
     found AS (
         -- This joins the rows with their amounts by grouping a union. That takes one pass, even if the planner
-        -- misjudges the sizes of the two lists.
+        -- misjudges the sizes of the two lists. An amount comes from the delivery's latest batch in each ledger, or
+        -- else from the owed row.
         SELECT joined.kind, record_id, key, coalesce(joined.amount, owed_row.amount) AS amount,
                coalesce(joined.currency, owed_row.currency) AS currency
         FROM (
@@ -209,7 +225,7 @@ BEGIN
         UNION ALL
         SELECT 'unconfirmed', (SELECT record_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
                sent.currency
-        FROM unconfirmed_entries(own) AS entry
+        FROM unconfirmed_entries(this_job) AS entry
         LEFT JOIN LATERAL (
             SELECT * FROM row_amounts WHERE batch_id = entry.batch_id AND position = entry.position LIMIT 1
         ) AS sent ON true
@@ -221,12 +237,14 @@ BEGIN
         LEFT JOIN LATERAL (
             SELECT * FROM row_amounts WHERE batch_id = entry.batch_id AND position = entry.position LIMIT 1
         ) AS sent ON true
+        -- The refusal of a whole delivered file is recorded as a contradiction. If a person has dismissed the problem
+        -- that the latest one raised, its rows are already written off.
         WHERE NOT (
             is_refused_whole
             AND EXISTS (
                 SELECT FROM problems
-                WHERE tenant_id = own.tenant_id
-                  AND delivery_key = owed_key(own)
+                WHERE tenant_id = this_job.tenant_id
+                  AND delivery_key = owed_key(this_job)
                   AND closed_as = 'dismissed'
                   AND state = 'contradicted'
                   AND raised_at >= (
@@ -235,7 +253,7 @@ BEGIN
             )
         )
     )
-    SELECT found.kind, (SELECT known.query FROM row_records AS known WHERE id = record_id), found.currency, count(*),
+    SELECT found.kind, (SELECT ledger.query FROM row_records AS ledger WHERE id = record_id), found.currency, count(*),
            sum(amount)::text, bit_xor(uuid_hash_extended(key, 0)), array_agg(key) FILTER (WHERE selected IS NOT NULL)
     FROM found
     WHERE selected IS NULL OR key IN (SELECT unnest(selected))
@@ -244,10 +262,10 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION rows_at_stake IS
     'Counts and sums the rows that a decision about a job''s file affects, by kind, query and currency. The kind '
-    'refused has the refused rows that are not written off. with_unsent adds rows of the job''s delivery: due, held '
-    '(on hold), stuck (need a person for another reason), carried (in a later file) and unconfirmed (in the delivered '
-    'files of an incomplete set). `digest` is a hash of the keys. If `selected` is not null, only those rows count, '
-    'and `ids` lists them.';
+    'refused has the refused rows that are not written off, and is_refused_whole says that the partner has refused the '
+    'whole file. with_unsent adds rows of the job''s delivery: due, held (on hold), stuck (need a person for another '
+    'reason), carried (in a later file) and unconfirmed (in the delivered files of an incomplete set). `digest` is a '
+    'hash of the keys. If `selected` is not null, only those rows count, and `ids` lists them.';
 GRANT EXECUTE ON FUNCTION rows_at_stake TO waybill_api, waybill_corrector, waybill_reader;
 
 CREATE FUNCTION rows_in_ledgers(destination uuid)
@@ -264,6 +282,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
              SELECT 'sent', counted.*
              FROM row_batches AS batch,
                   LATERAL (
+                      -- Grouping a union joins the batch's current entries with their amounts in one pass.
                       SELECT currency, count(*), sum(amount)
                       FROM (
                           SELECT max(currency) AS currency, max(amount) AS amount
@@ -293,20 +312,23 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
              WHERE record_id = ledger.id
              HAVING sum(rows_taken) > 2000000
          ) AS one
+    -- These are the ledgers that the open question is about. If it asks whether this destination replaces another
+    -- (takeover), they are the other destination's. Nothing is counted for the question about purged rows, or if an
+    -- earlier ledger is resumed whatever the person says.
     WHERE ledger.id IN (
         SELECT CASE
             WHEN question = 'takeover' THEN (
                 SELECT max(id)
                 FROM row_records
-                WHERE destination_id::text = own.question_about AND query = own.query AND retired_at IS NULL
+                WHERE destination_id::text = asking.question_about AND query = asking.query AND retired_at IS NULL
             )
             ELSE id
         END
-        FROM row_records AS own
+        FROM row_records AS asking
         WHERE destination_id = destination
           AND retired_at IS NULL
-          AND why_ledger_waits(own) = nullif(why_rows_wait(destination), 'purged')
-          AND ledger_to_resume(own) IS NULL
+          AND why_ledger_waits(asking) = nullif(why_rows_wait(destination), 'purged')
+          AND ledger_to_resume(asking) IS NULL
     )
       AND count > 0
     GROUP BY 1, 2, 3
@@ -315,5 +337,5 @@ $$;
 COMMENT ON FUNCTION rows_in_ledgers IS
     'Counts and sums the rows that could be sent after all if a person answered no to the open question about a '
     'destination''s ledgers (see questions.sql). The kind is sent, or written_off, which includes skipped rows and '
-    'rows on hold.';
+    'rows on hold. `digest` is always 0.';
 GRANT EXECUTE ON FUNCTION rows_in_ledgers TO waybill_api;

@@ -1,11 +1,15 @@
 -- Derives the status of single rows, for balances and lookups. The column `standing` is that status.
 --
--- A row's current entry in the ledger names its batch, which is the rows of one query in one build or skip. Several
--- jobs can have a file with that batch's rows, such as the members of a set, replacements and resends. The status
--- follows from the outcomes of those jobs, and from the partner's answers to them.
+-- A row's current entry in the ledger (`row_entries`) names its batch and its position there. A batch is the rows of
+-- one query in one build, or in one skip, by which a person marks rows as already sent or writes them off. Several jobs
+-- can have a file with that batch's rows, such as the members of a set, replacements and resends. The status follows
+-- from the outcomes of those jobs, and from the partner's answers to them.
+--
+-- `job_answers` sums up all answers to one job. An answer part (`answer_parts`) is the section of an answer that is
+-- about one file. A finding (findings_about) is what such a part says about one row.
 
 -- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
--- each row.
+-- each row. Hash joins are on for the final join of many rows with few files, even if the connection has them off.
 CREATE FUNCTION status_of_rows(keys uuid[])
 RETURNS TABLE (place bigint, standing text, digest bigint, built_at timestamptz, job uuid, created_by text)
 LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' SET enable_seqscan = off AS $$
@@ -15,35 +19,46 @@ BEGIN
         SELECT one.place, one.key, entry.*
         FROM unnest(keys) WITH ORDINALITY AS one (key, place)
         LEFT JOIN LATERAL (
-            SELECT own.batch_id, own.position, own.digest
-            FROM row_entries AS own
-            WHERE own.key = one.key AND is_current
+            SELECT stored.batch_id, stored.position, stored.digest
+            FROM row_entries AS stored
+            WHERE stored.key = one.key AND is_current
             LIMIT 1
         ) AS entry ON true
     ),
-    -- One row for each job whose file has rows of these batches, with the status that applies to the file as a whole.
+    -- One row for each job whose file has rows of these batches, with the status that applies to the file as a whole. A
+    -- batch without a job, such as a skip, gets one row for all its positions.
     file AS (
         SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at,
                creation_limit(batch) AS created_by,
-               coalesce(carrier.positions, '{[0,)}') AS positions, answers.refused_rows > 0 AS has_refusals,
-               CASE WHEN answers.refused_rows > 0 THEN written_off_parts((carrier.job).id) END AS written_off,
+               coalesce(carrier.positions, '{[0,)}') AS positions, summary.refused_rows > 0 AS has_refusals,
+               -- The answer parts whose refusals a person has written off, while later refusals may still be undecided.
+               CASE WHEN summary.refused_rows > 0 THEN written_off_parts((carrier.job).id) END AS decided_parts,
                -- The partner has refused rows without saying which, so any row that no answer names may be one of them.
-               answers.result = 'partly_accepted'
-                   AND NOT answers.accepts_the_rest
+               -- That is so if its counts do not match the file or the rows that it names, if it refuses a group of
+               -- rows as a whole, or if it names no refused row. `accepts_the_rest` means that unnamed rows count as
+               -- accepted.
+               summary.result = 'partly_accepted'
+                   AND NOT summary.accepts_the_rest
                    AND (
-                       answers.counts_disagree OR answers.refused_groups > 0 OR answers.refused_rows = 0
+                       summary.counts_disagree OR summary.refused_groups > 0 OR summary.refused_rows = 0
                    ) AS has_unnamed_refusals,
                CASE
-                   WHEN answers.result IN ('partly_accepted', 'refused')
+                   WHEN summary.result IN ('partly_accepted', 'refused')
                        THEN refusals_are_written_off((carrier.job).id)
-               END AS is_given_up,
+               END AS is_written_off,
                CASE
+                   -- A skip takes effect only once it is finished, which sets `built_at`.
                    WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
                    WHEN rows_outcome = 'pending' THEN 'on_its_way'
-                   WHEN rows_outcome = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
+                   -- `is_disputed` means that the partner has refused the whole file, and also accepted some or all of
+                   -- it.
+                   WHEN rows_outcome = 'in_doubt' OR summary.is_disputed THEN 'in_doubt'
                    WHEN rows_outcome IS DISTINCT FROM 'arrived' THEN 'owed'
-                   WHEN answers.result = 'refused' THEN 'refused'
+                   WHEN summary.result = 'refused' THEN 'refused'
+                   -- The file has arrived, but its set is incomplete, so the partner may not have imported it.
                    WHEN is_unconfirmed_member(carrier.job) THEN 'in_doubt'
+                   -- Later evidence contradicts the delivery. That does not count if it was a refusal which a second
+                   -- reading of the answer has taken back.
                    WHEN EXISTS (
                        SELECT FROM events
                        WHERE job_id = (carrier.job).id
@@ -55,14 +70,17 @@ BEGIN
                END AS standing
         FROM row_batches AS batch
         LEFT JOIN LATERAL (
+            -- `OFFSET 0` keeps the planner from merging a subquery into the outer query. Here, that makes it compute
+            -- the outcome once for each job. Further down, it keeps the lookups of findings row by row.
             SELECT one.*, outcome_of_rows(one.job) AS rows_outcome FROM jobs_with_batch(batch) AS one OFFSET 0
         ) AS carrier ON true
-        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS answers ON true
+        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS summary ON true
         WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM found))
     ),
-    -- If several files have the same row, the one that got furthest decides its status. `own_positions` are the
+    -- If several files have the same row, the one that got furthest decides its status: delivered comes first, then
+    -- refused, in_doubt, on_its_way and the rest. Among equals, the oldest job decides. `own_positions` are the
     -- positions that a file decides.
-    part AS MATERIALIZED (
+    deciding AS MATERIALIZED (
         SELECT file.*,
                positions - coalesce(
                    range_agg(positions) OVER (
@@ -76,31 +94,35 @@ BEGIN
     )
     SELECT found.place,
            CASE
+               -- The partner has refused this row. The first two tests are cheap, and spare most rows the third. The
+               -- refusal is disputed if the partner has also accepted the row.
                WHEN has_refusals
                    AND EXISTS (SELECT FROM findings_about(found.key) WHERE result = 'refused' OFFSET 0)
-                   AND (verdict_of_row(part.job, found.key)).result = 'refused'
+                   AND (verdict_of_row(deciding.job, found.key)).result = 'refused'
                THEN CASE
-                   WHEN (verdict_of_row(part.job, found.key)).is_disputed THEN 'in_doubt'
-                   WHEN is_given_up OR is_refused_in(written_off, found.key) THEN 'written_off'
+                   WHEN (verdict_of_row(deciding.job, found.key)).is_disputed THEN 'in_doubt'
+                   WHEN is_written_off OR is_refused_in(decided_parts, found.key) THEN 'written_off'
                    ELSE 'refused'
                END
-               WHEN part.standing = 'refused' AND is_given_up THEN 'written_off'
-               WHEN part.standing = 'delivered'
+               WHEN deciding.standing = 'refused' AND is_written_off THEN 'written_off'
+               WHEN deciding.standing = 'delivered'
                    AND has_unnamed_refusals
                    AND NOT EXISTS (
-                       SELECT FROM findings_about(found.key) AS said
-                       JOIN answer_parts AS answer_part ON answer_part.id = said.part_id
-                       WHERE said.result = 'accepted' AND answer_part.job_id = part.job
+                       SELECT FROM findings_about(found.key) AS finding
+                       JOIN answer_parts AS answer_part ON answer_part.id = finding.part_id
+                       WHERE finding.result = 'accepted' AND answer_part.job_id = deciding.job
                        OFFSET 0
                    ) THEN 'in_doubt'
-               WHEN found.batch_id IS NOT NULL THEN coalesce(part.standing, 'owed')
+               WHEN found.batch_id IS NOT NULL THEN coalesce(deciding.standing, 'owed')
            END,
-           found.digest, part.built_at, part.job, part.created_by COLLATE "default"
+           found.digest, deciding.built_at, deciding.job, deciding.created_by COLLATE "default"
     FROM found
-    LEFT JOIN part ON part.id = found.batch_id AND found.position <@ own_positions;
+    LEFT JOIN deciding ON deciding.id = found.batch_id AND found.position <@ own_positions;
 END $$;
 COMMENT ON FUNCTION status_of_rows IS
-    'Returns the status of the latest recorded version of each row, and the job whose file has it. `place` is the '
-    'index in keys. `standing` is delivered, on_its_way, in_doubt, refused, owed or written_off, or null if the row '
-    'has no current entry. `digest` is that of the recorded values, and created_by is the creation_limit of the row''s '
-    'batch.';
+    'Returns the status of the latest recorded version of each row, and the job whose file has it. `keys` are digests '
+    'of row keys, and `place` is the index in keys, from 1. `standing` is delivered, on_its_way (its file is still to '
+    'be sent), in_doubt (the partner may or may not have it), refused, owed or decided_parts, or null if the row has '
+    'no current entry. `digest` is that of the recorded values, and built_at is when the row''s batch was finished. '
+    'created_by is a time in ISO format, and not a person: the recorded row was created in the source no later than '
+    'that. A source row with the same key and a later creation time is therefore a new row that reuses the key.';

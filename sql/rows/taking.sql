@@ -2,22 +2,36 @@
 -- take_rows for each chunk of the query's result, and then finish_rows. A skip, by which a person marks rows as already
 -- sent without a file, makes the same calls.
 --
--- `row_records` has one ledger for each query, and `record_id` and `of_record` are ids of ledgers. A batch
--- (`row_batches`) is the rows of one query in one build or skip. The build offers rows to the batch, as digests of
--- their keys and values, and the batch takes those that are due by adding them to `row_entries`. Only one entry of a
--- key can be current. That unique index decides between concurrent builds.
+-- `row_records` has one ledger for each query, and `record_id` is the id of a ledger. A batch (`row_batches`) is the
+-- rows of one query in one build or skip. The build offers rows to the batch, as digests of their keys (`keys`) and of
+-- their values (`digests`), and the batch takes those that are due by adding them to `row_entries`. Only one entry of a
+-- key can be current. That unique index decides between concurrent builds. A row's position is its index in the query's
+-- result, from 0, and its `place` is its index in one chunk, from 1.
 --
--- A batch's `held` has the positions of its rows that have arrived or still may, and `is_open` means that its outcome
--- is not settled. `row_debts` has the owed rows that are not in the file of the build that found them, and
--- `counts_debts` and `has_debts` say whether a batch tracks and has such rows.
+-- The rule `send` says which rows are due: each row once ('once'), again when its values change ('changes'), or every
+-- row in every file ('all'). These columns of a batch are used here:
+-- - `held` has the positions of its rows that have arrived or still may, and `is_open` means that this is not settled.
+-- - `began_at` is just before the query's snapshot, and `built_at` is when the batch was finished.
+-- - `since` is the :delivered_until that its query got, and `covers_until` is the time to which the watermark moves
+--   once the batch has arrived. If that is null, the batch does not move the watermark.
+-- - `repeats` lists the batches of an earlier file whose rows it must repeat exactly, and is otherwise null.
+-- - `counts_debts` says that its rows become owed again if they do not arrive, and `has_debts` that it may have owed
+--   rows.
+-- - `has_returns` means that a bank has returned one of its payments.
+--
+-- `row_debts` has the owed rows that are not in the file of the build that found them. Their reason (`why`) is 'due'
+-- (goes into the next file), 'bad' (invalid), 'held' (put on hold by a person), 'late' (older than the lookback) or
+-- 'unsure' (late, and may have been sent already). An owed row is blocked, so that no build takes it, if it is unsure,
+-- or if it is late or on hold and its values have not changed.
 
 CREATE FUNCTION begin_rows(
-    destination uuid, own_rules jsonb, asked jsonb, named uuid, attempt uuid, person text, why text, within interval
+    destination uuid, caller_rules jsonb, query_runs jsonb, of_job uuid, attempt uuid, person text, why text,
+    time_limit interval
 ) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (
-        SELECT one FROM export_jobs AS one WHERE id = named AND attempt_id = attempt AND status = 'Running'
+    this_job export_jobs := (
+        SELECT one FROM export_jobs AS one WHERE id = of_job AND attempt_id = attempt AND status = 'Running'
     );
     ledger row_records;
     batch row_batches;
@@ -25,23 +39,27 @@ DECLARE
     scope bytea;
     begun jsonb := '{}';
 BEGIN
+    -- The lock on a ledger's row serializes changes to its batches and entries. Locking in the order of ids prevents
+    -- deadlocks.
     PERFORM FROM row_records WHERE destination_id = destination AND retired_at IS NULL ORDER BY id FOR NO KEY UPDATE;
-    IF own_rules IS DISTINCT FROM (SELECT rules #> '{rows,queries}' FROM destinations WHERE id = destination) THEN
+    IF caller_rules IS DISTINCT FROM (SELECT rules #> '{rows,queries}' FROM destinations WHERE id = destination) THEN
         RETURN '"OtherRules"';
-    ELSIF named IS NOT NULL AND own.id IS NULL THEN
+    ELSIF of_job IS NOT NULL AND this_job.id IS NULL THEN
         RETURN '"NotOwner"';
-    ELSIF installation_in_recovery_mode() OR (named IS NOT NULL AND why_rows_wait(destination) IS NOT NULL) THEN
+    ELSIF installation_in_recovery_mode() OR (of_job IS NOT NULL AND why_rows_wait(destination) IS NOT NULL) THEN
         RETURN '"Waits"';
     ELSIF EXISTS (
-        SELECT FROM export_jobs AS job, row_records AS kept
-        WHERE job.tenant_id = own.tenant_id
-          AND job.delivery_key = own.delivery_key
+        SELECT FROM export_jobs AS job, row_records AS active_ledger
+        WHERE job.tenant_id = this_job.tenant_id
+          AND job.delivery_key = this_job.delivery_key
           AND job.status = 'OutcomeUnknown'
-          AND kept.destination_id = destination
-          AND kept.retired_at IS NULL
-          AND kept.send <> 'all'
+          AND active_ledger.destination_id = destination
+          AND active_ledger.retired_at IS NULL
+          AND active_ledger.send <> 'all'
           AND NOT EXISTS (
-              SELECT FROM rows_in_file_of(job) JOIN row_batches AS one ON one.id = batch_id WHERE record_id = kept.id
+              SELECT FROM rows_in_file_of(job)
+              JOIN row_batches AS one ON one.id = batch_id
+              WHERE record_id = active_ledger.id
           )
     ) THEN
         RETURN '"Unrepeatable"';
@@ -49,7 +67,7 @@ BEGIN
     FOR ledger IN
         SELECT *
         FROM row_records
-        WHERE destination_id = destination AND retired_at IS NULL AND asked ? query
+        WHERE destination_id = destination AND retired_at IS NULL AND query_runs ? query
         ORDER BY id
     LOOP
         -- Rows of earlier files that did not arrive become owed again first, so that this build can take them.
@@ -57,23 +75,29 @@ BEGIN
         IF update_owed_rows(ledger.id) THEN
             RETURN '"Again"';
         END IF;
-        scope := sha256(ledger.secret || convert_to(asked #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
-        IF named IS NOT NULL
-           AND (asked #> ARRAY[ledger.query, 'covers'])::boolean
-           AND asked #>> ARRAY[ledger.query, 'since'] IS NULL
+        -- Each scope has its own watermark. The ledger stores only a keyed digest of the scope.
+        scope := sha256(ledger.secret || convert_to(query_runs #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
+        -- The watermark of a new scope starts in 1970. If old entries were purged from the ledger, the query could then
+        -- return rows that were sent long ago, and they would be sent twice. So the destination's jobs wait until a
+        -- person has said whether the partner has those rows (see questions.sql).
+        IF of_job IS NOT NULL
+           AND (query_runs #> ARRAY[ledger.query, 'covers'])::boolean
+           AND query_runs #>> ARRAY[ledger.query, 'since'] IS NULL
            AND may_read_purged_rows(ledger, scope)
         THEN
             UPDATE row_records SET question = 'purged', question_about = encode(scope, 'hex') WHERE id = ledger.id;
             RETURN '"Waits"';
         END IF;
+        -- Each build counts anew how many rows of the unsettled files are still in the source (see
+        -- compare_with_earlier_files).
         UPDATE row_batches
         SET rows_seen = 0
-        WHERE record_id = ledger.id AND is_open AND rows_seen > 0 AND named IS NOT NULL;
+        WHERE record_id = ledger.id AND is_open AND rows_seen > 0 AND of_job IS NOT NULL;
     END LOOP;
     FOR ledger IN
         SELECT *
         FROM row_records
-        WHERE destination_id = destination AND retired_at IS NULL AND asked ? query
+        WHERE destination_id = destination AND retired_at IS NULL AND query_runs ? query
         ORDER BY id
     LOOP
         -- If an earlier file of the same delivery may have arrived, the new batch must repeat exactly its rows.
@@ -81,42 +105,53 @@ BEGIN
             SELECT one
             FROM export_jobs AS job
             JOIN row_batches AS one ON one.job_id = job.id
-            WHERE job.tenant_id = own.tenant_id
-              AND job.delivery_key = own.delivery_key
+            WHERE job.tenant_id = this_job.tenant_id
+              AND job.delivery_key = this_job.delivery_key
               AND ledger.send <> 'all'
               AND one.record_id = ledger.id
               AND NOT isempty(one.held)
         );
-        scope := sha256(ledger.secret || convert_to(asked #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
+        scope := sha256(ledger.secret || convert_to(query_runs #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, decided_by, reason, send, repeats, expires_at, scope_digest, since,
             covers_until, counts_debts, period_end, max_rows, reads_since
         )
-        SELECT ledger.id, CASE WHEN named IS NULL THEN 'skip' ELSE 'file' END, named, attempt, person, why,
-               ledger.send, array_agg(one.id), clock_timestamp() + within, scope,
+        SELECT ledger.id, CASE WHEN of_job IS NULL THEN 'skip' ELSE 'file' END, of_job, attempt, person, why,
+               ledger.send, array_agg(one.id), clock_timestamp() + time_limit, scope,
+               -- since: early enough to find the owed rows, and the rows that must be repeated.
                least(
                    min(one.since), delivered_until(ledger.id, scope),
-                   (asked #>> ARRAY[ledger.query, 'since'])::timestamptz
+                   (query_runs #>> ARRAY[ledger.query, 'since'])::timestamptz
                ),
+               -- covers_until: the watermark may move only if the query returns everything up to that time, or rows
+               -- would be missed. `count(*) = 0` means that the batch repeats no earlier file.
                CASE
-                   WHEN count(*) = 0 AND (asked #> ARRAY[ledger.query, 'covers'])::boolean
-                       THEN least(clock_timestamp(), (asked #>> ARRAY[ledger.query, 'period_end'])::timestamptz)
+                   WHEN count(*) = 0 AND (query_runs #> ARRAY[ledger.query, 'covers'])::boolean
+                       THEN least(clock_timestamp(), (query_runs #>> ARRAY[ledger.query, 'period_end'])::timestamptz)
                END,
-               named IS NOT NULL AND ledger.send <> 'all', (asked #>> ARRAY[ledger.query, 'period_end'])::timestamptz,
+               of_job IS NOT NULL AND ledger.send <> 'all',
+               (query_runs #>> ARRAY[ledger.query, 'period_end'])::timestamptz,
                CASE
-                   WHEN count(*) = 0 AND named IS NOT NULL THEN (own_rules #>> ARRAY[ledger.query, 'max_rows'])::integer
+                   WHEN count(*) = 0 AND of_job IS NOT NULL
+                       THEN (caller_rules #>> ARRAY[ledger.query, 'max_rows'])::integer
                END,
+               -- reads_since: keep_rows is how long the ledger keeps entries, or null for forever. A purge must spare
+               -- the keys that the query still returns, so builds record when they read a sent row again. They do that
+               -- only if the recorded time is older than a quarter of keep_rows, so that most builds write nothing.
                CASE
-                   WHEN named IS NOT NULL AND ledger.send <> 'all' THEN clock_timestamp() - keep_rows(ledger.id) / 4
+                   WHEN of_job IS NOT NULL AND ledger.send <> 'all' THEN clock_timestamp() - keep_rows(ledger.id) / 4
                END
         FROM unnest(earlier) AS one
         RETURNING * INTO batch;
         begun := begun || jsonb_build_object(
             ledger.query, jsonb_build_object(
+                -- `record` is the ledger's id, and `secret` is the key with which the host computes digests.
                 'record', ledger.id,
                 'batch', batch.id,
                 'secret', encode(ledger.secret, 'hex'),
                 'delivered_until', batch.since,
+                -- `delivered_until` may lie before the watermark, to find owed or withdrawn rows. The host then needs
+                -- the watermark too, to tell which rows are beyond the usual lookback.
                 'watermark', (
                     SELECT watermark(ledger.id, scope)
                     WHERE batch.counts_debts
@@ -126,10 +161,13 @@ BEGIN
                           OR withdrawn_since(ledger.id, scope) IS NOT NULL
                       )
                 ),
+                -- True if the host must call note_rereads for the already sent rows that it reads.
                 'notes_rereads', batch.reads_since IS NOT NULL,
+                -- How many owed rows earlier builds have found invalid.
                 'bad_rows', (
                     SELECT count(*) FROM owed_rows_in(ledger.id) AS owed_row WHERE needs_person AND owed_row.why = 'bad'
                 ),
+                -- How many rows the earlier file has, if the batch repeats one.
                 'must_repeat', (SELECT max(rows_taken) FROM unnest(earlier))
             )
         );
@@ -137,22 +175,26 @@ BEGIN
     RETURN jsonb_build_object('Begun', begun);
 END $$;
 COMMENT ON FUNCTION begin_rows IS
-    'Makes the rows of files that did not arrive owed again, and begins a batch for each query in `asked`. A build '
-    'passes its job (`named`) and attempt. A skip passes `person`, `why`, and the time `within` which it must finish. '
-    'own_rules are the row rules of the caller''s bundle. The result is Begun, with the batch of each query, or one of '
-    'these codes. Again: call it again. OtherRules: the active version has other row rules. NotOwner: the attempt does '
-    'not own the job. Waits: recovery mode is on, or a ledger needs a person''s decision. Unrepeatable: the job '
-    'replaces a file that may have arrived, and the ledger does not have that file''s rows.';
+    'Makes the rows of files that did not arrive owed again, and begins a batch for each query in query_runs. That '
+    'maps a query''s name to how it will be run: `scope` (its parameters apart from the period), `covers` (true if it '
+    'returns everything that has become due since :delivered_until, so that it can advance the watermark), '
+    '`period_end`, and `since` (a :delivered_until that the job itself sets). A build passes of_job and its attempt. A '
+    'skip passes `person`, the reason `why`, and the time_limit within which it must finish. caller_rules are the row '
+    'rules of the caller''s bundle. The result is Begun, with the batch of each query, or one of these codes. Again: '
+    'call it again. OtherRules: the active version has other row rules. NotOwner: the attempt does not own the job. '
+    'Waits: recovery mode is on, or a ledger needs a person''s decision. Unrepeatable: the job replaces a file that '
+    'may have arrived, and the ledger does not have that file''s rows.';
 GRANT EXECUTE ON FUNCTION begin_rows TO waybill_worker;
 
-CREATE FUNCTION classify_rows(of_record integer, keys uuid[], digests bigint[]) RETURNS text[]
+CREATE FUNCTION classify_rows(of_ledger integer, keys uuid[], digests bigint[]) RETURNS text[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    rule text := (SELECT send FROM public.row_records WHERE id = of_record);
+    send_rule text := (SELECT send FROM public.row_records WHERE id = of_ledger);
+    -- The present `held` and `is_open` of each open batch, by its id. The stored columns may be out of date.
     unsettled jsonb := (
         SELECT jsonb_object_agg(id, to_jsonb(batch_status))
         FROM public.row_batches AS batch, public.status_of_batch(batch) AS batch_status
-        WHERE record_id = of_record AND batch.is_open
+        WHERE record_id = of_ledger AND batch.is_open
     );
 BEGIN
     RETURN ARRAY(
@@ -161,11 +203,12 @@ BEGIN
                 THEN 'held'
             WHEN latest.batch_id IS NULL THEN 'new'
             WHEN (unsettled #> ARRAY[latest.batch_id::text, 'is_open'])::boolean THEN 'open'
-            WHEN rule <> 'once'
+            WHEN send_rule <> 'once'
                 AND latest.digest IS DISTINCT FROM one.digest
+                -- A payment that the bank has returned does not become due again merely because its values change.
                 AND NOT (
-                    rule = 'changes'
-                    AND latest.batch_id IN (SELECT id FROM row_batches WHERE record_id = of_record AND has_returns)
+                    send_rule = 'changes'
+                    AND latest.batch_id IN (SELECT id FROM row_batches WHERE record_id = of_ledger AND has_returns)
                     AND was_returned(one.key, latest.batch_id)
                 ) THEN 'changed'
             ELSE 'sent'
@@ -181,30 +224,36 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION classify_rows IS
-    'Returns the status of each row in a ledger, without writing: new, changed, sent, held (owed, but blocked until a '
-    'person decides) or open (in a file whose outcome is not settled).';
+    'Returns the status of each row in a ledger, without writing: new, changed, sent, held (owed, but blocked) or open '
+    '(in a file whose outcome is not settled).';
 GRANT EXECUTE ON FUNCTION classify_rows TO waybill_api, waybill_worker;
 
-CREATE FUNCTION classify_offered_rows(own row_batches, keys uuid[], digests bigint[])
+CREATE FUNCTION classify_offered_rows(this_batch row_batches, keys uuid[], digests bigint[])
 RETURNS TABLE (place integer, key uuid, holder bigint, verdict text)
 LANGUAGE sql STABLE AS $$
     SELECT place, one.key, entry.batch_id,
            CASE
-               WHEN own.repeats IS NOT NULL THEN CASE
-                   WHEN entry.batch_id = ANY (own.repeats) AND (own.send = 'once' OR entry.digest = one.digest)
+               -- A repeat takes only rows of the earlier file. Under send = "changes", their values must be the same.
+               WHEN this_batch.repeats IS NOT NULL THEN CASE
+                   WHEN entry.batch_id = ANY (this_batch.repeats)
+                       AND (this_batch.send = 'once' OR entry.digest = one.digest)
                        THEN 'take'
                END
-               WHEN entry.batch_id = own.id THEN NULL
-               WHEN own.kind = 'skip' THEN CASE
+               -- The query has returned this key before.
+               WHEN entry.batch_id = this_batch.id THEN NULL
+               -- A skip also takes a row from an unsettled file, so that it stays skipped if that file does not arrive.
+               WHEN this_batch.kind = 'skip' THEN CASE
                    WHEN entry.batch_id IS NULL
-                       OR (own.send <> 'once' AND coalesce(entry.digest <> one.digest, one.digest IS NOT NULL))
+                       OR (this_batch.send <> 'once' AND coalesce(entry.digest <> one.digest, one.digest IS NOT NULL))
                        OR (SELECT is_open FROM public.row_batches WHERE id = entry.batch_id)
                    THEN 'take'
                END
-               WHEN own.send = 'all' THEN 'take'
-               WHEN entry.batch_id IS NOT NULL AND (own.send = 'once' OR entry.digest = one.digest) THEN NULL
+               WHEN this_batch.send = 'all' THEN 'take'
+               -- The row is already sent.
+               WHEN entry.batch_id IS NOT NULL AND (this_batch.send = 'once' OR entry.digest = one.digest) THEN NULL
+               -- The row has changed, but is a payment that the bank has returned.
                WHEN entry.batch_id IN (
-                   SELECT id FROM public.row_batches WHERE record_id = own.record_id AND has_returns
+                   SELECT id FROM public.row_batches WHERE record_id = this_batch.record_id AND has_returns
                )
                AND public.was_returned(one.key, entry.batch_id)
                THEN NULL
@@ -216,68 +265,80 @@ LANGUAGE sql STABLE AS $$
                -- A new version of a row is sent only after the older one has arrived, and only if it comes from a
                -- snapshot that is certainly newer. Otherwise the partner could end up with the older values.
                WHEN entry.batch_id IS NULL
-                   OR (SELECT NOT is_open AND built_at < own.began_at FROM public.row_batches WHERE id = entry.batch_id)
+                   OR (
+                       SELECT NOT is_open AND built_at < this_batch.began_at
+                       FROM public.row_batches
+                       WHERE id = entry.batch_id
+                   )
                THEN 'take'
                ELSE 'defer'
            END
+    -- Skips and repeats can take rows that count as sent, so 'all' turns the filter off for them.
     FROM public.rows_to_offer(
-        keys, digests, CASE WHEN own.kind = 'file' AND own.repeats IS NULL THEN own.send ELSE 'all' END
+        keys, digests,
+        CASE WHEN this_batch.kind = 'file' AND this_batch.repeats IS NULL THEN this_batch.send ELSE 'all' END
     ) AS one
     LEFT JOIN LATERAL (
         SELECT batch_id, digest FROM public.row_entries WHERE row_entries.key = one.key AND is_current LIMIT 1
     ) AS entry ON true
+    -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written. Here, it
+    -- makes PostgreSQL compute each verdict once, however often the caller uses it.
     OFFSET 0
 $$;
 COMMENT ON FUNCTION classify_offered_rows IS
-    'Decides what the batch `own` does with each offered row. The verdict is take, defer (a changed row must wait for '
-    'the file with its older version), hold (an owed row is blocked until a person decides), or null if the row is not '
-    'due. `place` counts from 1, and `holder` is the batch that has the row''s current entry.';
+    'Decides what the batch `this_batch` does with each offered row. The verdict is take, defer (a changed row must '
+    'wait for the file with its older version), hold (the row is owed, but blocked), or null if the row is not due. '
+    '`place` counts from 1, and `holder` is the batch that has the row''s current entry.';
 
-CREATE FUNCTION unsettled_batches_covered_by(own row_batches) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION unsettled_batches_covered_by(this_batch row_batches) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN ARRAY(
         SELECT id
         FROM row_batches AS other
-        WHERE record_id = own.record_id
+        WHERE record_id = this_batch.record_id
           AND is_open
           AND kind = 'file'
-          AND built_at < own.began_at
+          AND built_at < this_batch.began_at
           AND rows_taken > 0
-          AND covers_batch(own, other)
+          AND covers_batch(this_batch, other)
     );
 END $$;
 COMMENT ON FUNCTION unsettled_batches_covered_by IS
-    'Returns the batches of earlier files that are not settled, and whose rows the query of the batch `own` should '
-    'also return.';
+    'Returns the batches of earlier files that are not settled, and whose rows the query of this_batch should also '
+    'return. That requires the same scope, and a period and a state of the source that are no older (covers_batch).';
 
-CREATE FUNCTION compare_with_earlier_files(own row_batches, keys uuid[]) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION compare_with_earlier_files(this_batch row_batches, keys uuid[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    waiting bigint[] := unsettled_batches_covered_by(own);
-    restored bigint := (SELECT restored_after FROM row_records WHERE id = own.record_id AND send = 'changes');
+    unsettled bigint[] := unsettled_batches_covered_by(this_batch);
+    -- The id of the last batch before a person confirmed the ledger after a restore, or null.
+    last_before_restore bigint := (
+        SELECT restored_after FROM row_records WHERE id = this_batch.record_id AND send = 'changes'
+    );
 BEGIN
-    IF waiting <> '{}' THEN
+    IF unsettled <> '{}' THEN
         UPDATE row_batches
         SET rows_seen = rows_seen + seen.count
         FROM (
             SELECT batch_id, count(*) FROM row_entries WHERE key = ANY (keys) AND is_current GROUP BY batch_id
         ) AS seen
-        WHERE id = seen.batch_id AND id = ANY (waiting);
+        WHERE id = seen.batch_id AND id = ANY (unsettled);
     END IF;
     -- The first builds after a restore read the rows that may have changed in the time that was lost. Nobody knows
     -- which version of them the partner has. Clearing the stored digest makes them count as changed.
-    IF restored IS NOT NULL
+    IF last_before_restore IS NOT NULL
        AND NOT EXISTS (
            SELECT FROM row_batches
-           WHERE record_id = own.record_id
-             AND id > restored
+           WHERE record_id = this_batch.record_id
+             AND id > last_before_restore
              AND is_whole
-             AND scope_digest = own.scope_digest
+             AND scope_digest = this_batch.scope_digest
              AND NOT was_lost_since(least(period_end, source_time, began_at))
        )
     THEN
+        -- `+ 0` keeps the planner from using the index on batch_id, so that each entry is found by its key.
         UPDATE row_entries
         SET digest = NULL
-        WHERE key = ANY (keys) AND is_current AND batch_id + 0 <= restored AND digest IS NOT NULL;
+        WHERE key = ANY (keys) AND is_current AND batch_id + 0 <= last_before_restore AND digest IS NOT NULL;
     END IF;
 END $$;
 COMMENT ON FUNCTION compare_with_earlier_files IS
@@ -285,37 +346,41 @@ COMMENT ON FUNCTION compare_with_earlier_files IS
     'still in the source. Under send = "changes", it also clears the digests of values that a restore has made '
     'uncertain.';
 
-CREATE FUNCTION take_rows(named bigint, first integer, keys uuid[], digests bigint[], too_old uuid[] DEFAULT '{}')
+CREATE FUNCTION take_rows(
+    of_batch bigint, first_position integer, keys uuid[], digests bigint[], beyond_lookback uuid[] DEFAULT '{}'
+)
 RETURNS integer[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches;
-    offered integer[];
-    passed uuid[];
+    this_batch row_batches;
+    taken_places integer[];
+    superseded_keys uuid[];
     holders bigint[];
     deferred integer := 0;
     taken integer[];
-    owed integer[];
+    owed_places integer[];
     has_owed_rows boolean;
     takes_all_new boolean;
 BEGIN
     -- This commit need not wait for the disk. finish_rows commits durably, and notices from the number of rows read if
     -- a crash has lost one of these commits.
     PERFORM set_config('synchronous_commit', 'off', true);
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
-    SELECT * INTO own FROM row_batches WHERE id = named AND is_open AND built_at IS NULL AND rows_read = first;
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    SELECT * INTO this_batch
+    FROM row_batches
+    WHERE id = of_batch AND is_open AND built_at IS NULL AND rows_read = first_position;
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;
-    has_owed_rows := EXISTS (SELECT FROM row_batches WHERE record_id = own.record_id AND has_debts);
+    has_owed_rows := EXISTS (SELECT FROM row_batches WHERE record_id = this_batch.record_id AND has_debts);
     -- The two fast paths below take every row that is not in the ledger, so they are valid only if no limit or decision
     -- could exclude such a row.
-    takes_all_new := own.repeats IS NULL
-        AND own.max_rows IS NULL
-        AND too_old = '{}'
+    takes_all_new := this_batch.repeats IS NULL
+        AND this_batch.max_rows IS NULL
+        AND beyond_lookback = '{}'
         AND NOT (has_owed_rows AND EXISTS (
             SELECT FROM row_batches AS origin
-            WHERE record_id = own.record_id
+            WHERE record_id = this_batch.record_id
               AND has_debts
               AND (
                   SELECT true
@@ -324,57 +389,61 @@ BEGIN
                   LIMIT 1
               )
         ));
-    PERFORM compare_with_earlier_files(own, keys) WHERE own.counts_debts AND own.repeats IS NULL;
+    PERFORM compare_with_earlier_files(this_batch, keys) WHERE this_batch.counts_debts AND this_batch.repeats IS NULL;
     -- If a sample suggests that all rows of a large chunk are new, try a plain insert first. It takes a third less
-    -- time.
+    -- time. The sample has every 128th key, so 1,024 rows give it eight keys.
     IF takes_all_new AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
         BEGIN
             INSERT INTO row_entries (key, digest, batch_id, position)
-            SELECT key, digest, named, first + place - 1
+            SELECT key, digest, of_batch, first_position + place - 1
             FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place);
-            taken := ARRAY(SELECT generate_series(first, first + cardinality(keys) - 1));
+            taken := ARRAY(SELECT generate_series(first_position, first_position + cardinality(keys) - 1));
         EXCEPTION WHEN unique_violation THEN
             taken := NULL;
         END;
     END IF;
-    IF taken IS NULL AND own.kind = 'file' AND own.send = 'once' AND takes_all_new THEN
+    -- Under send = "once", a row is due exactly if it has no current entry, so the unique index alone can decide.
+    IF taken IS NULL AND this_batch.kind = 'file' AND this_batch.send = 'once' AND takes_all_new THEN
         WITH entry AS (
             INSERT INTO row_entries (key, digest, batch_id, position)
-            SELECT key, digest, named, first + place - 1 FROM rows_to_offer(keys, digests, own.send)
+            SELECT key, digest, of_batch, first_position + place - 1 FROM rows_to_offer(keys, digests, this_batch.send)
             ON CONFLICT DO NOTHING
             RETURNING position
         )
         SELECT array_agg(position) INTO taken FROM entry;
     ELSIF taken IS NULL THEN
+        -- This is the general path. A row `fits` if it is to be taken and lies within max_rows. Rows that are deferred,
+        -- blocked or past max_rows are recorded as owed, for a later file.
+        --
         -- A row may already have a current entry in another batch, for example with older values. That entry must stop
         -- being current before the new one is inserted. `was_passed` marks the batches to which this happened.
         SELECT array_agg(place) FILTER (WHERE fits), array_agg(key) FILTER (WHERE fits AND holder IS NOT NULL),
                array_agg(DISTINCT holder) FILTER (WHERE fits AND holder IS NOT NULL),
                count(*) FILTER (WHERE verdict = 'defer'), array_agg(place) FILTER (WHERE NOT fits)
-        INTO offered, passed, holders, deferred, owed
+        INTO taken_places, superseded_keys, holders, deferred, owed_places
         FROM (
             SELECT *,
                    verdict = 'take'
                        AND coalesce(
-                           own.rows_taken + count(*) FILTER (
+                           this_batch.rows_taken + count(*) FILTER (
                                WHERE verdict = 'take'
-                           ) OVER (ORDER BY place) <= own.max_rows,
+                           ) OVER (ORDER BY place) <= this_batch.max_rows,
                            true
                        ) AS fits
-            FROM classify_offered_rows(own, keys, digests)
-            WHERE verdict IS NOT NULL AND (verdict = 'hold' OR key NOT IN (SELECT unnest(too_old)))
+            FROM classify_offered_rows(this_batch, keys, digests)
+            WHERE verdict IS NOT NULL AND (verdict = 'hold' OR key NOT IN (SELECT unnest(beyond_lookback)))
         ) AS classified;
-        PERFORM add_owed_rows(own, array_agg(keys[place]), array_agg(digests[place]), 'due', true)
-        FROM unnest(owed) AS place
+        PERFORM add_owed_rows(this_batch, array_agg(keys[place]), array_agg(digests[place]), 'due', true)
+        FROM unnest(owed_places) AS place
         HAVING count(*) > 0;
-        UPDATE row_entries SET is_current = false WHERE key = ANY (passed) AND is_current;
+        UPDATE row_entries SET is_current = false WHERE key = ANY (superseded_keys) AND is_current;
         UPDATE row_batches SET was_passed = true WHERE id = ANY (holders) AND NOT was_passed;
         WITH entry AS (
             INSERT INTO row_entries (key, digest, batch_id, position)
-            SELECT one.key, one.digest, named, first + place - 1
+            SELECT one.key, one.digest, of_batch, first_position + place - 1
             FROM unnest(
-                ARRAY(SELECT keys[place] FROM unnest(offered) AS place),
-                ARRAY(SELECT digests[place] FROM unnest(offered) AS place), offered
+                ARRAY(SELECT keys[place] FROM unnest(taken_places) AS place),
+                ARRAY(SELECT digests[place] FROM unnest(taken_places) AS place), taken_places
             ) AS one (key, digest, place)
             ON CONFLICT DO NOTHING
             RETURNING position
@@ -383,18 +452,21 @@ BEGIN
         INTO taken
         FROM entry;
     END IF;
-    PERFORM mark_owed_rows_seen(own, keys, digests) WHERE has_owed_rows;
-    PERFORM end_withdrawals(own.record_id, keys) WHERE own.repeats IS NULL;
+    PERFORM mark_owed_rows_seen(this_batch, keys, digests) WHERE has_owed_rows;
+    PERFORM end_withdrawals(this_batch.record_id, keys) WHERE this_batch.repeats IS NULL;
+    -- `rows_left` counts the rows that were left owed, apart from the deferred ones.
     UPDATE row_batches
     SET rows_read = rows_read + cardinality(keys), rows_taken = rows_taken + coalesce(cardinality(taken), 0),
-        rows_deferred = rows_deferred + deferred, rows_left = rows_left + coalesce(cardinality(owed), 0) - deferred
-    WHERE id = named;
+        rows_deferred = rows_deferred + deferred,
+        rows_left = rows_left + coalesce(cardinality(owed_places), 0) - deferred
+    WHERE id = of_batch;
     RETURN coalesce(taken, '{}');
 END $$;
 COMMENT ON FUNCTION take_rows IS
-    'Offers the next rows of a query to the batch `named`, and returns the positions of those that it takes. `first` '
-    'is the number of rows offered before. The rows in too_old, which is the result of report_old_rows, are left out. '
-    'Returns null if the batch has ended, or has not read exactly `first` rows.';
+    'Offers the next rows of a query to a batch, and returns the positions of those that it takes. first_position is '
+    'the position of the first of them, and so the number of rows offered before. The keys in beyond_lookback are left '
+    'out. They are unsent rows that the query returned only because it read further back for owed rows (see '
+    'report_old_rows). Returns null if the batch has ended, or has not read exactly first_position rows.';
 GRANT EXECUTE ON FUNCTION take_rows TO waybill_worker;
 
 -- A query usually returns already sent rows in the order in which they were sent. Reading a batch's entries in that
@@ -412,11 +484,13 @@ BEGIN
            (one.key, CASE send WHEN 'once' THEN 0 ELSE one.digest END) IN (
                SELECT entry.key, CASE send WHEN 'once' THEN 0 ELSE entry.digest END
                FROM (
+                   -- A chunk of entries has 16,384 positions (`position >> 14`). Eight hits in the sample suggest that
+                   -- it has about 1,000 of the offered rows.
                    SELECT batch_id, chunk FROM sample_of_rows(keys) GROUP BY batch_id, chunk HAVING count(*) >= 8
                ) AS near,
                     LATERAL (
                         SELECT *
-                        FROM row_entries AS held
+                        FROM row_entries AS stored
                         WHERE batch_id = near.batch_id AND position >> 14 = near.chunk AND is_current
                         OFFSET 0
                     ) AS entry
@@ -428,24 +502,28 @@ COMMENT ON FUNCTION rows_to_offer IS
     'Returns the offered rows, without many of those that count as already sent under the rule `send`. This is only an '
     'optimization: take_rows still checks every row that remains.';
 
-CREATE FUNCTION finish_rows(named bigint, read integer, is_whole boolean) RETURNS boolean
+CREATE FUNCTION finish_rows(of_batch bigint, rows_offered integer, is_whole boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches;
+    this_batch row_batches;
 BEGIN
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    -- The watermark must not move past rows that the batch has not read, or has deferred.
     UPDATE row_batches
     SET built_at = coalesce(built_at, clock_timestamp()),
         covers_until = CASE WHEN finish_rows.is_whole AND rows_deferred = 0 THEN covers_until END,
         is_whole = finish_rows.is_whole AND kind = 'file' AND repeats IS NULL
-    WHERE id = named AND rows_read = read AND NOT isempty(held)
-    RETURNING * INTO own;
-    IF own.is_whole THEN
+    WHERE id = of_batch AND rows_read = rows_offered AND NOT isempty(held)
+    RETURNING * INTO this_batch;
+    IF this_batch.is_whole THEN
+        -- `rows_gone` tells people how many rows of a waiting file the source no longer has.
         UPDATE row_batches SET rows_gone = greatest(0, rows_taken - rows_seen)
-        WHERE id = ANY (unsettled_batches_covered_by(own));
-        PERFORM withdraw_unseen_rows(own);
-        -- The batch has read its whole query, so an owed row that it was not offered is missing from the source. The
-        -- limit keeps this statement short, and the next build marks further rows.
+        WHERE id = ANY (unsettled_batches_covered_by(this_batch));
+        PERFORM withdraw_unseen_rows(this_batch);
+        -- The batch has read its whole query, so an owed row that it was not offered is missing from the source.
+        -- `seen_by` is the id of the latest batch that was offered the row, and `carried_by` that of a batch whose file
+        -- has it now. Late and unsure rows are exempt, because a build does not read that far back. The limit keeps
+        -- this statement short, and the next build marks further rows.
         UPDATE row_debts
         SET is_missing = true
         WHERE ctid = ANY (ARRAY(
@@ -454,31 +532,34 @@ BEGIN
             WHERE batch_id = ANY (ARRAY(
                 SELECT id
                 FROM row_batches AS origin
-                WHERE record_id = own.record_id AND has_debts AND covers_batch(own, origin)
+                WHERE record_id = this_batch.record_id AND has_debts AND covers_batch(this_batch, origin)
             ))
-              AND seen_by < named
+              AND seen_by < of_batch
               AND carried_by IS NULL
               AND NOT is_missing
               AND why NOT IN ('late', 'unsure')
             LIMIT 250000
         ));
     END IF;
-    PERFORM report_stuck_owed_rows(own.record_id);
-    PERFORM note_write_off(named, int4multirange(int4range(0, read)), own.decided_by, own.reason)
-    WHERE own.kind = 'skip';
-    RETURN own.id IS NOT NULL;
+    PERFORM report_stuck_owed_rows(this_batch.record_id);
+    -- A skip is a person's decision, so it goes into the audit log.
+    PERFORM note_write_off(
+        of_batch, int4multirange(int4range(0, rows_offered)), this_batch.decided_by, this_batch.reason
+    )
+    WHERE this_batch.kind = 'skip';
+    RETURN this_batch.id IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION finish_rows IS
-    'Ends the batch `named`, which the caller has offered `read` rows. is_whole says that these were all rows of its '
-    'query. Returns false if the batch has given up its rows meanwhile, or a crash has lost some of them.';
+    'Ends a batch to which the caller has offered rows_offered rows. is_whole says that these were all rows of its '
+    'query. Returns false if the batch''s rows have become owed again meanwhile, or a crash has lost some of them.';
 GRANT EXECUTE ON FUNCTION finish_rows TO waybill_worker;
 
-CREATE FUNCTION abandon_skip(named bigint) RETURNS void
+CREATE FUNCTION abandon_skip(of_batch bigint) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
-    UPDATE row_batches SET expires_at = '-infinity' WHERE id = named AND kind = 'skip' AND built_at IS NULL;
-    PERFORM review_row_batch(named, true) WHERE FOUND;
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    UPDATE row_batches SET expires_at = '-infinity' WHERE id = of_batch AND kind = 'skip' AND built_at IS NULL;
+    PERFORM review_row_batch(of_batch, true) WHERE FOUND;
 END $$;
 COMMENT ON FUNCTION abandon_skip IS 'Undoes a skip that has failed, without waiting until it expires.';
 GRANT EXECUTE ON FUNCTION abandon_skip TO waybill_worker;
