@@ -5,8 +5,12 @@
 -- into no other file unless a person asks for that. The set can then no longer be completed, because the partner could
 -- import those rows twice.
 --
--- A batch (`row_batches`) is the rows of one build, and each row has a position in it. sent_rows.sql describes the
--- ledger's tables.
+-- Each row has a position in its batch (`row_batches`), and an entry in `row_entries`. The entry is current
+-- (`is_current`) until a later batch takes the row, or a person decides to send it again. sent_rows.sql describes these
+-- tables. `set_of` returns the id of a job's set, and `owed_key` the set's delivery key.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays one index lookup for each
+-- outer row.
 
 CREATE FUNCTION unconfirmed_positions(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -14,6 +18,8 @@ BEGIN
         SELECT coalesce(range_agg(positions) FILTER (WHERE is_unconfirmed), '{}')
             - coalesce(range_agg(positions) FILTER (WHERE NOT is_unconfirmed), '{}')
         FROM jobs_with_batch(batch), is_unconfirmed_member(job) AS is_unconfirmed
+        -- Only files that have arrived, or may have ('in_doubt'), count. A row that is also in a confirmed one of them
+        -- is not unconfirmed, hence the subtraction.
         WHERE (job).status = 'Completed' OR outcome_of_rows(job) = 'in_doubt'
     );
 END $$;
@@ -23,10 +29,10 @@ COMMENT ON FUNCTION unconfirmed_positions IS
 
 -- Sequential scans are off because PostgreSQL caches the plan. A plan that was made while the tables were small would
 -- scan a whole table once for each row.
-CREATE FUNCTION unconfirmed_entries(own export_jobs) RETURNS SETOF row_entries
+CREATE FUNCTION unconfirmed_entries(this_job export_jobs) RETURNS SETOF row_entries
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
-    of_set uuid := set_of(own);
+    of_set uuid := set_of(this_job);
 BEGIN
     -- A purge removes acknowledgments, so the partner may have accepted a purged file. The rows of a set with a purged
     -- job therefore do not count as unconfirmed.
@@ -35,10 +41,12 @@ BEGIN
     END IF;
     RETURN QUERY
     SELECT entry.*
-    FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, unconfirmed_positions(batch) AS positions,
+    FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) AS batch,
+         unconfirmed_positions(batch) AS positions,
          LATERAL (
              SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ positions AND is_current OFFSET 0
          ) AS entry
+    -- A retired ledger is one whose query or row key the destination does not use any more.
     WHERE NOT isempty(positions) AND (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id);
 END $$;
 COMMENT ON FUNCTION unconfirmed_entries IS
@@ -46,23 +54,26 @@ COMMENT ON FUNCTION unconfirmed_entries IS
 
 -- Sequential scans are off because PostgreSQL caches the plan. A plan that was made while the tables were small would
 -- scan a whole table once for each row.
-CREATE FUNCTION set_is_superseded(own export_jobs) RETURNS boolean
+CREATE FUNCTION set_is_superseded(this_job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     was_given_up boolean;
 BEGIN
-    IF set_of(own) IS NULL THEN
+    IF set_of(this_job) IS NULL THEN
         RETURN false;
     END IF;
+    -- Giving a set up closes its problem as 'dismissed'. `state` is the delivery's state at that time.
     was_given_up := EXISTS (
         SELECT FROM problems
-        WHERE tenant_id = own.tenant_id
-          AND delivery_key = owed_key(own)
+        WHERE tenant_id = this_job.tenant_id
+          AND delivery_key = owed_key(this_job)
           AND closed_as = 'dismissed'
           AND state IN ('failed', 'rejected')
     );
+    -- A batch can have entries that matter here only if `was_passed` is set. It means that a later batch has taken one
+    -- of its rows, or marked one to be sent again.
     RETURN EXISTS (
-        SELECT FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch,
+        SELECT FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) AS batch,
                LATERAL (SELECT unconfirmed_positions(batch) WHERE batch.was_passed) AS unconfirmed (positions),
                LATERAL (
                    SELECT *
@@ -70,7 +81,8 @@ BEGIN
                    WHERE batch_id = batch.id AND NOT is_current AND position <@ positions
                    OFFSET 0
                ) AS entry
-        -- `released_by` is set if a person has decided to send the row again.
+        -- `released_by` is set if a person has decided to send the row again. The second alternative finds a row that a
+        -- later file has taken. It does not apply under send = "all", where every file repeats all rows.
         WHERE (entry.released_by IS NOT NULL AND was_given_up)
            OR (batch.send <> 'all' AND (batch_of_sent_row(entry.key)).kind = 'file')
     );

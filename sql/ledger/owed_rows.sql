@@ -10,14 +10,30 @@
 -- - `owed_by` has the ids of all batches that owe the row.
 -- - `carried_by` and `position` say which batch has taken the row since, if any. The row is owed until that has
 --   arrived.
+-- - `key` is a digest of the row key, and `digest` a digest of the row's values, which tells its versions apart. The
+--   parameters `keys` and `digests` are parallel arrays of these two.
 -- - `why` is 'due' (it goes into the next file), 'bad' (invalid), 'held' (put on hold by a person), 'late' (older than
 --   the lookback, so only a balance finds it) or 'unsure' (late, and it may have been sent already).
 -- - `is_missing` means that a later query should have returned the row, and did not.
+-- - `needs_person` means that no batch has the row, and it is missing or not due, so it will not be sent by itself.
+-- - `balanced_by` is the latest balance that found the row. It is null once a build could have taken the row.
 --
--- In `row_batches`, `has_debts` marks a batch that may have owed rows. `counts_debts` says that its rows become owed
--- again if they do not arrive, and `holds_returned` that a person wants them put on hold in that case.
+-- These are the columns of `row_batches` that matter here:
+-- - `kind` is 'file' for a build, and 'skip' for rows that a person has skipped or written off. `built_at` is null
+--   until the batch has taken its last row.
+-- - `held` has the positions that have arrived or still may, and has nothing to do with rows on hold. `applied` is the
+--   value of `held` that the entries and owed rows already reflect. `is_open` means that the batch is not settled.
+-- - `has_debts` marks a batch that may have owed rows. `counts_debts` says that its rows become owed again if they do
+--   not arrive, and `holds_returned` that a person wants them put on hold in that case.
+-- - `rows_read` counts the rows of its query, `rows_taken` those that it took, and `rows_dropped` those that the
+--   builder received but did not report as written.
+-- - `send` is the rule under which it took rows: each row 'once', each of its 'changes', or 'all' rows every time.
 --
 -- A caller that changes an owed row must hold the lock on its ledger's row in `row_records`.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays one index lookup for each
+-- outer row. Where a function turns sequential scans off, the reason is that PostgreSQL caches its plans. A plan that
+-- was made while the tables were small would scan a whole table once for each row.
 
 CREATE FUNCTION id_range_of(batch row_batches) RETURNS int8multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -31,23 +47,23 @@ COMMENT ON FUNCTION id_range_of IS
     'previous batch, so the ranges of consecutive batches merge. A row that stays owed through a long outage then '
     'needs only one range.';
 
-CREATE FUNCTION covers_batch(own row_batches, other row_batches) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
-    SELECT (own).scope_digest = (other).scope_digest AND coalesce((own).period_end >= (other).period_end, true)
-           AND coalesce((own).source_time >= (other).source_time, true)
+CREATE FUNCTION covers_batch(batch row_batches, other row_batches) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+    SELECT (batch).scope_digest = (other).scope_digest AND coalesce((batch).period_end >= (other).period_end, true)
+           AND coalesce((batch).source_time >= (other).source_time, true)
 $$;
 COMMENT ON FUNCTION covers_batch IS
-    'True if the query of batch `own` can be expected to return the rows that batch `other` found. False if it may '
-    'lack them merely because it has another scope, its period ends earlier, or its source database lagged behind.';
+    'True if the query of `batch` can be expected to return the rows that `other` found. False if it may lack them '
+    'merely because it has another scope, its period ends earlier, or its source database lagged behind.';
 
 CREATE FUNCTION add_owed_rows(
     batch row_batches, keys uuid[], digests bigint[], reason text, surplus boolean DEFAULT false
 )
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    span int8multirange := id_range_of(batch);
+    id_range int8multirange := id_range_of(batch);
 BEGIN
     INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by, is_surplus)
-    SELECT key, batch.id, span, digest, reason, batch.id, surplus
+    SELECT key, batch.id, id_range, digest, reason, batch.id, surplus
     FROM unnest(keys, digests) AS one (key, digest)
     ON CONFLICT DO NOTHING;
     UPDATE row_batches SET has_debts = true WHERE id = batch.id AND NOT has_debts AND FOUND;
@@ -60,10 +76,11 @@ COMMENT ON FUNCTION add_owed_rows IS
 CREATE FUNCTION owe_again(batch row_batches, keys uuid[], digests bigint[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
-    span int8multirange := id_range_of(batch);
+    id_range int8multirange := id_range_of(batch);
 BEGIN
+    -- A row that is still stored as owed gains this batch as one more that owes it. add_owed_rows inserts the others.
     UPDATE row_debts
-    SET owed_by = owed_by + span, batch_id = least(batch_id, batch.id), balanced_by = NULL,
+    SET owed_by = owed_by + id_range, batch_id = least(batch_id, batch.id), balanced_by = NULL,
         why = CASE WHEN batch.holds_returned THEN 'held' ELSE why END
     WHERE key = ANY (keys);
     UPDATE row_batches SET has_debts = true WHERE id = batch.id AND FOUND;
@@ -73,10 +90,10 @@ COMMENT ON FUNCTION owe_again IS
     'Makes rows that a batch had taken owed again, because they did not arrive or a person has decided to send them '
     'again.';
 
-CREATE FUNCTION link_owed_rows(of_record integer, keys uuid[]) RETURNS void
+CREATE FUNCTION link_owed_rows(of_ledger integer, keys uuid[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
-    send_rule text := (SELECT send FROM row_records WHERE id = of_record);
+    send_rule text := (SELECT send FROM row_records WHERE id = of_ledger);
 BEGIN
     UPDATE row_debts AS owed_row
     SET (carried_by, position) = (
@@ -84,8 +101,11 @@ BEGIN
         FROM row_entries AS entry
         WHERE entry.key = owed_row.key
           AND is_current
+          -- Under 'once', any version of the row counts. Otherwise the entry must have the owed values, or come from a
+          -- batch that read the row later.
           AND (send_rule = 'once' OR entry.digest = owed_row.digest OR entry.batch_id > owed_row.seen_by)
     )
+    -- A row with neither a link nor a current entry would not change, so it is not written.
     WHERE key = ANY (keys)
       AND (carried_by IS NOT NULL OR (SELECT true FROM row_entries WHERE key = owed_row.key AND is_current));
 END $$;
@@ -93,42 +113,43 @@ COMMENT ON FUNCTION link_owed_rows IS
     'Points each of these owed rows to the batch that currently has it, in the owed version or a newer one. If no '
     'batch has it, the link is cleared.';
 
-CREATE FUNCTION mark_owed_rows_seen(own row_batches, keys uuid[], digests bigint[]) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION mark_owed_rows_seen(batch row_batches, keys uuid[], digests bigint[]) RETURNS void
+LANGUAGE plpgsql AS $$
 BEGIN
     -- This statement only updates existing rows. It is written as an upsert because ON CONFLICT always finds a row by
     -- its index, whatever the planner estimates for the table's size.
     INSERT INTO row_debts AS owed_row (key, batch_id, owed_by, digest, why, seen_by, carried_by, position)
-    SELECT DISTINCT ON (one.key) one.key, own.id, '{}', one.digest, 'due', own.id, entry.batch_id, entry.position
+    SELECT DISTINCT ON (one.key) one.key, batch.id, '{}', one.digest, 'due', batch.id, entry.batch_id, entry.position
     FROM unnest(keys, digests) AS one (key, digest)
-    CROSS JOIN LATERAL (SELECT FROM row_debts WHERE key = one.key AND batch_id <> own.id LIMIT 1) AS owed
+    CROSS JOIN LATERAL (SELECT FROM row_debts WHERE key = one.key AND batch_id <> batch.id LIMIT 1) AS owed
     LEFT JOIN LATERAL (
         SELECT batch_id, position
         FROM row_entries
-        WHERE key = one.key AND is_current AND (own.send = 'once' OR digest = one.digest OR batch_id = own.id)
+        WHERE key = one.key AND is_current AND (batch.send = 'once' OR digest = one.digest OR batch_id = batch.id)
         LIMIT 1
     ) AS entry ON true
     ON CONFLICT (key) DO UPDATE
-    SET seen_by = own.id, is_missing = false, digest = excluded.digest, carried_by = excluded.carried_by,
+    SET seen_by = batch.id, is_missing = false, digest = excluded.digest, carried_by = excluded.carried_by,
         position = excluded.position,
         balanced_by = CASE
-            WHEN own.kind = 'skip' OR owed_row_is_blocked(owed_row, excluded.digest) THEN owed_row.balanced_by
+            WHEN batch.kind = 'skip' OR owed_row_is_blocked(owed_row, excluded.digest) THEN owed_row.balanced_by
         END,
         why = CASE
-            WHEN own.kind = 'skip' OR owed_row_is_blocked(owed_row, excluded.digest) THEN owed_row.why
+            WHEN batch.kind = 'skip' OR owed_row_is_blocked(owed_row, excluded.digest) THEN owed_row.why
             ELSE 'due'
         END;
 END $$;
 COMMENT ON FUNCTION mark_owed_rows_seen IS
-    'Records that a batch''s query has returned these rows. For each one that another batch had found and that is '
-    'still owed, the returned version becomes the owed one. The row becomes due, unless it is blocked or the batch is '
+    'Records that a batch''s query has selected these rows. For each one that another batch had found and that is '
+    'still owed, the selected version becomes the owed one. The row becomes due, unless it is blocked or the batch is '
     'a skip.';
 
-CREATE FUNCTION owed_row_is_blocked(debt row_debts, offered bigint) RETURNS boolean LANGUAGE sql IMMUTABLE
-    RETURN (debt).why = 'unsure' OR ((debt).why IN ('held', 'late') AND (debt).digest = offered);
+CREATE FUNCTION owed_row_is_blocked(owed_row row_debts, offered_digest bigint) RETURNS boolean LANGUAGE sql IMMUTABLE
+    RETURN (owed_row).why = 'unsure' OR ((owed_row).why IN ('held', 'late') AND (owed_row).digest = offered_digest);
 COMMENT ON FUNCTION owed_row_is_blocked IS
-    'True if no build may take an owed row, where `offered` is the digest of the values that the query has returned. A '
-    'row that may have been sent already is always blocked. One that is on hold or late is blocked until its values '
-    'change.';
+    'True if no build may take an owed row, where `offered_digest` is the digest of the values that the query has '
+    'returned. A row that may have been sent already is always blocked. One that is on hold or late is blocked until '
+    'its values change.';
 
 CREATE FUNCTION arrived_rows(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -143,9 +164,11 @@ COMMENT ON FUNCTION arrived_rows IS
     'Returns the positions of those rows of a batch that have arrived. For a finished skip, these are the rows that a '
     'person has written off.';
 
-CREATE FUNCTION batches_delivering_owed_rows(of_record integer) RETURNS TABLE (payer bigint, arrived int4multirange)
+CREATE FUNCTION batches_delivering_owed_rows(of_ledger integer) RETURNS TABLE (payer bigint, arrived int4multirange)
 LANGUAGE plpgsql STABLE ROWS 1 AS $$
 BEGIN
+    -- The loop steps through the distinct values of `carried_by` with one index lookup each, instead of reading all
+    -- owed rows. A queued piece is left out only to save time, since none of its rows can have arrived.
     payer := 0;
     LOOP
         payer := (SELECT min(carried_by) FROM row_debts WHERE carried_by > payer);
@@ -153,7 +176,7 @@ BEGIN
         arrived := (
             SELECT arrived_rows(batch)
             FROM row_batches AS batch
-            WHERE id = payer AND record_id = of_record AND NOT is_queued_piece(job_id)
+            WHERE id = payer AND record_id = of_ledger AND NOT is_queued_piece(job_id)
         );
         IF NOT isempty(arrived) THEN
             RETURN NEXT;
@@ -165,16 +188,16 @@ COMMENT ON FUNCTION batches_delivering_owed_rows IS
     'the positions that have arrived. The rows at those positions are not owed, even before update_owed_rows has '
     'deleted them from row_debts.';
 
-CREATE FUNCTION owed_rows_in(of_record integer) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
+CREATE FUNCTION owed_rows_in(of_ledger integer) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
     SELECT owed_row.*
     FROM public.row_batches AS origin
     JOIN public.row_debts AS owed_row ON owed_row.batch_id = origin.id
-    WHERE origin.record_id = of_record
+    WHERE origin.record_id = of_ledger
       AND origin.has_debts
       -- The subquery runs once, and maps each batch's id to its positions that have arrived.
       AND NOT coalesce(
           owed_row.position <@ (
-              (SELECT jsonb_object_agg(payer, arrived) FROM public.batches_delivering_owed_rows(of_record))
+              (SELECT jsonb_object_agg(payer, arrived) FROM public.batches_delivering_owed_rows(of_ledger))
                   ->> carried_by::text
           )::int4multirange,
           false
@@ -192,19 +215,23 @@ BEGIN
     THEN
         RETURN '{}';
     END IF;
+    -- These are the positions that the ledger still counts as sent, less those that can still arrive. The ranges may
+    -- have no upper end, so the intersection (`*`) cuts them to the rows that the batch has read.
     RETURN (batch.applied - (status_of_batch(batch)).held) * int4multirange(int4range(0, batch.rows_read));
 END $$;
 COMMENT ON FUNCTION rows_to_owe_again IS
     'Returns the positions of those rows of a batch that did not arrive, and that the ledger does not yet list as owed '
     'again. The next build records them as owed. Until then, a replacement can send the kept file.';
 
-CREATE FUNCTION report_stuck_owed_rows(of_record integer) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION report_stuck_owed_rows(of_ledger integer) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
+    -- `is_about_rows` says that the problem reports nothing new about the file, so it does not undo an earlier decision
+    -- to give the file up.
     INSERT INTO problems (tenant_id, destination_id, delivery_key, is_about_rows)
     SELECT job.tenant_id, job.destination_id, job.delivery_key, true
     FROM row_batches AS origin
     JOIN export_jobs AS job ON job.id = origin.job_id
-    WHERE record_id = of_record
+    WHERE record_id = of_ledger
       AND has_debts
       AND (rows_dropped > 0 OR (SELECT true FROM rows_owed_by(origin) WHERE needs_person LIMIT 1))
       -- This check prevents a deadlock. ON CONFLICT alone would wait for a transaction that is changing the open
@@ -218,13 +245,13 @@ COMMENT ON FUNCTION report_stuck_owed_rows IS
     'Opens a problem for each delivery of a ledger with owed rows that will not be sent until a person acts, or whose '
     'builder reported fewer rows than it received.';
 
-CREATE FUNCTION batches_of_delivery(tenant uuid, key text) RETURNS SETOF row_batches
+CREATE FUNCTION batches_of_delivery(tenant uuid, of_key text) RETURNS SETOF row_batches
 LANGUAGE plpgsql STABLE ROWS 2 AS $$
 BEGIN
     RETURN QUERY
     SELECT batch.*
     FROM export_jobs AS job, LATERAL (SELECT * FROM row_batches WHERE job_id = job.id OFFSET 0) AS batch
-    WHERE job.tenant_id = tenant AND job.delivery_key = key AND batch.send <> 'all';
+    WHERE job.tenant_id = tenant AND job.delivery_key = of_key AND batch.send <> 'all';
 END $$;
 COMMENT ON FUNCTION batches_of_delivery IS
     'Returns the batches of all jobs and attempts of a delivery key, except those that were taken under send = "all".';
@@ -235,6 +262,7 @@ LANGUAGE sql STABLE AS $$
     -- The three branches find the stored owed rows of an ordinary batch, those of a piece's batch, and the rows that
     -- did not arrive but are not yet stored as owed.
     SELECT key, CASE WHEN is_missing THEN 'missing' ELSE why END, needs_person,
+           -- This is `is_carried`: another batch has the row, is not settled, and has no rows that failed to arrive.
            coalesce(
                carried_by <@ (
                    SELECT range_agg(int8range(id, id + 1))
@@ -248,6 +276,8 @@ LANGUAGE sql STABLE AS $$
            ),
            is_surplus AND batch_id = batch.id AND NOT needs_person
     FROM public.owed_rows_in(batch.record_id)
+    -- As a subquery, this test runs once and can skip the whole branch. `owed_by @> batch.id` implies the two
+    -- comparisons before it, which are there because an index can use them.
     WHERE (SELECT NOT public.is_batch_of_piece(batch))
       AND batch_id <= batch.id
       AND upper(owed_by) > batch.id
@@ -284,6 +314,8 @@ BEGIN
             batch.kind = 'skip'
             OR EXISTS (SELECT FROM jobs_with_batch(batch) WHERE outcome_of_rows(job) = 'arrived')
                 AND NOT (status_of_batch(batch)).is_open
+            -- A batch without rows needs no file if its job had nothing to send, or is a run (`last_piece` is set),
+            -- whose pieces have batches of their own.
             OR batch.rows_taken = 0
                 AND EXISTS (
                     SELECT FROM export_jobs
@@ -304,8 +336,9 @@ BEGIN
         AND (
             batch.built_at IS NOT NULL
             -- If a build broke off, it is unknown which rows it would have found. They are accounted for only if a
-            -- later batch has queried the same span of time and has arrived. That does not apply to a query that uses
-            -- :period_start, which hides older rows.
+            -- later batch has queried the same span of time (from `since` to `covers_until`) and has arrived. That does
+            -- not apply if the query of the active version (`in_force_since`) uses :period_start, which hides older
+            -- rows.
             OR EXISTS (
                 SELECT FROM row_batches AS later
                 WHERE record_id = batch.record_id
@@ -328,8 +361,6 @@ COMMENT ON FUNCTION is_accounted_for IS
     'True if the ledger knows every row that a batch should have taken, so that none is lost if its file is never '
     'sent.';
 
--- Sequential scans are off because PostgreSQL caches the plan. A plan that was made while the tables were small would
--- scan a whole table once for each row.
 CREATE FUNCTION owed_rows_of_piece(batch row_batches)
 RETURNS TABLE (key uuid, why text, needs_person boolean, is_carried boolean)
 LANGUAGE plpgsql STABLE ROWS 10 SET enable_seqscan = off AS $$
@@ -339,13 +370,15 @@ BEGIN
     IF batch.returned_at IS NULL AND NOT batch.was_passed AND NOT batch.has_debts THEN
         RETURN;
     END IF;
+    -- The owed rows are grouped by the batch that has taken them since, so that its status is computed only once. Those
+    -- that have arrived in that batch are then left out.
     RETURN QUERY
     SELECT one.key, CASE WHEN one.is_missing THEN 'missing' ELSE one.why END, one.needs_person,
            coalesce(carrying_batch.is_open, false)
     FROM (
         SELECT (owed_row).carried_by, array_agg(owed_row) AS owed_rows
         FROM (
-            SELECT (SELECT own FROM row_debts AS own WHERE own.key = entry.key) AS owed_row
+            SELECT (SELECT stored FROM row_debts AS stored WHERE stored.key = entry.key) AS owed_row
             FROM row_entries AS entry
             WHERE batch_id = batch.id
             OFFSET 0
@@ -369,17 +402,18 @@ COMMENT ON FUNCTION owed_rows_of_piece IS
     'Returns the owed rows of a piece''s batch, for rows_owed_by. It looks them up by their keys, because the batches '
     'of thousands of other pieces may have owed rows too.';
 
-CREATE FUNCTION pieces_owe_rows(run uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION pieces_owe_rows(of_run uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
         SELECT FROM export_jobs AS piece,
                LATERAL (
                    SELECT batch
                    FROM row_batches AS batch
+                   -- A delivered piece can owe rows only if its batch has one of these two marks.
                    WHERE job_id = piece.id AND (piece.status <> 'Completed' OR was_passed OR has_debts)
                    OFFSET 0
-               ) AS own
-        WHERE piece_of = run AND EXISTS (SELECT FROM rows_owed_by(batch) OFFSET 0)
+               ) AS piece_batch
+        WHERE piece_of = of_run AND EXISTS (SELECT FROM rows_owed_by(batch) OFFSET 0)
     );
 END $$;
 COMMENT ON FUNCTION pieces_owe_rows IS

@@ -2,22 +2,32 @@
 --
 -- A row counts as sent, and is left out of later files, for as long as a file that contains it may arrive or may have
 -- arrived. The ledger is stored in these tables:
--- - `row_records` has one row for each ledger. A ledger belongs to one query of one destination, and parameters named
---   `of_record` are its id.
+-- - `row_records` has one row for each ledger. A ledger belongs to one query of one destination, and is retired once
+--   the destination stops using that query or its row key. Its rule `send` is 'once' (each row is sent once), 'changes'
+--   (again whenever its values change) or 'all' (every file has all rows).
 -- - `row_batches` has the batches. A batch is the rows of one build (kind 'file'), one balance, or one decision by a
 --   person to skip rows ('skip') or to send them again ('release'). Each row has a position in its batch.
--- - `row_entries` has one entry for each row that a batch has taken. `is_current` marks the latest entry of a key that
---   still counts as sent. `released_by` is set once a person has decided to send the row again.
--- - `row_files` says which positions of a batch are in which kept file.
+-- - `row_entries` has one entry for each row that a batch has taken. `key` is a digest of the row key, and `digest` one
+--   of the row's values. `is_current` marks the latest entry of a key that still counts as sent. `released_by` is set
+--   once a person has decided to send the row again.
+-- - `row_files` says which positions of a batch are in which kept file. A kept file is fixed (`is_fixed`) if its job
+--   sends exactly that file. Otherwise each attempt builds a new one.
 --
 -- These columns of a batch say what became of it:
--- - `held` has the positions that have arrived or still may. The other rows are owed again.
+-- - `built_at` is null until the batch has taken its last row. It took `rows_taken` of its query's `rows_read` rows.
+-- - `held` has the positions that have arrived or still may. The other rows are owed again. '{[0,)}' means all.
 -- - `applied` is the value of `held` that the entries already reflect.
 -- - `is_open` means that it is not settled whether its rows have arrived.
 -- - `was_passed` means that a later batch has taken one of its rows, or marked one to be sent again.
 -- - `revived_at` is when rows that were owed again last turned out to have arrived after all, or possibly so.
 --
+-- A review (sql/rows/review.sql) recomputes `held` and `is_open` from the batch's jobs, and stores them.
+--
 -- The code 'returned' means here that rows did not arrive and are owed again. It is not about a bank's returns.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, which would repeat its function call.
+-- Where a function turns sequential scans off, the reason is that PostgreSQL caches its plans. A plan that was made
+-- while the tables were small would scan a whole table once for each row.
 
 CREATE FUNCTION jobs_with_batch(batch row_batches) RETURNS TABLE (job export_jobs, positions int4multirange)
 LANGUAGE plpgsql STABLE AS $$
@@ -66,6 +76,9 @@ BEGIN
         -- After a restore, a job may build its file again, and then find at the partner the file that it had sent in
         -- the lost time. A person closes it as delivered (`delivery_forgotten`). The file that arrived has other rows
         -- than the new build, so the rows of the new build do not count as sent.
+        --
+        -- That case shows as a job that never passed cutoff 2, and whose batch began after a loss was accepted, either
+        -- for this job or for all jobs.
         RETURN CASE
             WHEN job.delivery_forgotten
                 AND job.delivery_authorized_at IS NULL
@@ -88,14 +101,17 @@ BEGIN
             ) THEN 'arrived'
             ELSE 'in_doubt'
         END;
+    -- A job that was canceled, stopped or rejected has sent nothing. If a job has failed and another job of its key has
+    -- completed, only the file of that one counts.
     ELSIF job.status <> 'Failed' OR EXISTS (
         SELECT FROM export_jobs
         WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed'
     ) THEN
         RETURN 'returned';
     END IF;
-    -- The job is recorded as failed, but a later check of the partner's server, or a replacement, may have seen its
-    -- file there. The rows are then unconfirmed, even if a person has dismissed the problem.
+    -- The job is recorded as failed, but its file may have been seen on the partner's server since. A later check
+    -- reports that as a contradiction, and a replacement by failing as 'OriginalDelivered'. The rows may then have
+    -- arrived, even if a person has given the delivery up.
     IF (
         EXISTS (
             SELECT FROM events WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = 'Failed'
@@ -133,6 +149,7 @@ DECLARE
     arrived int4multirange;
     unsettled int4multirange;
 BEGIN
+    -- Other kinds of batch have no jobs. One that is not finished by `expires_at` is undone, and keeps no rows.
     IF batch.kind <> 'file' THEN
         is_open := batch.built_at IS NULL AND batch.expires_at > statement_timestamp();
         held := CASE WHEN is_open OR batch.built_at IS NOT NULL THEN batch.held ELSE '{}' END;
@@ -165,20 +182,20 @@ COMMENT ON FUNCTION status_of_batch IS
     'from the present state of its jobs. The stored columns are only as recent as the batch''s last review.';
 GRANT EXECUTE ON FUNCTION status_of_batch TO PUBLIC;
 
-CREATE FUNCTION entries_of_row(row_digest uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
+CREATE FUNCTION entries_of_row(of_key uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
 BEGIN ATOMIC
-    SELECT * FROM row_entries WHERE key = row_digest AND is_current
+    SELECT * FROM row_entries WHERE key = of_key AND is_current
     UNION ALL
-    SELECT * FROM row_entries WHERE key = row_digest AND NOT is_current;
+    SELECT * FROM row_entries WHERE key = of_key AND NOT is_current;
 END;
 COMMENT ON FUNCTION entries_of_row IS
     'Returns all ledger entries of one row, given the digest of its key. Current and earlier entries are read '
     'separately, because each kind has its own partial index.';
 GRANT EXECUTE ON FUNCTION entries_of_row TO PUBLIC;
 
-CREATE FUNCTION active_entries_of_row(row_digest uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
+CREATE FUNCTION active_entries_of_row(of_key uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
 BEGIN ATOMIC
-    SELECT * FROM entries_of_row(row_digest) AS entry
+    SELECT * FROM entries_of_row(of_key) AS entry
     WHERE released_by IS NULL AND entry.position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id);
 END;
 COMMENT ON FUNCTION active_entries_of_row IS
@@ -192,31 +209,33 @@ BEGIN
     IF set_is_superseded(job) THEN
         RETURN 'overtaken';
     END IF;
+    -- Any one obstacle is enough, so max merely picks one. A file for which a ledger has no batch may only be sent as a
+    -- resend, and not under 'changes', where nothing would show whether its values are outdated.
     RETURN (
         SELECT max(
             CASE
-                WHEN carried.batch_id IS NOT NULL
-                    THEN obstacle_of_rows(carried.batch_id, carried.positions, job.resends IS NOT NULL)
+                WHEN in_file.batch_id IS NOT NULL
+                    THEN obstacle_of_rows(in_file.batch_id, in_file.positions, job.resends IS NOT NULL)
                 WHEN job.resends IS NULL OR ledger.send = 'changes' THEN 'unrecorded'
             END
         )
         FROM row_records AS ledger
-        LEFT JOIN rows_in_file_of(job) AS carried
-            ON ledger.id = (SELECT record_id FROM row_batches WHERE id = carried.batch_id)
+        LEFT JOIN rows_in_file_of(job) AS in_file
+            ON ledger.id = (SELECT record_id FROM row_batches WHERE id = in_file.batch_id)
         WHERE ledger.destination_id = job.destination_id AND ledger.retired_at IS NULL AND ledger.send <> 'all'
     );
 END $$;
 COMMENT ON FUNCTION obstacle_of_rows_in IS
     'Returns why the destination''s active ledgers forbid sending the file that a job has built or kept, or null if '
-    'they allow it. The code is overtaken if the job''s set is superseded, unrecorded if a ledger has no batch for the '
-    'file, or one of the codes of obstacle_of_rows.';
+    'they allow it. The code is overtaken if completing the job''s set could duplicate a row (set_is_superseded), '
+    'unrecorded if a ledger has no batch for the file, or one of the codes of obstacle_of_rows.';
 GRANT EXECUTE ON FUNCTION obstacle_of_rows_in TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION obstacle_of_rows(named bigint, positions int4multirange, is_resend boolean) RETURNS text
+CREATE FUNCTION obstacle_of_rows(of_batch bigint, positions int4multirange, is_resend boolean) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    batch row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
     send_rule text := (SELECT send FROM row_records WHERE id = batch.record_id);
 BEGIN
     IF send_rule = 'all' THEN
@@ -228,52 +247,59 @@ BEGIN
     ELSIF is_resend THEN
         -- A resend repeats rows on purpose, but never an older version.
         RETURN CASE WHEN send_rule = 'changes' AND batch.was_passed AND EXISTS (
-            SELECT FROM row_entries AS own, entries_of_row(own.key) AS other
-            WHERE own.batch_id = named AND NOT own.is_current AND own.position <@ positions
+            SELECT FROM row_entries AS entry, entries_of_row(entry.key) AS other
+            WHERE entry.batch_id = of_batch AND NOT entry.is_current AND entry.position <@ positions
               -- `+ 0` keeps the planner from using an index on batch_id. If its statistics do not include the later
               -- batches yet, it might otherwise read all of them for each row.
-              AND other.batch_id + 0 > named AND other.digest IS DISTINCT FROM own.digest
+              AND other.batch_id + 0 > of_batch AND other.digest IS DISTINCT FROM entry.digest
               AND other.position <@ (SELECT held FROM row_batches WHERE id = other.batch_id)) THEN 'outdated' END;
     ELSIF batch.was_passed AND EXISTS (
-        SELECT FROM row_entries AS own
-        WHERE batch_id = named AND NOT is_current AND position <@ positions
+        SELECT FROM row_entries AS entry
+        WHERE batch_id = of_batch AND NOT is_current AND position <@ positions
           AND (
               released_by IS NOT NULL
-              OR EXISTS (SELECT FROM active_entries_of_row(own.key) WHERE batch_id + 0 > named)
+              OR EXISTS (SELECT FROM active_entries_of_row(entry.key) WHERE batch_id + 0 > of_batch)
           )
     ) THEN
         RETURN 'decided';
+    -- This batch may have taken rows that were owed again, and whose first file has turned up since. The cheap test for
+    -- any such file comes first, so that the rows are rarely compared.
     ELSIF EXISTS (
-        SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at AND id <> named
+        SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at AND id <> of_batch
     ) THEN
         RETURN CASE WHEN EXISTS (
-            SELECT FROM row_entries AS own, active_entries_of_row(own.key) AS other
-            WHERE own.batch_id = named AND own.position <@ positions AND other.batch_id <> named
-              AND (send_rule = 'once' OR other.digest = own.digest OR other.batch_id > named)
+            SELECT FROM row_entries AS entry, active_entries_of_row(entry.key) AS other
+            WHERE entry.batch_id = of_batch AND entry.position <@ positions AND other.batch_id <> of_batch
+              AND (send_rule = 'once' OR other.digest = entry.digest OR other.batch_id > of_batch)
               AND (SELECT revived_at FROM row_batches WHERE id = other.batch_id) > batch.began_at) THEN 'arrived' END;
     END IF;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION obstacle_of_rows IS
-    'Returns why the rows at these positions of batch `named` must not be sent, or null if they may. unrecorded: the '
-    'batch is unfinished, or was built without filtering out sent rows. returned: some of the rows are owed again. '
-    'outdated: a resend would repeat an older version of a row. decided: a person has since skipped a row, or marked '
-    'it to be sent again. arrived: a row has turned out to have arrived in another file, or may have.';
+    'Returns why the rows at these positions of batch `of_batch` must not be sent, or null if they may. unrecorded: '
+    'the batch is unfinished, or was built without filtering out sent rows. returned: some of the rows are owed again. '
+    'outdated: a resend would repeat an older version of a row. decided: a later batch, such as a write-off, has taken '
+    'a row, or a person has marked it to be sent again. arrived: a row has turned out to have arrived in another file, '
+    'or may have.';
 GRANT EXECUTE ON FUNCTION obstacle_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE FUNCTION row_conditions(job export_jobs, rules jsonb) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    -- `source_notes` has the latest build's warnings about the source, and `query_checks.fault` a query's error.
     has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id)
         OR EXISTS (SELECT FROM query_checks WHERE destination_id = job.destination_id AND fault IS NOT NULL);
-    has_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
+    -- The receiver is the account and folder that get the files. A ledger or an approval is valid for only one.
+    needs_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
+    -- These are the versions of the destination that a worker serves without some of the required protection.
     unprotected text[] := ARRAY(SELECT version_digest FROM protection_gaps(job.destination_id) WHERE missing <> '{}');
     active destination_versions;
 BEGIN
-    IF NOT (has_notes OR has_one_receiver OR unprotected <> '{}') THEN
+    IF NOT (has_notes OR needs_one_receiver OR unprotected <> '{}') THEN
         RETURN NULL;
     END IF;
+    -- `in_force_since` marks the active version.
     SELECT * INTO active
     FROM destination_versions
     WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL;
@@ -287,9 +313,9 @@ BEGIN
         'misdirected_versions', ARRAY(
             SELECT digest
             FROM destination_versions
-            WHERE has_one_receiver AND destination_id = job.destination_id AND receiver <> active.receiver
+            WHERE needs_one_receiver AND destination_id = job.destination_id AND receiver <> active.receiver
         ),
-        'waits', CASE WHEN has_one_receiver THEN why_rows_wait(job.destination_id) END,
+        'waits', CASE WHEN needs_one_receiver THEN why_rows_wait(job.destination_id) END,
         'obstacle', CASE
             WHEN job.status = 'Queued' AND EXISTS (SELECT FROM kept_files WHERE job_id = job.id AND is_fixed)
                 THEN obstacle_of_rows_in(job)
@@ -298,30 +324,34 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION row_conditions IS
     'Returns the part of job_conditions that concerns the ledger, the source and the protection of files (encryption, '
-    'signing and approval), or null if none of that applies. `rules` are the rules of the job''s destination.';
+    'signing and approval), or null if none of that applies. `rules` are the rules of the job''s destination. In the '
+    'result, `queries` has the ledger rules of each query, and `query_digest` identifies the active version''s '
+    'queries. `missing_protection` is what even the best-equipped worker lacks. `waits` is a code of why_rows_wait, '
+    'and `obstacle` one of obstacle_of_rows_in.';
 GRANT EXECUTE ON FUNCTION row_conditions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION guard_rows(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION guard_rows(this_job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     obstacle text;
 BEGIN
     -- This lock prevents a race with a review, which makes rows owed again. Either the review waits and then sees that
     -- this job is being sent, or it has committed before the next statement checks the rows.
-    PERFORM FROM row_records WHERE destination_id = changed.destination_id AND retired_at IS NULL ORDER BY id FOR SHARE;
+    PERFORM FROM row_records WHERE destination_id = this_job.destination_id AND retired_at IS NULL
+    ORDER BY id FOR SHARE;
     IF FOUND THEN
-        obstacle := coalesce(why_rows_wait(changed.destination_id), obstacle_of_rows_in(changed));
+        obstacle := coalesce(why_rows_wait(this_job.destination_id), obstacle_of_rows_in(this_job));
     END IF;
     IF obstacle IS NOT NULL THEN
-        RAISE EXCEPTION 'the rows of job % must not leave (%)', changed.id, obstacle USING ERRCODE = 'WB010';
+        RAISE EXCEPTION 'the rows of job % must not leave (%)', this_job.id, obstacle USING ERRCODE = 'WB010';
     END IF;
 END $$;
 COMMENT ON FUNCTION guard_rows IS
     'Raises an error at cutoff 2 if the ledger has not assigned a file''s rows to that file, has taken them back '
     'since, or is waiting for a person''s decision.';
 
-CREATE FUNCTION filters_sent_rows(of_record integer) RETURNS boolean LANGUAGE sql STABLE
-    RETURN (SELECT send <> 'all' FROM public.row_records WHERE id = of_record);
+CREATE FUNCTION filters_sent_rows(of_ledger integer) RETURNS boolean LANGUAGE sql STABLE
+    RETURN (SELECT send <> 'all' FROM public.row_records WHERE id = of_ledger);
 COMMENT ON FUNCTION filters_sent_rows IS
     'True if a ledger keeps rows that were already sent out of later files. Under send = "all" every file has all rows '
     'of the query, so marking a row to be sent again would change nothing.';

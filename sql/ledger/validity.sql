@@ -2,11 +2,18 @@
 --
 -- A ledger says which rows the partner has. That may stop being true after a database restore, or when the source, the
 -- key or the receiver changes. The receiver is the account and folder to which the destination delivers.
+--
+-- `known_system` and `known_timeline` identify the PostgreSQL cluster and timeline in which a ledger is known to be
+-- complete. After a restore or failover the database has other values, and history_is_known says whether the ledger can
+-- still be trusted.
+--
+-- A retired ledger is not used, and one with send = "all" filters out no rows, so neither makes jobs wait. A
+-- destination has a version for each change of its settings, and `in_force_since` marks the active one.
 
 CREATE FUNCTION why_rows_wait(destination uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    RETURN (SELECT wait FROM row_records AS known, why_ledger_waits(known) AS wait
+    RETURN (SELECT wait FROM row_records AS ledger, why_ledger_waits(ledger) AS wait
             WHERE destination_id = destination AND retired_at IS NULL AND send <> 'all' AND wait IS NOT NULL
             ORDER BY wait <> 'restored', wait = 'earlier_files', wait LIMIT 1);
 END $$;
@@ -16,18 +23,20 @@ COMMENT ON FUNCTION why_rows_wait IS
 GRANT EXECUTE ON FUNCTION why_rows_wait TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION why_ledger_waits(known row_records) RETURNS text LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION why_ledger_waits(ledger row_records) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN CASE WHEN NOT history_is_known(NULL, known.known_system, known.known_timeline, true) THEN 'restored'
-                WHEN known.receiver <> active_receiver(known.destination_id) THEN 'other_receiver'
-                WHEN known.question IS NOT NULL THEN known.question
-                WHEN known.lacks_earlier_files THEN 'earlier_files' END;
+    RETURN CASE WHEN NOT history_is_known(NULL, ledger.known_system, ledger.known_timeline, true) THEN 'restored'
+                WHEN ledger.receiver <> active_receiver(ledger.destination_id) THEN 'other_receiver'
+                WHEN ledger.question IS NOT NULL THEN ledger.question
+                WHEN ledger.lacks_earlier_files THEN 'earlier_files' END;
 END $$;
 COMMENT ON FUNCTION why_ledger_waits IS
     'Returns why a ledger may be wrong about which rows the partner has, or null if it can be trusted. restored: the '
     'database was restored or has failed over. other_receiver: the destination delivers to another account or folder. '
-    'earlier_files: the ledger may lack rows that were sent or written off. Any other code is the open question in '
-    'row_records.question.';
+    'earlier_files: the ledger may lack rows that were sent or written off. Any other code is a question that a person '
+    'has yet to answer (row_records.question). other_source: the query reads another database. other_key_type: the '
+    'key''s columns have other types. takeover: this destination may replace an earlier one. purged: a new scope could '
+    'select rows that were sent and then purged from the ledger.';
 
 CREATE FUNCTION active_receiver(destination uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN

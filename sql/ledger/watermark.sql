@@ -1,37 +1,54 @@
 -- Computes the watermark, which tells a query how far back it must read to find every row that is still to be sent.
 --
--- Each ledger has one watermark for each scope (a digest of the query's other parameters). `watermark` returns how far
--- builds have come, and `delivered_until` moves that back for owed rows. The query gets the result as its parameter
--- :delivered_until.
+-- Each ledger (`row_records`) has one watermark for each scope. Here, a scope is a digest of the query's parameters,
+-- apart from its period. `watermark` returns the time up to which builds have found the rows, and `delivered_until`
+-- moves that back for owed rows. The query gets the result as its parameter :delivered_until.
 --
--- In `row_batches`, `since` is the value that a batch's query got, and `covers_until` is the value that the watermark
--- takes once the batch has arrived. sent_rows.sql describes ledgers and batches, and owed_rows.sql describes
--- `row_debts`, the table of owed rows.
+-- These are the columns of `row_batches` that matter here:
+-- - `since` is the :delivered_until that the batch's query got. For a balance, `horizon` is the earlier value with
+--   which it searched for late rows.
+-- - `covers_until` is the value that the watermark takes once the batch has arrived. It is null if the batch must not
+--   move the watermark, for example because it did not read the query's whole result.
+-- - `began_at` is just before the query's snapshot, and `built_at` is when the batch took its last row.
+-- - `held` has the positions of the rows that have arrived or still may, and `applied` is the value of `held` that the
+--   owed rows already reflect. `is_open` means that it is not settled whether the rows have arrived.
+-- - `has_debts` marks a batch that may have owed rows.
+--
+-- `row_debts` has the owed rows, each with the first and the latest batch that found it (`batch_id`, `seen_by`). Its
+-- `why` is 'late' for a late row, and 'unsure' for a late row that may have been sent already. sent_rows.sql and
+-- owed_rows.sql describe these tables in full.
+--
+-- A purge deletes old entries from a ledger. `purged_until` is the time up to which it has done so, and
+-- `scopes_past_purge` has the new scopes that a person has allowed to start at 1970 all the same.
 
 -- Sequential scans are off because PostgreSQL caches the plan. A plan that was made while the tables were small would
 -- scan a whole table once for each batch.
-CREATE FUNCTION watermark(of_record integer, scope bytea) RETURNS timestamptz
+CREATE FUNCTION watermark(of_ledger integer, scope bytea) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     first_unsettled timestamptz;
     latest timestamptz;
 BEGIN
     -- The watermark must not pass a batch that is unsettled, or whose undelivered rows are not yet stored as owed. Each
-    -- batch's status is computed here, because only a review updates the stored one. A preview thus gets the same
-    -- answer as a build.
+    -- batch's status is computed here, because the stored one is updated only when the ledger is reviewed. A preview,
+    -- which writes nothing, thus gets the same result as a build.
     SELECT coalesce(min(began_at), 'infinity') INTO first_unsettled
     FROM row_batches AS batch, status_of_batch(batch) AS present
-    WHERE record_id = of_record AND (batch.is_open OR batch.held <> applied) AND (rows_taken > 0 OR built_at IS NULL)
+    WHERE record_id = of_ledger AND (batch.is_open OR batch.held <> applied) AND (rows_taken > 0 OR built_at IS NULL)
       AND (present.is_open OR NOT applied * int4multirange(int4range(0, rows_read)) <@ present.held);
     SELECT (batch).covers_until
     INTO latest
     FROM (
         SELECT batch
         FROM row_batches AS batch
-        WHERE record_id = of_record
+        WHERE record_id = of_ledger
           AND scope_digest = scope
           AND covers_until < first_unsettled
+          -- A batch that was still reading when the unsettled one began may have left rows to it. A batch without
+          -- `since` has run no query, so that does not apply.
           AND (built_at < first_unsettled OR since IS NULL)
+        -- `OFFSET 0` keeps the costly test below outside this subquery, so that it runs on the newest batches first and
+        -- stops at the first one that has arrived.
         ORDER BY covers_until DESC OFFSET 0
     ) AS earlier
     WHERE batch_has_arrived(batch)
@@ -42,31 +59,31 @@ COMMENT ON FUNCTION watermark IS
     'Returns the time up to which builds have found the rows of this scope, or 1970 if there is no such time yet.';
 GRANT EXECUTE ON FUNCTION watermark TO waybill_api, waybill_worker;
 
-CREATE FUNCTION delivered_until(of_record integer, scope bytea) RETURNS timestamptz
+CREATE FUNCTION delivered_until(of_ledger integer, scope bytea) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     owed_since timestamptz;
-    withdrawn timestamptz := withdrawn_since(of_record, scope);
+    withdrawn timestamptz := withdrawn_since(of_ledger, scope);
 BEGIN
     -- Late rows, and rows that may have been sent already, wait for a decision and do not keep the watermark back.
     SELECT min(since)
     INTO owed_since
     FROM row_batches AS origin
-    WHERE record_id = of_record
+    WHERE record_id = of_ledger
       AND has_debts
       AND scope_digest = scope
       AND EXISTS (
-          SELECT FROM owed_rows_in(of_record) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
+          SELECT FROM owed_rows_in(of_ledger) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
       );
-    -- A withdrawn row must be found if it comes back. If the destination has no daily balance to do that, each build
-    -- reads back far enough.
+    -- A withdrawn row must be found if it comes back. If the destination has no daily balance (`balance_seconds`) to do
+    -- that, each build reads back far enough.
     IF withdrawn IS NOT NULL THEN
         SELECT least(owed_since, CASE WHEN NOT rules -> 'rows' ? 'balance_seconds' THEN withdrawn END)
         INTO owed_since
         FROM destinations
-        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_record);
+        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_ledger);
     END IF;
-    RETURN least(watermark(of_record, scope), owed_since);
+    RETURN least(watermark(of_ledger, scope), owed_since);
 END $$;
 COMMENT ON FUNCTION delivered_until IS
     'Returns the value for a query''s :delivered_until. That is the watermark, or an earlier time if the query must '
@@ -85,43 +102,44 @@ COMMENT ON FUNCTION rewind_watermark IS
 CREATE FUNCTION extend_lookback_for(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     UPDATE row_batches AS origin
-    SET since = least(origin.since, found.horizon)
+    SET since = least(origin.since, balance.horizon)
     FROM (
         SELECT batch_id, min((SELECT min(horizon) FROM row_batches WHERE id IN (batch_id, seen_by))) AS horizon
         FROM (
             SELECT DISTINCT batch_id, seen_by FROM row_debts WHERE key = ANY (keys) AND why IN ('late', 'unsure')
         ) AS late_row
         GROUP BY batch_id
-    ) AS found
-    WHERE origin.id = found.batch_id;
+    ) AS balance
+    WHERE origin.id = balance.batch_id;
 END $$;
 COMMENT ON FUNCTION extend_lookback_for IS
     'Moves the `since` of the batches that found these late rows back to where the balance began to read (`horizon`). '
     'Once the rows are due, an ordinary query then reads far enough back to return them.';
 
-CREATE FUNCTION keep_rows(of_record integer) RETURNS interval LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION keep_rows(of_ledger integer) RETURNS interval LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         SELECT make_interval(secs => (rules #>> '{rows,keep_seconds}')::float8)
         FROM destinations
-        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_record)
+        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_ledger)
     );
 END $$;
-COMMENT ON FUNCTION keep_rows IS 'Returns how long a ledger keeps its rows, or null if it keeps them forever.';
+COMMENT ON FUNCTION keep_rows IS
+    'Returns how long a ledger keeps its entries before a purge may delete them, or null if it keeps them forever.';
 
-CREATE FUNCTION earliest_safe_watermark(known row_records) RETURNS timestamptz LANGUAGE sql STABLE
-    RETURN (known).purged_until + (statement_timestamp() - (known).purged_until) / 2;
+CREATE FUNCTION earliest_safe_watermark(ledger row_records) RETURNS timestamptz LANGUAGE sql STABLE
+    RETURN (ledger).purged_until + (statement_timestamp() - (ledger).purged_until) / 2;
 COMMENT ON FUNCTION earliest_safe_watermark IS
     'Returns the earliest :delivered_until with which a row that the ledger lacks can be taken as unsent. With an '
     'earlier one, the query may return rows that were sent and then purged from the ledger. The result lies halfway '
     'between the purged time and now, because the query subtracts its own lookback. Null if nothing was purged.';
 
-CREATE FUNCTION may_read_purged_rows(known row_records, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION may_read_purged_rows(ledger row_records, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN known.purged_until IS NOT NULL
-        AND known.send <> 'all'
-        AND scope <> ALL (known.scopes_past_purge)
-        AND watermark(known.id, scope) = 'epoch';
+    RETURN ledger.purged_until IS NOT NULL
+        AND ledger.send <> 'all'
+        AND scope <> ALL (ledger.scopes_past_purge)
+        AND watermark(ledger.id, scope) = 'epoch';
 END $$;
 COMMENT ON FUNCTION may_read_purged_rows IS
     'True if the watermark of a new scope would start at 1970 although the ledger was purged, and no person has '

@@ -7,13 +7,26 @@
 --
 -- Withdrawing a row moves it from `row_debts`, the table of owed rows (see owed_rows.sql), to `withdrawn_rows`. A
 -- caller that changes these rows must hold the lock on their ledger.
+--
+-- In both tables, `key` is a digest of the row key, `batch_id` is the batch that found the row first, and `owed_by` has
+-- the batches that owe it. In `row_debts`, `seen_by` is the latest batch whose query returned the row, and `carried_by`
+-- the batch that has taken it since. `why` is 'due' for a row that goes into the next file, and 'late' for a late row.
+-- `balanced_by` is the latest balance that found the row, and is null once a build could have taken it.
+--
+-- In `row_batches`, `since` is the :delivered_until that the batch's query got, and `horizon` is how far back a balance
+-- has read. `has_debts` marks a batch that may have owed rows, and `withdrawn_at` one that has withdrawn rows.
+--
+-- Where a function turns sequential scans off, the reason is that PostgreSQL caches its plans. A plan that was made
+-- while the tables were small would scan a whole table once for each row.
 
 CREATE FUNCTION withdraw_rows(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
+    -- This comes first because it reads `row_debts`. It lets withdrawn_since reach back to the late rows too.
     PERFORM extend_lookback_for(keys);
     WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING *),
     remembered AS (
         INSERT INTO withdrawn_rows (key, batch_id, owed_by, needs_decision)
+        -- A row that only balances have found was never owed by a delivery, so it keeps no `owed_by`.
         SELECT key, batch_id, CASE WHEN balanced_by IS NULL THEN owed_by END, why = 'late' FROM ended
         ON CONFLICT (key) DO UPDATE
         SET batch_id = excluded.batch_id, owed_by = excluded.owed_by, needs_decision = excluded.needs_decision
@@ -22,7 +35,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION withdraw_rows IS 'Turns these owed rows into withdrawn rows.';
 
-CREATE FUNCTION withdraw_unseen_rows(own row_batches) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+CREATE FUNCTION withdraw_unseen_rows(batch row_batches) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     -- The limit keeps this statement short. The next build or balance withdraws further rows.
     PERFORM withdraw_rows(array_agg(key))
@@ -32,28 +45,29 @@ BEGIN
         WHERE batch_id = ANY (ARRAY(
             SELECT id
             FROM row_batches AS origin
-            WHERE record_id = own.record_id AND has_debts AND kind = 'balance' AND covers_batch(own, origin)
+            WHERE record_id = batch.record_id AND has_debts AND kind = 'balance' AND covers_batch(batch, origin)
         ))
-          -- `balanced_by` is the latest balance that found the row. It is null once a build could have taken the row.
-          AND balanced_by < own.id
-          AND seen_by < own.id
+          -- Only earlier balances have found the row, and no batch has taken it. A late row counts as gone only if this
+          -- batch has read at least as far back as the balance that found it.
+          AND balanced_by < batch.id
+          AND seen_by < batch.id
           AND carried_by IS NULL
-          AND (why = 'due' OR (why = 'late' AND own.horizon <= (SELECT horizon FROM row_batches WHERE id = batch_id)))
+          AND (why = 'due' OR (why = 'late' AND batch.horizon <= (SELECT horizon FROM row_batches WHERE id = batch_id)))
         LIMIT 250000
     ) AS unseen
     HAVING count(*) > 0;
 END $$;
 COMMENT ON FUNCTION withdraw_unseen_rows IS
-    'Withdraws the owed rows that only balances have found, and that batch `own` should have found again but did not. '
-    '`own` must be a build or a balance that has read its query''s whole result.';
+    'Withdraws the owed rows that only balances have found, and that `batch` should have found again but did not. '
+    '`batch` must be a build or a balance that has read its query''s whole result.';
 
-CREATE FUNCTION end_withdrawals(of_record integer, keys uuid[]) RETURNS uuid[]
+CREATE FUNCTION end_withdrawals(of_ledger integer, keys uuid[]) RETURNS uuid[]
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     found_keys uuid[];
     origins bigint[];
 BEGIN
-    IF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND withdrawn_at IS NOT NULL) THEN
+    IF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_ledger AND withdrawn_at IS NOT NULL) THEN
         RETURN NULL;
     END IF;
     WITH ended AS (DELETE FROM withdrawn_rows WHERE key = ANY (keys) RETURNING *)
@@ -72,16 +86,16 @@ COMMENT ON FUNCTION end_withdrawals IS
 
 -- Most withdrawn rows never come back. Without the limit of one year, each search for them would eventually read the
 -- source's whole history.
-CREATE FUNCTION withdrawn_since(of_record integer, scope bytea) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION withdrawn_since(of_ledger integer, scope bytea) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         SELECT min(since)
         FROM row_batches
-        WHERE record_id = of_record
+        WHERE record_id = of_ledger
           AND scope_digest = scope
           AND withdrawn_at > statement_timestamp() - interval '1 year'
     );
 END $$;
 COMMENT ON FUNCTION withdrawn_since IS
-    'Returns the watermark with which the query would find the rows that were withdrawn in the last year, or null if '
-    'there are none.';
+    'Returns the :delivered_until with which the query would find the rows that were withdrawn in the last year, or '
+    'null if there are none.';
