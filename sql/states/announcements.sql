@@ -11,6 +11,7 @@ BEGIN
              ELSE 'job.ended' END,
         job.tenant_id, job.destination_id, job.id,
         jsonb_strip_nulls(jsonb_build_object(
+            -- `member_of` is the job's set, `piece_of` its run, and `resends` the job whose file it sends again.
             'status', job.status, 'failure_reason', job.failure_reason, 'delivery_key', job.delivery_key,
             'member_of', job.member_of, 'piece_of', job.piece_of, 'resends', job.resends,
             -- This is the id of the automatic retry that will replace the failed job, or may still do so.
@@ -19,32 +20,35 @@ END $$;
 COMMENT ON FUNCTION announce_state IS 'Writes the event for a job''s present status.';
 
 CREATE FUNCTION announce_contradiction(
-    job uuid, why text, is_refusal boolean, is_news boolean DEFAULT true, judged_status text DEFAULT NULL
+    of_job uuid, why text, is_refusal boolean, may_repeat boolean DEFAULT true, checked_status text DEFAULT NULL
 )
 RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM announce('job.contradicted', tenant_id, destination_id, id, about)
+    PERFORM announce('job.contradicted', tenant_id, destination_id, id, event_detail)
     FROM export_jobs,
          jsonb_build_object(
              'status', status, 'delivery_key', delivery_key, 'why', why, 'is_refusal', is_refusal
-         ) AS about
-    WHERE id = job
+         ) AS event_detail
+    WHERE id = of_job
       -- A person may have corrected the outcome while the partner's server was being checked. A refusal that
-      -- contradicts Completed would then be recorded against Failed, and would leave the rows unconfirmed with no way
-      -- to settle them.
-      AND status = coalesce(judged_status, status)
-      AND NOT was_misread(job, about)
+      -- contradicts Completed would then be recorded against Failed, and would leave the rows in doubt with no way to
+      -- settle them.
+      AND status = coalesce(checked_status, status)
+      AND NOT was_misread(of_job, event_detail)
       AND (
-          is_news
+          may_repeat
           OR NOT EXISTS (
-              SELECT FROM events WHERE job_id = job AND type = 'job.contradicted' AND detail @> (about - 'delivery_key')
+              SELECT FROM events
+              WHERE job_id = of_job AND type = 'job.contradicted' AND detail @> (event_detail - 'delivery_key')
           )
       );
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION announce_contradiction IS
-    'Writes the event job.contradicted, and returns whether it did. `is_refusal` says that the evidence is a refusal '
-    'by the partner. Nothing is written if a second reading of the answer has taken that refusal back, if the job''s '
-    'status differs from `judged_status`, or if `is_news` is false and the same contradiction was announced before.';
+    'Writes the event job.contradicted, and returns whether it did. `why` is the message for people, and `is_refusal` '
+    'says that the evidence is a refusal by the partner. `checked_status` is the job''s status with which the caller '
+    'compared the evidence. Nothing is written if the status has changed since, if a changed reader has read the '
+    'answer again and found no such refusal, or if `may_repeat` is false and the same contradiction was announced '
+    'before.';
 GRANT EXECUTE ON FUNCTION announce_contradiction TO waybill_reconciler;

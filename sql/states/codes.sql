@@ -4,13 +4,27 @@
 -- host/rules/src/status/file_facts.rs, which also describes each fact. Change both together. A test compares the two
 -- over all combinations of facts (tests/suite/functions/states.rs).
 --
--- Some codes need an explanation:
+-- These are the facts. A run is a job that is divided into pieces, and a resend repeats a delivered file on purpose.
+-- - `progress` is 'under_way', 'unknown', 'delivered', 'empty' (the query had no rows) or 'unsent'. For 'unsent',
+--   `ending` says how the job has ended, where 'rejected' means by Waybill's own policy.
+-- - `objection` is what speaks against the recorded outcome: 'to_outcome' (a contradiction, such as a refused file),
+--   'to_released_file' (the same, but a person has since had all its rows sent again) or 'to_rows' (refused rows).
+-- - `is_late`: the delivery has missed its deadline. This is not about late rows.
+-- - `is_owed`: nobody has canceled the delivery since a person last created a job for it.
+-- - `set_has_begun`: a file of its set has reached the partner, or may have.
+-- - `is_superseded`: it is a resend, and a later resend has delivered the same file.
+-- - `replaces_file_with_rows`: it had nothing to send, but an earlier job of the delivery had rows.
+-- - `rows` is 'none_owed', 'owed', 'need_person' or 'made_up_for' (each row of a failed file has arrived in another
+--   file or was written off).
+-- - `run_sends_rows`: it is a failed piece whose run will send its rows again. `pieces_owe_rows`: it is a run, and rows
+--   of its pieces are still owed.
+--
+-- Some states need an explanation:
 -- - 'dismissed': a person has given the delivery up.
 -- - 'replacing': a person has retried the delivery, and the replacement is under way.
 -- - 'rows_owed': the delivery has owed rows that need a person. With 'rows_to_follow', a later file will take them.
--- - 'rows_settled': the file failed or was refused, but none of its rows is owed. For a failed file this follows from
---   the fact 'made_up_for': each row has arrived in another file or was written off.
--- - 'to_released_file': the file's outcome is contradicted, but a person has since had all its rows sent again.
+-- - 'rows_settled': the file failed or was refused, but none of its rows is owed.
+-- - 'missing': no job was created for an expected file. Callers assign this state, as there is no delivery.
 
 CREATE FUNCTION state_of_file(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
@@ -33,11 +47,15 @@ BEGIN
         END
         WHEN is_given_up THEN 'dismissed'
         WHEN progress = 'delivered' THEN 'delivered'
+        -- An empty retry does not make up for a file that had rows.
         WHEN facts @> '{"replaces_file_with_rows": true}' THEN 'rejected'
         WHEN progress = 'empty' THEN 'nothing_to_send'
+        -- Each missing piece of a run was given up or has a problem of its own, so the run itself needs no attention.
         WHEN facts @> '{"is_run": true}'
             AND ending NOT IN ('canceled', 'refused_by_approver')
             AND (ending = 'pieces_missing' OR NOT is_owed) THEN 'dismissed'
+        -- A set of which the partner may have a part never counts as canceled. Nor does a file that an approver has
+        -- refused, because an approver decides about the file, and not about whether the delivery is still needed.
         WHEN NOT set_has_begun
             AND (
                 facts @> '{"is_superseded": true}'
@@ -54,22 +72,23 @@ GRANT EXECUTE ON FUNCTION state_of_file TO PUBLIC;
 
 CREATE FUNCTION state_of_delivery(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
-    of_file text := public.state_of_file(facts);
-    of_rows text := coalesce(facts ->> 'rows', 'none_owed');
+    file_state text := public.state_of_file(facts);
+    rows_state text := coalesce(facts ->> 'rows', 'none_owed');
 BEGIN
     RETURN CASE
-        WHEN of_file IN ('failed', 'rejected') THEN CASE
-            WHEN of_rows = 'made_up_for' THEN 'rows_settled'
-            WHEN of_file = 'failed' AND facts @> '{"run_sends_rows": true}' THEN 'rows_to_follow'
-            ELSE of_file
+        WHEN file_state IN ('failed', 'rejected') THEN CASE
+            WHEN rows_state = 'made_up_for' THEN 'rows_settled'
+            WHEN file_state = 'failed' AND facts @> '{"run_sends_rows": true}' THEN 'rows_to_follow'
+            ELSE file_state
         END
-        WHEN of_file NOT IN ('delivered', 'nothing_to_send', 'canceled', 'dismissed')
-            AND facts ->> 'objection' IS DISTINCT FROM 'to_released_file' THEN of_file
-        WHEN of_rows = 'need_person' THEN 'rows_owed'
-        WHEN of_rows = 'owed' THEN 'rows_to_follow'
-        WHEN of_file = 'contradicted' THEN 'rows_settled'
-        WHEN of_file IN ('canceled', 'dismissed') AND facts @> '{"pieces_owe_rows": true}' THEN 'rows_to_follow'
-        ELSE of_file
+        -- Owed rows decide the state only once the file itself needs nothing more.
+        WHEN file_state NOT IN ('delivered', 'nothing_to_send', 'canceled', 'dismissed')
+            AND facts ->> 'objection' IS DISTINCT FROM 'to_released_file' THEN file_state
+        WHEN rows_state = 'need_person' THEN 'rows_owed'
+        WHEN rows_state = 'owed' THEN 'rows_to_follow'
+        WHEN file_state = 'contradicted' THEN 'rows_settled'
+        WHEN file_state IN ('canceled', 'dismissed') AND facts @> '{"pieces_owe_rows": true}' THEN 'rows_to_follow'
+        ELSE file_state
     END;
 END $$;
 COMMENT ON FUNCTION state_of_delivery IS

@@ -3,10 +3,10 @@
 -- The list of a day's deliveries, the problems and the notifications all read this state, so they cannot disagree.
 -- facts.sql reads the facts, and codes.sql has the rule.
 
-CREATE FUNCTION delivery_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean)
+CREATE FUNCTION delivery_state(tenant uuid, of_key text, OUT state text, OUT job uuid, OUT is_late boolean)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    facts jsonb := delivery_facts(tenant, key);
+    facts jsonb := delivery_facts(tenant, of_key);
 BEGIN
     state := state_of_delivery(facts);
     job := facts ->> 'job';
@@ -14,12 +14,12 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION delivery_state IS
     'Returns the state of a delivery as a whole, and the job that this state is about. The console, the doctor, the '
-    'metrics and the notifications all take their answer from here. `is_late` means that the delivery is still owed '
-    'and has missed its deadline.';
+    'metrics and the notifications all use this function. `is_late` means that the delivery is still owed and has '
+    'missed its deadline.';
 GRANT EXECUTE ON FUNCTION delivery_state TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION is_owed(key deliveries) RETURNS boolean
+CREATE FUNCTION is_owed(delivery deliveries) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN (
@@ -36,7 +36,7 @@ BEGIN
         FROM export_jobs AS job
         LEFT JOIN cancellation_requests AS request
             ON request.tenant_id = job.tenant_id AND request.job_id = job.id AND request.is_refusal IS NOT TRUE
-        WHERE job.tenant_id = key.tenant_id AND job.delivery_key = key.delivery_key
+        WHERE job.tenant_id = delivery.tenant_id AND job.delivery_key = delivery.delivery_key
     );
 END $$;
 COMMENT ON FUNCTION is_owed IS

@@ -1,26 +1,36 @@
--- Reads the facts about a delivery as JSON. codes.sql derives the delivery's state from them.
+-- Reads the facts about a delivery as JSON. codes.sql lists these facts, and derives the delivery's state from them.
 --
--- `FileFacts` in host/rules/src/status/file_facts.rs describes each fact. A delivery key can have several jobs: the
--- original and its replacements. In a set, each file but the last is sent by a member, which is a job with a key of its
--- own. A row of `problems` tracks a delivery that needs attention, and is closed as 'dismissed' when a person gives the
--- delivery up.
+-- A delivery key can have several jobs: the original and its replacements. In a set, each file but the last is sent by
+-- a member, which is a job with a key of its own (`member_of`). The set's own job sends the last file. A job with
+-- `resends` repeats the file of an earlier delivery on purpose. A delivery with `last_piece` is a run, and its pieces
+-- have `piece_of`.
+--
+-- A row of `problems` tracks a delivery that needs attention. To dismiss it is to give the delivery up: it is then
+-- closed as 'dismissed', and `state` and `job_id` say what the person saw. `raised_at` is when something last went
+-- wrong. A problem with `is_about_rows` concerns only owed rows, and says nothing about the file.
+--
+-- A contradiction is an event 'job.contradicted', whose detail has the status that it contradicts. `job_answers` sums
+-- up the partner's answers about each job. "Refused" means by the partner, except in `is_refused`, which means by an
+-- approver.
 
-CREATE FUNCTION disputed_job(tenant uuid, key text, keys text[]) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION disputed_job(tenant uuid, of_key text, keys text[]) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 DECLARE
     is_set boolean := cardinality(keys) > 1;
-    disputed uuid;
+    contradicted uuid;
 BEGIN
     SELECT one.id
-    INTO disputed
+    INTO contradicted
     FROM jobs_with_keys(tenant, keys) AS one
     JOIN events ON events.job_id = one.id
     WHERE events.type = 'job.contradicted'
+      -- A contradiction ends when a person corrects the job's status, or when the answer is read again by a changed
+      -- reader and turns out to be no refusal (`was_misread`).
       AND events.detail ->> 'status' = one.status
       AND NOT was_misread(one.id, events.detail)
       AND NOT EXISTS (
           SELECT FROM problems AS dismissed
           WHERE dismissed.tenant_id = tenant
-            AND dismissed.delivery_key = key
+            AND dismissed.delivery_key = of_key
             AND dismissed.closed_as = 'dismissed'
             AND dismissed.state = 'contradicted'
             AND dismissed.raised_at >= events.recorded_at
@@ -30,12 +40,12 @@ BEGIN
     ORDER BY is_set AND is_wholly_sent_again(one.id), events.id DESC LIMIT 1;
     IF FOUND
        AND is_set
-       AND is_wholly_sent_again(disputed)
+       AND is_wholly_sent_again(contradicted)
        AND EXISTS (SELECT FROM jobs_with_keys(tenant, keys) WHERE has_open_refusals(id))
     THEN
         RETURN NULL;
     END IF;
-    RETURN disputed;
+    RETURN contradicted;
 END $$;
 COMMENT ON FUNCTION disputed_job IS
     'Returns the job of a delivery whose recorded outcome is contradicted by evidence that no person has dismissed, or '
@@ -43,56 +53,59 @@ COMMENT ON FUNCTION disputed_job IS
 
 CREATE FUNCTION leading_job(delivery deliveries, is_set boolean) RETURNS export_jobs LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    own export_jobs;
-    missing export_jobs;
+    main_job export_jobs;
+    first_missing export_jobs;
 BEGIN
-    SELECT * INTO own FROM export_jobs WHERE tenant_id = delivery.tenant_id AND delivery_key = delivery.delivery_key
+    SELECT * INTO main_job FROM export_jobs
+    WHERE tenant_id = delivery.tenant_id AND delivery_key = delivery.delivery_key
     ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1;
     -- `delivery_forgotten` marks a job that a person closed as delivered after a restore.
-    IF is_set AND own.status NOT IN ('Canceled', 'Stopped') AND NOT own.delivery_forgotten THEN
-        missing := (
+    IF is_set AND main_job.status NOT IN ('Canceled', 'Stopped') AND NOT main_job.delivery_forgotten THEN
+        first_missing := (
             SELECT file.job
             FROM jobs_of_set(delivery.original_job_id) AS file
             WHERE (file.job).status <> 'Completed'
             -- As in FileSet::missing, an unknown outcome comes before the failure of an earlier file.
             ORDER BY (file.job).status <> 'OutcomeUnknown', place LIMIT 1
         );
-        IF missing.status IN ('Delivering', 'Failed', 'OutcomeUnknown')
+        -- The file represents the set if it is being sent, has failed or is in doubt. While the set's own job is queued
+        -- or complete, it also does so if it is running or has been retried.
+        IF first_missing.status IN ('Delivering', 'Failed', 'OutcomeUnknown')
            OR (
-               own.status IN ('Queued', 'Completed')
-               AND (missing.status = 'Running' OR missing.replaces_job_id IS NOT NULL)
+               main_job.status IN ('Queued', 'Completed')
+               AND (first_missing.status = 'Running' OR first_missing.replaces_job_id IS NOT NULL)
            )
         THEN
-            RETURN missing;
+            RETURN first_missing;
         END IF;
     END IF;
-    RETURN own;
+    RETURN main_job;
 END $$;
 COMMENT ON FUNCTION leading_job IS
     'Returns the job that shows how far a delivery has come: a completed one, or else one with an unknown outcome, or '
-    'else the newest. For a set it is the job of the first file that has not arrived, unless the set has ended without '
-    'that file having failed.';
+    'else the newest. For a set that was not canceled, it is the job of the first file that has not arrived, if that '
+    'file is under way, has failed or has an unknown outcome.';
 
-CREATE FUNCTION progress_facts(delivery deliveries, own export_jobs, latest problems) RETURNS jsonb
+CREATE FUNCTION progress_facts(delivery deliveries, lead_job export_jobs, last_problem problems) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    IF own.status = 'Completed' THEN
+    IF lead_job.status = 'Completed' THEN
         RETURN '{"progress": "delivered"}';
-    ELSIF own.status = 'OutcomeUnknown' THEN
+    ELSIF lead_job.status = 'OutcomeUnknown' THEN
         RETURN '{"progress": "unknown"}';
-    ELSIF own.status IN ('Queued', 'Running', 'Delivering') THEN
+    ELSIF lead_job.status IN ('Queued', 'Running', 'Delivering') THEN
         RETURN jsonb_build_object(
             'progress', 'under_way',
-            'is_queued', own.status = 'Queued',
+            'is_queued', lead_job.status = 'Queued',
             -- `standing_order_id` is set if an automatic retry has created the replacement.
-            'is_manual_retry', own.replaces_job_id IS NOT NULL AND own.standing_order_id IS NULL
-                AND latest.id IS NOT NULL AND latest.closed_at IS NULL
+            'is_manual_retry', lead_job.replaces_job_id IS NOT NULL AND lead_job.standing_order_id IS NULL
+                AND last_problem.id IS NOT NULL AND last_problem.closed_at IS NULL
         );
-    ELSIF own.rejection ->> 'code' = 'nothing_to_send' THEN
+    ELSIF lead_job.rejection ->> 'code' = 'nothing_to_send' THEN
         RETURN jsonb_build_object(
             'progress', 'empty',
-            'replaces_file_with_rows', latest.id IS NOT NULL
-                AND latest.closed_as IS DISTINCT FROM 'nothing_to_send'
+            'replaces_file_with_rows', last_problem.id IS NOT NULL
+                AND last_problem.closed_as IS DISTINCT FROM 'nothing_to_send'
                 AND EXISTS (
                     SELECT FROM export_jobs AS one
                     LEFT JOIN kept_files AS kept ON kept.job_id = one.id
@@ -105,18 +118,20 @@ BEGIN
     RETURN jsonb_build_object(
         'progress', 'unsent',
         'ending', CASE
-            WHEN own.status = 'Rejected' AND own.rejection ->> 'code' = 'pieces_incomplete' THEN 'pieces_missing'
-            WHEN own.status = 'Rejected' THEN 'rejected'
-            WHEN is_refused(own) THEN 'refused_by_approver'
-            WHEN own.status IN ('Canceled', 'Stopped') THEN 'canceled'
-            WHEN pending_automatic_retry(own) IS NOT NULL THEN 'awaits_automatic_retry'
+            WHEN lead_job.status = 'Rejected' AND lead_job.rejection ->> 'code' = 'pieces_incomplete'
+                THEN 'pieces_missing'
+            WHEN lead_job.status = 'Rejected' THEN 'rejected'
+            WHEN is_refused(lead_job) THEN 'refused_by_approver'
+            WHEN lead_job.status IN ('Canceled', 'Stopped') THEN 'canceled'
+            WHEN pending_automatic_retry(lead_job) IS NOT NULL THEN 'awaits_automatic_retry'
             ELSE 'failed'
         END,
         'is_run', delivery.last_piece IS NOT NULL,
         'is_owed', is_owed(delivery),
         'set_has_begun', set_has_begun(delivery.original_job_id),
-        'is_superseded', own.resends IS NOT NULL
-            AND own.publish_intended_at IS NULL
+        -- The job is a resend that never reached the publish fence, and a later resend has delivered the same file.
+        'is_superseded', lead_job.resends IS NOT NULL
+            AND lead_job.publish_intended_at IS NULL
             AND EXISTS (
                 SELECT FROM export_jobs AS later,
                        LATERAL (SELECT one FROM export_jobs AS one WHERE id = delivery.original_job_id) AS original
@@ -127,50 +142,50 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION progress_facts IS
-    'Returns the facts about how far a delivery has come. `own` is its leading job, and `latest` is its latest '
-    'problem, if it has one.';
+    'Returns the facts about how far a delivery has come. `lead_job` is its leading job, and `last_problem` is its '
+    'latest problem, if it has one.';
 
-CREATE FUNCTION file_facts(tenant uuid, key text) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION file_facts(tenant uuid, of_key text) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 DECLARE
     delivery deliveries;
-    latest problems;
+    last_problem problems;
     keys text[];
-    own export_jobs;
-    disputed uuid;
-    refused uuid;
+    lead_job export_jobs;
+    contradicted uuid;
+    partly_refused uuid;
     is_given_up boolean;
     is_abandoned_set boolean := false;
 BEGIN
-    SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
-    SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key AND NOT is_about_rows
+    SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = of_key;
+    SELECT * INTO last_problem FROM problems WHERE tenant_id = tenant AND delivery_key = of_key AND NOT is_about_rows
     ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
-    keys := key || ARRAY(SELECT delivery_key FROM members_of(delivery.original_job_id));
-    disputed := disputed_job(tenant, key, keys);
-    own := leading_job(delivery, cardinality(keys) > 1);
+    keys := of_key || ARRAY(SELECT delivery_key FROM members_of(delivery.original_job_id));
+    contradicted := disputed_job(tenant, of_key, keys);
+    lead_job := leading_job(delivery, cardinality(keys) > 1);
     -- A refused file whose rows are all being sent again needs no attention. It must not hide another file at which its
     -- set is stuck.
-    IF disputed <> own.id AND cardinality(keys) > 1 AND own.status IN ('OutcomeUnknown', 'Failed') THEN
-        IF is_wholly_sent_again(disputed)
-           AND (own.status = 'OutcomeUnknown' OR set_given_up_by(delivery.original_job_id) IS NULL)
+    IF contradicted <> lead_job.id AND cardinality(keys) > 1 AND lead_job.status IN ('OutcomeUnknown', 'Failed') THEN
+        IF is_wholly_sent_again(contradicted)
+           AND (lead_job.status = 'OutcomeUnknown' OR set_given_up_by(delivery.original_job_id) IS NULL)
         THEN
-            disputed := NULL;
+            contradicted := NULL;
         END IF;
     END IF;
     -- Only the latest problem needs to be read. If anything goes wrong with the file after a dismissal, that opens a
     -- new problem.
     is_given_up := coalesce(
-        latest.closed_as = 'dismissed' AND latest.job_id = own.id
-            AND (own.status <> 'Completed' OR latest.state = 'contradicted'),
+        last_problem.closed_as = 'dismissed' AND last_problem.job_id = lead_job.id
+            AND (lead_job.status <> 'Completed' OR last_problem.state = 'contradicted'),
         false
     );
     -- Giving up an incomplete set decides nothing about the rows that the partner refused in its delivered files, so
     -- those refusals must still be reported.
-    IF cardinality(keys) > 1 AND own.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped') THEN
+    IF cardinality(keys) > 1 AND lead_job.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped') THEN
         is_abandoned_set := EXISTS (
             SELECT FROM problems AS ended
             WHERE ended.tenant_id = tenant
-              AND ended.delivery_key = key
-              AND ended.job_id = own.id
+              AND ended.delivery_key = of_key
+              AND ended.job_id = lead_job.id
               AND ended.closed_as = 'dismissed'
               AND ended.state IN ('failed', 'rejected')
         )
@@ -180,9 +195,11 @@ BEGIN
             WHERE answered.result = 'partly_accepted'
         );
     END IF;
-    IF disputed IS NULL AND (own.status = 'Completed' OR is_abandoned_set) THEN
+    -- Finds the file whose rows the partner has refused most recently, among those that still need a decision. `OFFSET
+    -- 0` makes the planner look up each job's answer by index, before it calls the function.
+    IF contradicted IS NULL AND (lead_job.status = 'Completed' OR is_abandoned_set) THEN
         SELECT one.id
-        INTO refused
+        INTO partly_refused
         FROM jobs_with_keys(tenant, keys) AS one,
              LATERAL (
                  SELECT job_id, raised_at FROM job_answers WHERE job_id = one.id AND result = 'partly_accepted' OFFSET 0
@@ -190,9 +207,12 @@ BEGIN
         WHERE has_open_refusals(answered.job_id)
         ORDER BY answered.raised_at DESC LIMIT 1;
     END IF;
-    RETURN progress_facts(delivery, own, latest) || jsonb_build_object(
-        'job', coalesce(disputed, refused, own.id),
-        'objection', CASE WHEN disputed IS NOT NULL THEN 'to_outcome' WHEN refused IS NOT NULL THEN 'to_rows' END,
+    RETURN progress_facts(delivery, lead_job, last_problem) || jsonb_build_object(
+        'job', coalesce(contradicted, partly_refused, lead_job.id),
+        'objection', CASE
+            WHEN contradicted IS NOT NULL THEN 'to_outcome'
+            WHEN partly_refused IS NOT NULL THEN 'to_rows'
+        END,
         'is_given_up', is_given_up OR is_abandoned_set,
         'is_late', coalesce(delivery.deadline_missed, false)
     );
@@ -209,6 +229,7 @@ DECLARE
     owes boolean := false;
 BEGIN
     FOR batch IN SELECT * FROM batches_of_delivery(tenant, of_key) LOOP
+        -- `rows_dropped` counts rows that the builder received, but did not report as written.
         IF NOT has_failed AND (batch.rows_dropped > 0 OR EXISTS (SELECT FROM rows_owed_by(batch) WHERE needs_person))
         THEN
             RETURN 'need_person';
@@ -217,6 +238,7 @@ BEGIN
     END LOOP;
     IF owes THEN
         RETURN 'owed';
+    -- `batch.id` is null if the loop found no batch, so the ledger knows nothing about this delivery.
     ELSIF NOT has_failed OR batch.id IS NULL THEN
         RETURN 'none_owed';
     END IF;
@@ -225,6 +247,8 @@ BEGIN
     -- that a job's rows did not arrive, and `job_blocking_order` is the job at the head of the delivery order.
     RETURN CASE
         WHEN (
+            -- The ledger must know all rows of the file, and the file must not be an empty one. A build that broke off
+            -- (`built_at` is null) may have had rows.
             SELECT bool_and(is_accounted_for(one)) AND bool_or(rows_taken > 0 OR built_at IS NULL)
             FROM batches_of_delivery(tenant, of_key) AS one
         )
@@ -243,50 +267,51 @@ COMMENT ON FUNCTION row_facts IS
     'in another file or was written off. Otherwise it returns none_owed. `has_failed` says that the file failed or was '
     'rejected.';
 
-CREATE FUNCTION delivery_facts(tenant uuid, key text) RETURNS jsonb
+CREATE FUNCTION delivery_facts(tenant uuid, of_key text) RETURNS jsonb
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    facts jsonb := file_facts(tenant, key);
-    shown uuid := facts ->> 'job';
-    of_file text := state_of_file(facts);
+    facts jsonb := file_facts(tenant, of_key);
+    subject_job uuid := facts ->> 'job';
+    file_state text := state_of_file(facts);
 BEGIN
     -- The rows are costly to read, so each fact is read only where it can change the state.
-    IF of_file = 'contradicted' THEN
-        IF NOT is_wholly_sent_again(shown) THEN
+    IF file_state = 'contradicted' THEN
+        IF NOT is_wholly_sent_again(subject_job) THEN
             RETURN facts;
         END IF;
         -- A person has had all rows of the file sent again, so the state depends on those rows.
         facts := facts || '{"objection": "to_released_file"}';
-    ELSIF of_file NOT IN ('failed', 'rejected', 'delivered', 'nothing_to_send', 'canceled', 'dismissed') THEN
+    ELSIF file_state NOT IN ('failed', 'rejected', 'delivered', 'nothing_to_send', 'canceled', 'dismissed') THEN
         RETURN facts;
     END IF;
-    facts := facts || jsonb_build_object('rows', row_facts(tenant, key, of_file IN ('failed', 'rejected')));
-    IF of_file = 'failed' THEN
-        RETURN facts || jsonb_build_object('run_sends_rows', coalesce(is_retried_by_its_run(shown), false));
-    ELSIF of_file IN ('dismissed', 'canceled') THEN
+    facts := facts || jsonb_build_object('rows', row_facts(tenant, of_key, file_state IN ('failed', 'rejected')));
+    IF file_state = 'failed' THEN
+        RETURN facts || jsonb_build_object('run_sends_rows', coalesce(is_retried_by_its_run(subject_job), false));
+    ELSIF file_state IN ('dismissed', 'canceled') THEN
         RETURN facts || jsonb_build_object(
             'pieces_owe_rows', EXISTS (
                 SELECT FROM deliveries
                 WHERE tenant_id = tenant
-                  AND delivery_key = key
+                  AND delivery_key = of_key
                   AND CASE WHEN last_piece IS NOT NULL THEN pieces_owe_rows(original_job_id) END
             )
         );
     END IF;
     RETURN facts;
 END $$;
-COMMENT ON FUNCTION delivery_facts IS 'Returns all facts from which the state of a delivery is derived.';
+COMMENT ON FUNCTION delivery_facts IS
+    'Returns all facts from which the state of a delivery is derived. `job` is the job that the state is about.';
 GRANT EXECUTE ON FUNCTION delivery_facts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION contradicted_failures(tenant uuid, key text) RETURNS uuid[]
+CREATE FUNCTION contradicted_failures(tenant uuid, of_key text) RETURNS uuid[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN ARRAY(
         SELECT id
         FROM export_jobs AS job
         WHERE tenant_id = tenant
-          AND delivery_key = key
+          AND delivery_key = of_key
           AND status = 'Failed'
           AND (
               SELECT true FROM events
@@ -301,23 +326,29 @@ COMMENT ON FUNCTION contradicted_failures IS
 GRANT EXECUTE ON FUNCTION contradicted_failures TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION later_delivery_like(own export_jobs) RETURNS text
+CREATE FUNCTION later_delivery_like(this_job export_jobs) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    original export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(own.replaces_job_id, own.id));
+    original export_jobs := (
+        SELECT one FROM export_jobs AS one WHERE id = coalesce(this_job.replaces_job_id, this_job.id)
+    );
 BEGIN
     RETURN (
         SELECT delivery_key
         FROM (
             SELECT *
             FROM export_jobs
-            WHERE destination_id = own.destination_id AND created_at > original.created_at
+            WHERE destination_id = this_job.destination_id AND created_at > original.created_at
             ORDER BY created_at LIMIT 1000
         ) AS later
         WHERE status = 'Completed'
           AND scope = original.scope
-          AND delivery_key <> own.delivery_key
-          AND num_nonnulls(occurrence, member_of, piece_of, resends, own.member_of, own.piece_of, own.resends) = 0
+          AND delivery_key <> this_job.delivery_key
+          -- The later job must not come from a schedule (`occurrence`) or send an uploaded file (`upload_id`), and
+          -- neither job may be a member, a piece or a resend. For those, equal parameters do not suggest equal data.
+          AND num_nonnulls(
+              occurrence, member_of, piece_of, resends, this_job.member_of, this_job.piece_of, this_job.resends
+          ) = 0
           AND (
               SELECT upload_id IS NULL FROM deliveries
               WHERE tenant_id = later.tenant_id AND delivery_key = later.delivery_key

@@ -2,6 +2,8 @@
 --
 -- A row of `problems` tracks one delivery that needs attention. If it has no delivery key, it is about an expected file
 -- for which no job was created, and its state is 'missing'.
+--
+-- codes.sql explains the states. To announce a problem is to write the event that tells people about it.
 
 CREATE VIEW open_problems AS
 SELECT problem.id, problem.tenant_id, coalesce(job.destination_id, problem.destination_id) AS destination_id,
@@ -18,18 +20,22 @@ WHERE problem.closed_at IS NULL;
 COMMENT ON VIEW open_problems IS
     'The open problems, each with the present state of its delivery. One that does not need a person is about to be '
     'closed, or waits for an automatic retry or a later file. `is_announced` means that it was announced with this '
-    'state and job.';
+    'state and job. `is_late` means that the delivery has missed its deadline. `due_at` is set for an expected file, '
+    'and `raised_at` is when something last went wrong.';
 GRANT SELECT ON open_problems TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
 CREATE VIEW waiting_for_people AS
 -- An export that is empty or unusually small waits for an approval.
 SELECT 'small_export'::text AS kind, job.destination_id, job.id AS job_id, job.delivery_key AS subject
+-- `small_exports` has a row for each such job. An edit of the job voids it, by raising the job's version. With `skip`,
+-- the job ends without a file instead of waiting.
 FROM small_exports AS small
 JOIN export_jobs AS job ON job.id = small.job_id AND job.version = small.version
 WHERE job.status = 'Queued' AND NOT small.skip AND small.approved_by IS NULL
 UNION ALL
--- The job at the head of the delivery order (`job_blocking_order`) has ended undelivered, and blocks the later ones.
+-- The destination delivers its files in order, and the job at the head of that order (`job_blocking_order`) has ended
+-- undelivered and blocks the later ones. `OFFSET 0` makes the planner look up that one job by its id.
 SELECT 'order_blocked', ordered.id, job.id, job.delivery_key
 FROM destinations AS ordered,
      job_blocking_order(ordered.id) AS holder,
@@ -42,7 +48,9 @@ SELECT 'serial_held', destination_id, NULL, 'serial numbers'
 FROM serial_numbers
 WHERE serial_needs_confirmation(destination_id)
 UNION ALL
--- A schedule has recorded a problem, or a person must confirm its last run after a restore.
+-- A schedule has an open period (`problem` is set), or a person must confirm its last run after a restore. A restore or
+-- failover shows in another cluster id or timeline than the schedule has stored. The CASE calls history_is_known only
+-- then.
 SELECT 'schedule_stuck', destination_id, NULL, name
 FROM schedules, database_history() AS here
 WHERE problem IS NOT NULL
@@ -51,6 +59,7 @@ WHERE problem IS NOT NULL
            THEN NOT history_is_known(NULL, known_system, known_timeline, true)
    END
 UNION ALL
+-- A kept file waits for an approval. A set is approved as a whole, so a member is listed only if it is a replacement.
 SELECT 'approval', job.destination_id, job.id, job.delivery_key
 FROM export_jobs AS job
 JOIN kept_files AS kept ON kept.job_id = job.id
@@ -69,12 +78,13 @@ BEGIN ATOMIC
     WHERE failed.destination_id = destination
       AND failed.status = 'Failed'
       AND is_unsent(failed)
+      -- `owed_key` is the key of the job's set if it is a member of one, and otherwise the job's own key.
       AND (delivery_state(failed.tenant_id, owed_key(failed))).state NOT IN (
           'dismissed', 'rows_settled', 'rows_to_follow', 'rows_owed'
       );
 END;
 COMMENT ON FUNCTION unsent_deliveries IS
     'Returns the deliveries of a destination whose latest job failed, of which no file can have arrived, and about '
-    'which the partner has said nothing. It leaves out those that were dismissed, and those for which only their rows '
-    'still matter.';
+    'which the partner has said nothing. It leaves out those that were given up, and those for which only their rows '
+    'still matter. `original` and `latest` are the ids of the first and the last job.';
 GRANT EXECUTE ON FUNCTION unsent_deliveries TO PUBLIC;
