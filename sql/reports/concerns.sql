@@ -7,6 +7,10 @@
 -- The kinds that end in `_held` wait for a person's confirmation, usually after a database restore. 'serial_held' is
 -- about the last serial number, 'standing_order_held' about an automatic retry, and 'rows_held' about a ledger
 -- (`row_records`).
+--
+-- `why` is an optional detail, either a text or a code that host/operations/src/owed/open_concerns.rs turns into one. A
+-- retired destination is one that a person has taken out of use. A retired ledger (`retired_at`) is one whose query or
+-- row key is not used any more, and a ledger with send = "all" filters out no rows.
 
 -- Each branch must let the planner push a condition on destination_id down to its first table, so that one tenant's
 -- concerns can be read without evaluating all other destinations. An OFFSET, or a function that covers all
@@ -38,17 +42,21 @@ SELECT 'unknown_outcomes', destination_id, id, delivery_key, NULL, NULL
 FROM export_jobs
 WHERE status = 'OutcomeUnknown'
 UNION ALL
+-- Someone must fix the destination, for example after a refused credential or an unknown host key.
 SELECT 'needs_attention', id, NULL, name, attention_why, NULL
 FROM destinations
 WHERE enabled AND attention_since IS NOT NULL
 UNION ALL
+-- The recovery after a restore has disabled the destination.
 SELECT 'needs_attention', id, NULL, name, why, NULL
 FROM destinations, LATERAL (SELECT disabled_by_recovery(id) WHERE NOT enabled) AS recovery (why)
 WHERE NOT enabled AND why IS NOT NULL
 UNION ALL
+-- A retired destination still has unfinished work, such as queued jobs or owed rows.
 SELECT 'retired_owes', destination_id, NULL, concern.subject, concern.why, NULL
 FROM retirements, retirement_concerns(destination_id) AS concern
 UNION ALL
+-- A schedule's times would give several runs the same file name.
 SELECT 'schedule_stuck', destination_id, NULL, name, repeated_clash, NULL
 FROM schedules
 WHERE repeated_clash IS NOT NULL
@@ -56,6 +64,9 @@ UNION ALL
 SELECT kind, destination_id, job_id, subject, why, NULL
 FROM long_name_waits
 UNION ALL
+-- An answer needs a person, is overdue, or cannot be fetched. `why` is the answer's error, or a code before a colon.
+-- 'unmatched_part' means that a part of the answer matches no job, and 'differences' that a changed reader reads the
+-- answer differently.
 SELECT kind, destination_id, job_id, subject,
        (
            SELECT CASE
@@ -71,10 +82,11 @@ SELECT kind, destination_id, job_id, subject,
        ),
        answer_id
 FROM answer_concerns
+-- At a retired destination, a failure to fetch answers matters only while some are still expected.
 WHERE kind <> 'answers_not_fetched' OR NOT is_retired(destination_id) OR (awaited_answers(destination_id)).files > 0
 UNION ALL
 -- A ledger has an open question, such as whether a new source has the same rows. `awaited_confirmations` lists the two
--- reasons that are left out here.
+-- reasons that are left out here: a restore, and earlier files whose rows the ledger may lack.
 SELECT 'rows_question', destination_id, NULL, 'ledger', NULL, NULL
 FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all') AS keyed,
      why_rows_wait(destination_id) AS why
@@ -94,10 +106,13 @@ WHERE retired_at IS NULL
       LIMIT 1
   )
 UNION ALL
+-- A check has shown that a query cannot run. `is_certain` is false if its database merely could not be reached.
 SELECT 'query_fails', destination_id, NULL, 'next_file', fault, NULL
 FROM query_errors()
 WHERE is_certain AND (SELECT enabled FROM destinations WHERE id = destination_id)
 UNION ALL
+-- The latest build noticed that the source lags behind, or that a LIMIT cuts the query short. Notes of the kind
+-- 'source_in_doubt' are only warnings.
 SELECT kind, destination_id, NULL, 'last_build', note, NULL
 FROM source_notes
 WHERE kind <> 'source_in_doubt' AND NOT is_retired(destination_id);
@@ -106,11 +121,11 @@ GRANT SELECT ON open_concerns TO waybill_api, waybill_corrector, waybill_reader,
     waybill_worker;
 
 -- Planning the view takes longer than running it, so this function forces a generic plan, which is made only once.
-CREATE FUNCTION concerns_at(chosen uuid[])
+CREATE FUNCTION concerns_at(destination_ids uuid[])
 RETURNS TABLE (kind text, destination_id uuid, job_id uuid, subject text, why text, answer_id uuid)
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
-    RETURN QUERY SELECT * FROM public.open_concerns AS concern WHERE concern.destination_id = ANY (chosen);
+    RETURN QUERY SELECT * FROM public.open_concerns AS concern WHERE concern.destination_id = ANY (destination_ids);
 END $$;
 COMMENT ON FUNCTION concerns_at IS 'Returns the open concerns of a few destinations, which it finds by index.';
 GRANT EXECUTE ON FUNCTION concerns_at TO PUBLIC;
@@ -173,6 +188,8 @@ BEGIN
               AND setting = 'on'
               AND source NOT IN ('user', 'database user', 'client', 'session')
         ),
+        -- API tokens that have been used, and expire within two weeks or have expired. One is left out if it has been
+        -- rotated: a longer-lived token with the same name and at least the same tenants was used more recently.
         'expiring_tokens', ARRAY(
             SELECT jsonb_build_object(
                 'id', id, 'name', name, 'expires_at', expires_at, 'has_expired', expires_at < moment
@@ -192,6 +209,7 @@ BEGIN
                     AND successor.last_used_at > token.last_used_at
               )
         ),
+        -- `webhooks` has all notification channels, including mail. One without `types` subscribes to nothing.
         'refused_recipients', ARRAY(
             SELECT jsonb_build_object('address', key, 'channel', name, 'reply', value)
             FROM webhooks, jsonb_each_text(refused_recipients)
@@ -204,6 +222,7 @@ BEGIN
                 'tenant', coalesce(tenant_name, tenant_id::text),
                 'enabled', enabled,
                 'attention_why', attention_why,
+                -- The destination is unreachable: its latest connections have failed.
                 'paused', pause_failures > 0,
                 'has_windows', rules @? '$.window[0]'
             )
@@ -213,6 +232,8 @@ BEGIN
                             count(*) FILTER (WHERE status = 'Running') AS running,
                             count(*) FILTER (WHERE status = 'Delivering') AS delivering,
                             count(*) FILTER (WHERE status = 'OutcomeUnknown') AS unknown,
+                            -- The sweeper wakes a queued job whose wake-up message was lost. The doctor reports jobs
+                            -- that needed this three times.
                             count(*) FILTER (WHERE status = 'Queued' AND sweep_count >= 3) AS swept_often,
                             (
                                 array_agg(id ORDER BY greatest(created_at, not_before)) FILTER (WHERE is_due)
@@ -227,18 +248,21 @@ BEGIN
                                   AND destination_id <> ALL (behind_approval)
                                   AND coalesce(member_of, replaces_job_id, export_jobs.id)
                                       NOT IN (SELECT unnest(unapproved)) AS is_due
-                          ) AS now
+                          ) AS queue
                      WHERE destination_id = destinations.id
                        AND status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
                  ) AS jobs
             ORDER BY name
         ),
+        -- `outbox_claims` has the sending status of each outbox entry. Its channel is the broker, which carries the
+        -- wake-ups of jobs, or a notification channel. `dead` counts the entries that were given up.
         'channels', ARRAY(
             SELECT to_jsonb(live) || jsonb_build_object(
                 'name', known.name,
                 'dead', (
                     SELECT count(*) FROM outbox_claims WHERE channel = known.name AND dead_lettered_at IS NOT NULL
                 ),
+                -- Entries that were claimed more often than their failures explain, as when a dispatcher dies.
                 'reclaimed', (
                     SELECT count(*)
                     FROM outbox_claims
@@ -283,13 +307,15 @@ COMMENT ON FUNCTION installation_health IS
 GRANT EXECUTE ON FUNCTION installation_health TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
 
 CREATE VIEW awaited_confirmations AS
+-- `standing_orders` has the settings for automatic retries.
 SELECT 'standing_order_held'::text AS kind, id AS destination_id, NULL::uuid AS job_id,
        'automatic retry'::text AS subject
 FROM destinations
 WHERE id IN (SELECT destination_id FROM standing_orders) AND automatic_retry_in_recovery_mode(id)
 UNION ALL
--- A file that Waybill did not send occupies a reused name. `overtaken` means that a later job has been delivered under
--- that name since.
+-- The contract lets each file overwrite our previous one (`overwrites_last`), but a file that Waybill did not send
+-- occupies the name. `adopted_by` is a person who has allowed Waybill to replace it. `overtaken` means that a later job
+-- has been delivered under that name since.
 SELECT 'unknown_file', job.destination_id, job.id, file.name
 FROM destinations AS destination
 JOIN export_jobs AS job
@@ -297,6 +323,7 @@ JOIN export_jobs AS job
 CROSS JOIN LATERAL blocking_file(job) AS file
 WHERE destination.contract ->> 'overwrites_last' IS NOT NULL AND file.adopted_by IS NULL AND NOT file.overtaken
 UNION ALL
+-- The ledger may lack sent rows, because the database was restored or because of files that it does not know.
 SELECT 'rows_held', destination_id, NULL, why
 FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL) AS keyed,
      why_rows_wait(destination_id) AS why
@@ -324,6 +351,8 @@ SELECT 'name_taken' AS kind, job.destination_id, job.id AS job_id, owed_key(job)
 FROM name_waits AS wait
 JOIN export_jobs AS job ON job.id = wait.job_id
 JOIN destinations ON destinations.id = job.destination_id
+-- `file` describes the file that occupies the name, and is null if the job waits only for other jobs. A later attempt
+-- makes that observation void.
 WHERE job.status = 'Queued'
   AND enabled
   AND file IS NOT NULL

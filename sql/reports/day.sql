@@ -1,7 +1,14 @@
 -- Lists the deliveries that are due in a span of time, such as a day, each with its state.
 --
 -- In `export_jobs`, `occurrence` is the time of the scheduled run that created a job, and `not_before` is the earliest
--- start that was requested for it.
+-- start that was requested for it. Replacements, the members of a set (`member_of`) and pieces (`piece_of`) are not
+-- listed separately. `completed_by_pieces` marks a job that was divided into pieces, all of which have arrived.
+--
+-- An expected file is one that a destination's settings say must be delivered by a certain time. sql/states/codes.sql
+-- explains the states.
+--
+-- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays one index lookup for each
+-- outer row. `(SELECT true ...) IS NULL` is a NOT EXISTS that stays such a lookup too.
 
 CREATE FUNCTION files_due(tenants uuid[], wanted uuid[], since timestamptz, before timestamptz)
 RETURNS TABLE (
@@ -16,15 +23,15 @@ BEGIN
         FROM public.export_jobs
         WHERE wanted IS NULL AND tenant_id = ANY (tenants) AND created_at >= since AND created_at < before
         UNION ALL
-        SELECT own.*
+        SELECT at_destination.*
         FROM unnest(wanted) AS chosen (id),
              LATERAL (
                  SELECT *
                  FROM public.export_jobs
                  WHERE destination_id = chosen.id AND created_at >= since AND created_at < before
                  OFFSET 0
-             ) AS own
-        WHERE own.tenant_id = ANY (tenants)
+             ) AS at_destination
+        WHERE at_destination.tenant_id = ANY (tenants)
     ),
     -- The original job of each delivery, with its due time. The branches find the jobs that are due when they are
     -- created, those that are due at a scheduled run or a requested start, and those that are due at a deadline.
@@ -65,9 +72,10 @@ BEGIN
           AND one.occurrence IS NULL
     ),
     -- This is a shortcut. Most deliveries have one job and no problem, so their state follows from that job's status.
-    -- `plain_state` is null for the others, whose state is computed in full below. `has_debts` marks a batch that may
-    -- have owed rows.
-    judged AS MATERIALIZED (
+    -- `simple_state` is null for the others, whose state is computed in full below. Those are the deliveries with a
+    -- problem or with pieces, those whose import at the partner's API may have failed (`unread_results`), and those
+    -- that may owe rows: they have a batch with `has_debts`, or were canceled after a build had begun.
+    classified AS MATERIALIZED (
         SELECT original.*,
                CASE
                    WHEN NOT EXISTS (
@@ -90,17 +98,17 @@ BEGIN
                        WHEN 'Queued' THEN 'waiting'
                        WHEN 'Canceled' THEN 'canceled'
                    END
-               END AS plain_state
+               END AS simple_state
         FROM original
         WHERE wanted IS NULL OR original.destination_id = ANY (wanted)
     )
-    SELECT tenant_id, destination_id, due, plain_state, delivery_key, id, NULL::uuid, NULL::bigint
-    FROM judged
-    WHERE plain_state IS NOT NULL
+    SELECT tenant_id, destination_id, due, simple_state, delivery_key, id, NULL::uuid, NULL::bigint
+    FROM classified
+    WHERE simple_state IS NOT NULL
     UNION ALL
-    SELECT tenant_id, destination_id, due, now.state, delivery_key, now.job, NULL, NULL
-    FROM (SELECT * FROM judged WHERE plain_state IS NULL) AS other,
-         public.state_with_pieces(tenant_id, delivery_key) AS now
+    SELECT tenant_id, destination_id, due, computed.state, delivery_key, computed.job, NULL, NULL
+    FROM (SELECT * FROM classified WHERE simple_state IS NULL) AS other,
+         public.state_with_pieces(tenant_id, delivery_key) AS computed
     UNION ALL
     -- Expected files for which no job was created.
     SELECT missing.tenant_id, missing.destination_id, missing.due_at, coalesce(missing.closed_as, 'missing'),
@@ -112,7 +120,7 @@ BEGIN
       AND missing.due_at < before
       AND (wanted IS NULL OR missing.destination_id = ANY (wanted))
     UNION ALL
-    -- Scheduled runs that got no job.
+    -- Scheduled runs that got no job. One that a person has closed counts as given up ('dismissed').
     SELECT destinations.tenant_id, run.destination_id, run.period_end,
            CASE WHEN run.closed_at IS NULL THEN 'missing' ELSE 'dismissed' END, NULL, NULL, NULL, run.id
     FROM public.open_periods AS run

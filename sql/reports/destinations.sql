@@ -4,15 +4,23 @@
 -- and that its files are answered. host/rules/src/status/ decides from these facts whether one is violated, and
 -- `DestinationFacts` there describes them.
 --
--- `row_records` has the ledgers, and `row_debts` the owed rows. sql/ledger/ describes those tables and `row_batches`.
--- `looks` has the later checks of the partner's server, and `in_force_since` marks a destination's active version.
+-- `row_records` has the ledgers. One is unused if it has `retired_at`, and filters out no rows if its `send` is 'all'.
+-- `row_debts` has the owed rows, each with the latest batch that found it (`seen_by`) and the batch that has taken it
+-- since (`carried_by`). A batch in `row_batches` may have owed rows if it has `has_debts`, is not settled (`is_open`),
+-- or has a change that is not yet applied to its rows (`held <> applied`). `returned_at` is when its rows last became
+-- owed again. sql/ledger/ describes these tables in full.
+--
+-- A contract with small = "skip" ends a job without a file if its export is too small, which `small_exports.skip`
+-- records. `looks` has the later checks of the partner's server, and `in_force_since` marks a destination's active
+-- version. The parameter `wanted` has the ids of destinations.
 
 CREATE FUNCTION rows_awaiting_file(destination uuid) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         WITH waiting AS (
-            SELECT row_ledger.id AS ledger, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
+            SELECT row_ledger.id AS ledger_id, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
                    min(batch.id) AS first_batch,
+                   -- A row waits from when it was last found or became owed again, or its job was canceled.
                    min(greatest(batch.began_at, batch.returned_at, seen.began_at, seen.returned_at,
                                 (SELECT max(recorded_at) FROM cancellation_requests
                                  WHERE tenant_id = job.tenant_id AND job_id = job.id))) AS since
@@ -38,10 +46,11 @@ BEGIN
             'query', query, 'since', since, 'is_found_by_balance', is_found_by_balance, 'scope', selected.scope,
             'skipped_since', (
                 SELECT began_at FROM row_batches AS file
-                WHERE record_id = ledger AND scope_digest = waiting.scope_digest AND rows_taken > 0
+                WHERE record_id = ledger_id AND scope_digest = waiting.scope_digest AND rows_taken > 0
                   -- The search starts at the ledger's first batch with owed rows, because the last skipped export still
                   -- carries the rows that earlier ones owe.
-                  AND id >= least(first_batch, (SELECT min(id) FROM row_batches WHERE record_id = ledger AND has_debts))
+                  AND id >= least(first_batch,
+                                  (SELECT min(id) FROM row_batches WHERE record_id = ledger_id AND has_debts))
                   AND id > coalesce(latest.batch, 0)
                   AND CASE WHEN (SELECT skip FROM small_exports WHERE job_id = file.job_id)
                            THEN EXISTS (SELECT FROM rows_owed_by(file) WHERE NOT needs_person) END
@@ -53,12 +62,14 @@ BEGIN
                   AND NOT EXISTS (SELECT FROM jsonb_each_text(selected.scope) WHERE value <> job.scope ->> key)),
             'backlogs', coalesce(latest.backlogs, '{}'))), '[]')
         FROM waiting, LATERAL (
+            -- The last two delivered files of this scope. `rows_left` counts the due rows that a file did not take.
             SELECT array_agg(job_id ORDER BY id DESC) AS jobs, max(id) FILTER (WHERE rows_taken > 0) AS batch,
                    array_agg(CASE WHEN rows_taken >= max_rows THEN rows_left ELSE 0 END ORDER BY id DESC) AS backlogs
             FROM (SELECT * FROM row_batches AS file
-                  WHERE record_id = ledger AND scope_digest = waiting.scope_digest AND kind = 'file'
+                  WHERE record_id = ledger_id AND scope_digest = waiting.scope_digest AND kind = 'file'
                     AND batch_has_arrived(file) ORDER BY id DESC LIMIT 2) AS files
         ) AS latest, LATERAL (
+            -- The ledger stores only a digest of the scope, so its parameters are taken from the latest delivered job.
             SELECT coalesce(jsonb_object_agg(key, job.scope ->> key), '{}') AS scope
             FROM export_jobs AS job, destination_versions AS version, unnest(parameters) AS key
             WHERE job.id = latest.jobs[1] AND version.destination_id = destination AND in_force_since IS NOT NULL
@@ -67,9 +78,9 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION rows_awaiting_file IS
     'Returns one JSON object for each query and scope with owed rows that the next file should take. It says since '
-    'when they have waited, since when small exports with those rows have been skipped, and whether a job that can '
-    'take them is queued or running. `backlogs` has the number of rows that max_rows left over in each of the last two '
-    'delivered files, newest first.';
+    'when they have waited (`since`), since when small exports with those rows have been skipped (`skipped_since`), '
+    'and whether a job that can take them is queued or running (`has_job`). `backlogs` has the number of rows that '
+    'max_rows left over in each of the last two delivered files, newest first.';
 
 -- This filter must not miss a violation. Each fact that can show one, in condition_facts or in the schedules, needs a
 -- matching alternative in this WHERE clause.
@@ -96,6 +107,7 @@ GRANT EXECUTE ON FUNCTION destinations_with_conditions
 CREATE FUNCTION condition_facts(tenants uuid[], wanted uuid[]) RETURNS SETOF jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 DECLARE
+    -- A balance needs a running worker. A host counts as running if it has reported within the last 30 seconds.
     can_balance boolean := NOT installation_in_recovery_mode()
         AND EXISTS (
             SELECT FROM hosts
@@ -112,73 +124,84 @@ BEGIN
         'now', statement_timestamp(),
         'is_enabled', enabled,
         'is_retired', NOT enabled AND is_retired(id),
+        -- For a disabled destination: since when its oldest queued job has been due.
         'job_due_since', (
             SELECT min(greatest(coalesce(occurrence, created_at), not_before))
             FROM export_jobs
-            WHERE NOT enabled AND destination_id = one.id AND status = 'Queued'
+            WHERE NOT enabled AND destination_id = destination.id AND status = 'Queued'
         ),
-        'expected', (SELECT definition FROM expected_files WHERE destination_id = one.id),
+        -- The times by which the destination's settings expect a file to be delivered.
+        'expected', (SELECT definition FROM expected_files WHERE destination_id = destination.id),
         'owed', CASE WHEN rules ? 'rows' THEN rows_awaiting_file(id) ELSE '[]' END,
+        -- Without a ledger, there are no owed rows to show that data is piling up. This is when the first export since
+        -- the last delivery was skipped although it was not empty.
         'skipped_since', CASE
             WHEN contract ->> 'small' = 'skip' AND NOT EXISTS (
-                SELECT FROM row_records WHERE destination_id = one.id AND retired_at IS NULL AND send <> 'all'
+                SELECT FROM row_records WHERE destination_id = destination.id AND retired_at IS NULL AND send <> 'all'
             ) THEN (
                 SELECT min(greatest(created_at, not_before))
                 FROM export_jobs AS job
-                WHERE destination_id = one.id
+                WHERE destination_id = destination.id
                   AND status = 'Rejected'
                   AND (SELECT skip AND size > 0 FROM small_exports WHERE job_id = job.id)
                   AND created_at > (
                       SELECT coalesce(max(created_at), '-infinity')
-                      FROM export_jobs WHERE destination_id = one.id AND status = 'Completed'
+                      FROM export_jobs WHERE destination_id = destination.id AND status = 'Completed'
                   )
             )
         END,
+        -- Null unless a daily balance is configured (`balance_seconds`) and a ledger has a batch. The next balance is
+        -- awaited since the last one ended. Before the first, it is awaited since the first batch or the activation of
+        -- this version, whichever is later. `rows_changed_at` is when a balance last found that a sent row had changed.
         'balance', (
             SELECT jsonb_build_object(
                 'why_incomplete', why_incomplete,
-                'rows_changed_at', rows_changed_at(one.id),
-                'can_start', can_balance AND why_rows_wait(one.id) IS NULL,
+                'rows_changed_at', rows_changed_at(destination.id),
+                'can_start', can_balance AND why_rows_wait(destination.id) IS NULL,
                 'awaited_since', coalesce(
                     ended_at,
                     greatest(
                         first.began_at,
-                        (SELECT max(in_force_since) FROM destination_versions WHERE destination_id = one.id)
+                        (SELECT max(in_force_since) FROM destination_versions WHERE destination_id = destination.id)
                     )
                 )
             )
-            FROM row_records AS known
+            FROM row_records AS ledger
             CROSS JOIN LATERAL (
-                SELECT began_at FROM row_batches WHERE record_id = known.id ORDER BY id LIMIT 1
+                SELECT began_at FROM row_batches WHERE record_id = ledger.id ORDER BY id LIMIT 1
             ) AS first
             LEFT JOIN row_balances USING (destination_id)
-            WHERE destination_id = one.id
+            WHERE destination_id = destination.id
               AND retired_at IS NULL
               AND send <> 'all'
               AND rules -> 'rows' ? 'balance_seconds'
             ORDER BY first.began_at LIMIT 1
         ),
         'query_digest', (
-            SELECT query_digest FROM destination_versions WHERE destination_id = one.id AND in_force_since IS NOT NULL
+            SELECT query_digest FROM destination_versions
+            WHERE destination_id = destination.id AND in_force_since IS NOT NULL
         ),
-        -- The keys of jobs that were lost in a restore, and have not been created again.
+        -- The keys of the newest four jobs that were lost in a restore, and have not been created again. The recovery
+        -- has put each into the audit, with its key as `target` and its destination as `owed_to`.
         'lost_jobs', ARRAY(
             SELECT target
             FROM audit AS lost
             WHERE outcome = 'LostInRestore'
-              AND detail ->> 'owed_to' = one.id::text
-              AND (SELECT true FROM deliveries WHERE tenant_id = one.tenant_id AND delivery_key = target) IS NULL
+              AND detail ->> 'owed_to' = destination.id::text
+              AND (
+                  SELECT true FROM deliveries WHERE tenant_id = destination.tenant_id AND delivery_key = target
+              ) IS NULL
               -- If the query has no parameters but the tenant and the watermark, the ledger alone selects the rows. Any
               -- later file has then taken the rows of the lost job.
               AND NOT EXISTS (
-                  SELECT FROM row_records AS known, LATERAL (
+                  SELECT FROM row_records AS ledger, LATERAL (
                       SELECT began_at FROM row_batches
-                      WHERE record_id = known.id AND kind = 'file' ORDER BY id DESC LIMIT 1
+                      WHERE record_id = ledger.id AND kind = 'file' ORDER BY id DESC LIMIT 1
                   ) AS latest
-                  WHERE destination_id = one.id AND send <> 'all' AND latest.began_at > lost.recorded_at
+                  WHERE destination_id = destination.id AND send <> 'all' AND latest.began_at > lost.recorded_at
                     AND EXISTS (
                         SELECT FROM destination_versions
-                        WHERE destination_id = one.id AND in_force_since IS NOT NULL
+                        WHERE destination_id = destination.id AND in_force_since IS NOT NULL
                           AND parameters <@ '{tenant,delivered_until}'
                     )
               )
@@ -189,14 +212,14 @@ BEGIN
         'unclear_answers', ARRAY(
             SELECT subject
             FROM looks, jsonb_array_elements_text(last_found -> 'not_understood') AS subject
-            WHERE destination_id = one.id AND last_found ? 'not_understood'
+            WHERE destination_id = destination.id AND last_found ? 'not_understood'
             GROUP BY subject
             HAVING max(coalesce(ended_at, 'infinity')) <= statement_timestamp() - interval '7 days'
             ORDER BY max(ended_at) DESC, subject LIMIT 4
         ),
         'unanswered', CASE WHEN rules ? 'answers' THEN long_unanswered_files(id) ELSE '{}' END
     )
-    FROM destinations_among(tenants, wanted) AS one
+    FROM destinations_among(tenants, wanted) AS destination
     ORDER BY name, id;
 END $$;
 COMMENT ON FUNCTION condition_facts IS
@@ -210,7 +233,7 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 DECLARE
     -- Protection (encryption, signing or approval) can be missing only where a host serves a version other than the
     -- active one, or has refused a version. The other destinations need not be checked.
-    disputed uuid[] := ARRAY(
+    to_check uuid[] := ARRAY(
         SELECT destination_id
         FROM served_versions JOIN destination_versions USING (destination_id, digest)
         WHERE destination_id = ANY (wanted) AND in_force_since IS NULL
@@ -219,11 +242,11 @@ DECLARE
     );
 BEGIN
     RETURN QUERY
-    SELECT one,
-           EXISTS (SELECT FROM row_records WHERE destination_id = one) AND why_rows_wait(one) IS NOT NULL,
-           CASE WHEN one = ANY (disputed) THEN missing_protection(one) ELSE '{}' END,
-           (SELECT fault FROM query_errors() WHERE destination_id = one AND is_certain LIMIT 1)
-    FROM unnest(wanted) AS one;
+    SELECT one_id,
+           EXISTS (SELECT FROM row_records WHERE destination_id = one_id) AND why_rows_wait(one_id) IS NOT NULL,
+           CASE WHEN one_id = ANY (to_check) THEN missing_protection(one_id) ELSE '{}' END,
+           (SELECT fault FROM query_errors() WHERE destination_id = one_id AND is_certain LIMIT 1)
+    FROM unnest(wanted) AS one_id;
 END $$;
 COMMENT ON FUNCTION obstacles_at IS
     'Returns what makes the jobs of these destinations wait even if they are enabled: a ledger that needs a person''s '

@@ -5,6 +5,11 @@
 -- who let later jobs pass, and `job_blocking_order` returns the job at the head of that order. `standing_order_id`
 -- marks a replacement that an automatic retry has created. A kept file is a built file that is stored, for example
 -- for an approval or a resend.
+--
+-- The "conditions" of a job are these facts, and `Conditions` in host/rules/src/policy/conditions.rs describes each
+-- key. A set is sent by its own job and its members (`member_of`), one for each further file. A resend is a job that
+-- repeats the file of the job in its `resends`. A destination has a version for each change of its settings.
+-- `in_force_since` marks the active one, and `served_versions` says which ones the hosts have loaded.
 
 CREATE FUNCTION job_conditions(job export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
@@ -15,33 +20,40 @@ BEGIN
                 'now', clock_timestamp(),
                 -- The latest time for sending does not apply to a replacement that a person has created.
                 'not_after', CASE
-                    WHEN job.replaces_job_id IS NULL OR job.standing_order_id IS NOT NULL THEN key.not_after
+                    WHEN job.replaces_job_id IS NULL OR job.standing_order_id IS NOT NULL THEN delivery.not_after
                 END,
-                'deadline', key.deadline,
-                'deadline_missed', key.deadline_missed,
+                'deadline', delivery.deadline,
+                'deadline_missed', delivery.deadline_missed,
+                -- The partner's server has asked for a pause, with Retry-After.
                 'is_asked_to_wait', destination.asked_wait_until > clock_timestamp(),
                 'rows', job.row_count,
                 'piece_of', job.piece_of,
-                'pieces', CASE WHEN key.last_piece IS NOT NULL THEN public.describe_pieces(job) END,
-                'upload', public.describe_upload(key.upload_id),
+                -- `last_piece` is set for a run, and `upload_id` for a delivery of a finished file that was uploaded.
+                'pieces', CASE WHEN delivery.last_piece IS NOT NULL THEN public.describe_pieces(job) END,
+                'upload', public.describe_upload(delivery.upload_id),
                 -- The rules for kept files and approvals. Those of a destination from which the job was moved
                 -- (`carried_rules`) still apply.
                 'keeping', coalesce(
-                    (destination.rules -> 'keeping') || key.carried_rules, destination.rules -> 'keeping',
-                    key.carried_rules
+                    (destination.rules -> 'keeping') || delivery.carried_rules, destination.rules -> 'keeping',
+                    delivery.carried_rules
                 ),
+                -- The facts about the ledger, which a query with a row key has.
                 'keyed', public.row_conditions(job, destination.rules),
+                -- Set if the export was empty or unusually small. An edit of the job voids that, by raising its
+                -- version.
                 'small', (
                     SELECT to_jsonb(small)
                     FROM public.small_exports AS small
                     WHERE job_id = job.id AND version = job.version
                 ),
                 'serial', turn.serial,
+                -- The last serial number that the destination has used.
                 'last_serial', CASE WHEN job.status = 'Completed' AND turn.serial IS NOT NULL
                     THEN (public.next_serial(destination.id, turn.day)).previous END,
                 'released_by', turn.released_by,
                 'order', CASE
                     WHEN destination.rules ? 'in_order' THEN jsonb_build_object(
+                        -- After a restore, a person must confirm the last serial number.
                         'serial_held', public.serial_needs_confirmation(destination.id),
                         -- True if this delivery has ended undelivered at the head of the order, and blocks the later
                         -- ones.
@@ -54,6 +66,7 @@ BEGIN
                               END
                               AND status NOT IN ('Queued', 'Running', 'Delivering')
                         ),
+                        -- The job for which this one waits in the delivery order.
                         'ahead', (
                             SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
                             FROM public.export_jobs
@@ -70,10 +83,10 @@ BEGIN
                 END
             ) || public.kept_file_conditions(job)
         ) || public.name_wait_conditions(job)
-        FROM public.deliveries AS key
+        FROM public.deliveries AS delivery
         JOIN public.destinations AS destination ON destination.id = job.destination_id
-        LEFT JOIN public.turns AS turn ON turn.original_job_id = coalesce(job.member_of, key.original_job_id)
-        WHERE key.tenant_id = job.tenant_id AND key.delivery_key = job.delivery_key
+        LEFT JOIN public.turns AS turn ON turn.original_job_id = coalesce(job.member_of, delivery.original_job_id)
+        WHERE delivery.tenant_id = job.tenant_id AND delivery.delivery_key = job.delivery_key
     );
 END $$;
 COMMENT ON FUNCTION job_conditions IS
@@ -90,17 +103,20 @@ BEGIN
             SELECT to_jsonb(one) FROM exhausted_rates(job.destination_id) AS one ORDER BY has_room_at DESC LIMIT 1
         ),
         'sessions', exhausted_sessions(job.destination_id, NULL),
+        -- A scheduled job must be built with the queries for which it was created. If the active version has others,
+        -- this says whether a running host still has the job's own. Otherwise it is null.
         'own_query_is_served', (
             SELECT EXISTS (
                 SELECT FROM served_versions AS served
                 JOIN destination_versions AS version USING (destination_id, digest)
                 WHERE destination_id = job.destination_id
-                  AND version.query_digest = bound.query_digest
+                  AND version.query_digest = scheduled.query_digest
                   AND is_still_served(served)
             )
-            FROM scheduled_jobs AS bound
-            WHERE job_id = job.id AND awaits_query_approval(bound)
+            FROM scheduled_jobs AS scheduled
+            WHERE job_id = job.id AND awaits_query_approval(scheduled)
         ),
+        -- True if hosts serve the destination, but none of them has its active version.
         'has_only_other_bundles', (
             SELECT coalesce(bool_and(in_force_since IS NULL), false)
             FROM served_versions AS served
@@ -116,26 +132,29 @@ COMMENT ON FUNCTION claim_obstacles IS
 GRANT EXECUTE ON FUNCTION claim_obstacles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION kept_file_conditions(own export_jobs) RETURNS jsonb
+CREATE FUNCTION kept_file_conditions(this_job export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
-    kept jsonb := public.describe_kept_file(own.id);
+    kept jsonb := public.describe_kept_file(this_job.id);
     of_set uuid;
 BEGIN
-    IF kept IS NULL AND own.replaces_job_id IS NULL AND own.status IN ('Queued', 'Running') THEN
+    -- This is a shortcut for the usual case, an original job that is waiting or building and has no kept file.
+    IF kept IS NULL AND this_job.replaces_job_id IS NULL AND this_job.status IN ('Queued', 'Running') THEN
         RETURN '{}';
     END IF;
-    of_set := public.set_of(own);
+    of_set := public.set_of(this_job);
     RETURN jsonb_build_object(
         'kept', kept,
+        -- Whether an approver has refused a file of this delivery, and whether it can or must be built again.
         'unapproved_file', CASE
-            WHEN own.replaces_job_id IS NOT NULL OR own.status NOT IN ('Queued', 'Running', 'Completed')
-                THEN public.describe_unapproved_file(own)
+            WHEN this_job.replaces_job_id IS NOT NULL OR this_job.status NOT IN ('Queued', 'Running', 'Completed')
+                THEN public.describe_unapproved_file(this_job)
         END,
-        'reference', public.reference_of(own),
-        'checksum_to_approve', encode(public.checksum_to_approve(own), 'hex'),
-        'replacement_has_file', own.status NOT IN ('Queued', 'Running')
-            AND EXISTS (SELECT FROM public.file_for_replacement(own.tenant_id, own.delivery_key)),
+        'reference', public.reference_of(this_job),
+        'checksum_to_approve', encode(public.checksum_to_approve(this_job), 'hex'),
+        -- True if a replacement would send a kept file instead of building a new one.
+        'replacement_has_file', this_job.status NOT IN ('Queued', 'Running')
+            AND EXISTS (SELECT FROM public.file_for_replacement(this_job.tenant_id, this_job.delivery_key)),
         'resends', (
             SELECT jsonb_build_object(
                 'job', id,
@@ -143,12 +162,14 @@ BEGIN
                 'reason', (
                     SELECT resend_reason
                     FROM public.deliveries
-                    WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+                    WHERE tenant_id = this_job.tenant_id AND delivery_key = this_job.delivery_key
                 )
             )
             FROM public.export_jobs
-            WHERE id = own.resends
+            WHERE id = this_job.resends
         ),
+        -- The resends of this job's file, each shown by the job of its last file. For a job that is itself a resend,
+        -- these are the resends that supersede it.
         'resent_by', ARRAY(
             SELECT jsonb_build_object(
                 'job', (job).id,
@@ -157,20 +178,22 @@ BEGIN
                 'by', resend.created_by
             )
             FROM public.export_jobs AS resend,
-                 LATERAL (SELECT job FROM public.jobs_of_set(resend.id) ORDER BY place DESC LIMIT 1) AS now
-            WHERE resend.resends = coalesce(own.resends, own.replaces_job_id, own.id)
+                 LATERAL (SELECT job FROM public.jobs_of_set(resend.id) ORDER BY place DESC LIMIT 1) AS last_file
+            WHERE resend.resends = coalesce(this_job.resends, this_job.replaces_job_id, this_job.id)
               AND resend.replaces_job_id IS NULL
-              AND (own.resends IS NULL OR public.supersedes_resend(resend, own))
+              AND (this_job.resends IS NULL OR public.supersedes_resend(resend, this_job))
             ORDER BY resend.created_at
         ),
         'set', CASE
             WHEN of_set IS NOT NULL THEN (
                 SELECT jsonb_build_object(
                     'job', of_set,
-                    'place', coalesce(max(place) FILTER (WHERE (job).delivery_key = own.delivery_key), 0),
+                    -- The position of this job's file in the order in which the set is sent.
+                    'place', coalesce(max(place) FILTER (WHERE (job).delivery_key = this_job.delivery_key), 0),
+                    -- A file of the set has reached the partner, or may have.
                     'has_begun', public.set_has_begun(of_set),
                     'given_up_by', public.set_given_up_by(of_set),
-                    'is_retired', public.is_retired(own.destination_id),
+                    'is_retired', public.is_retired(this_job.destination_id),
                     'files', jsonb_agg(
                         jsonb_build_object(
                             'job', (job).id,
