@@ -3,6 +3,10 @@
 -- A destination can declare when it expects files (`[destination.expected]`). Its row in `expected_files` describes the
 -- next one: it is due at `due_at`, and a job that starts after `counts_from` counts as that file. Such a job gets the
 -- due time as its deadline. If there is no job by then, a problem without a delivery key is opened.
+--
+-- A job starts at its scheduled time (`occurrence`), or else when it is created or at the later time that was requested
+-- (`not_before`). `deliveries.deadline_missed` is null until the deadline has passed and been checked. The hosts call
+-- these functions regularly, and compute the due times.
 
 CREATE FUNCTION report_missed_deadlines() RETURNS SETOF uuid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
@@ -19,19 +23,20 @@ BEGIN
         FOR NO KEY UPDATE SKIP LOCKED
     LOOP
         -- The deadline is missed if the delivery is still owed, or if its file or one of its pieces was published late.
-        UPDATE deliveries AS key
-        SET deadline_missed = is_owed(key)
+        -- `publish_intended_at` is the time of the publish fence, and `last_piece` is set for a run.
+        UPDATE deliveries AS delivery
+        SET deadline_missed = is_owed(delivery)
             OR EXISTS (
                 SELECT FROM export_jobs
-                WHERE tenant_id = key.tenant_id
-                  AND delivery_key = key.delivery_key
-                  AND publish_intended_at > key.deadline
+                WHERE tenant_id = delivery.tenant_id
+                  AND delivery_key = delivery.delivery_key
+                  AND publish_intended_at > delivery.deadline
             )
             OR (
-                key.last_piece IS NOT NULL
+                delivery.last_piece IS NOT NULL
                 AND (
-                    SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = key.original_job_id
-                ) > key.deadline
+                    SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = delivery.original_job_id
+                ) > delivery.deadline
             ) IS TRUE
         WHERE tenant_id = due.tenant_id AND delivery_key = due.delivery_key
         RETURNING deadline_missed
@@ -52,29 +57,32 @@ COMMENT ON FUNCTION report_missed_deadlines IS
     'those deliveries.';
 GRANT EXECUTE ON FUNCTION report_missed_deadlines TO waybill_recovery;
 
-CREATE FUNCTION sync_expected_files(destination uuid, wanted jsonb) RETURNS void
+CREATE FUNCTION sync_expected_files(destination uuid, new_definition jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     -- A retired destination expects no files. Its definition is kept with the retirement instead.
-    UPDATE retirements SET expected = wanted WHERE destination_id = destination;
-    IF FOUND OR wanted IS NULL THEN
+    UPDATE retirements SET expected = new_definition WHERE destination_id = destination;
+    IF FOUND OR new_definition IS NULL THEN
         DELETE FROM expected_files WHERE destination_id = destination;
         RETURN;
     END IF;
-    INSERT INTO expected_files AS known (destination_id, definition)
-    VALUES (destination, wanted)
+    -- No file is due at or before `since`. Clearing `due_at` makes a host compute the next due time.
+    INSERT INTO expected_files AS stored (destination_id, definition)
+    VALUES (destination, new_definition)
     ON CONFLICT (destination_id) DO UPDATE
-    SET definition = wanted, since = excluded.since, due_at = NULL, counts_from = NULL
-    WHERE known.definition <> wanted;
+    SET definition = new_definition, since = excluded.since, due_at = NULL, counts_from = NULL
+    WHERE stored.definition <> new_definition;
 END $$;
 COMMENT ON FUNCTION sync_expected_files IS
-    'Stores which files a destination''s active version expects, or that it expects none if `wanted` is null. Changed '
-    'times apply only from now on.';
+    'Stores which files a destination''s active version expects, or that it expects none if `new_definition` is null. '
+    'Changed times apply only from now on. The definition is the table [destination.expected] as JSON.';
 GRANT EXECUTE ON FUNCTION sync_expected_files TO waybill_worker;
 
 CREATE FUNCTION expected_delivery(destination uuid, later_than timestamptz, until timestamptz, due timestamptz)
 RETURNS text
 LANGUAGE sql STABLE AS $$
+    -- The three branches find the jobs that start when they are created, those that start at a scheduled or requested
+    -- time, and those with this deadline. Each can use its own index.
     SELECT delivery_key
     FROM (
         SELECT *
@@ -100,6 +108,7 @@ LANGUAGE sql STABLE AS $$
           AND deadline = due
           AND destination_id = destination
     ) AS job
+    -- Replacements, members of a set, pieces and resends only continue or repeat another delivery.
     WHERE replaces_job_id IS NULL
       AND member_of IS NULL
       AND piece_of IS NULL
@@ -117,10 +126,10 @@ COMMENT ON FUNCTION expected_delivery IS
     'canceled, and that either starts after `later_than` and no later than `until`, or has `due` as its deadline.';
 GRANT EXECUTE ON FUNCTION expected_delivery TO PUBLIC;
 
-CREATE FUNCTION give_deadline(destination uuid, key text, due timestamptz) RETURNS void
+CREATE FUNCTION give_deadline(destination uuid, of_key text, due timestamptz) RETURNS void
 LANGUAGE sql AS $$
     UPDATE public.deliveries SET deadline = due
-    WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND delivery_key = key
+    WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND delivery_key = of_key
       AND deadline_missed IS NULL AND coalesce(deadline > due, true)
 $$;
 COMMENT ON FUNCTION give_deadline IS
@@ -139,6 +148,7 @@ BEGIN
     PERFORM give_deadline(destination_id, key, due_at)
     FROM expected_files, expected_delivery(destination_id, counts_from, due_at, due_at) AS key
     WHERE key IS NOT NULL;
+    -- A missing file's problem has the span in which a job counts as that file, from `counts_from` to `counts_until`.
     FOR missing IN
         SELECT problems.*, key
         FROM problems, expected_delivery(destination_id, counts_from, counts_until, due_at) AS key
@@ -170,10 +180,10 @@ CREATE FUNCTION advance_expected_file(
 ) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    passed expected_files;
+    previous expected_files;
     key text;
 BEGIN
-    SELECT * INTO passed FROM expected_files
+    SELECT * INTO previous FROM expected_files
     WHERE destination_id = destination AND definition = seen_definition AND due_at IS NOT DISTINCT FROM seen_due
       AND coalesce(due_at <= clock_timestamp(), true) AND NOT installation_in_recovery_mode()
     FOR UPDATE;
@@ -183,15 +193,16 @@ BEGIN
     UPDATE expected_files
     SET since = coalesce(due_at, since), due_at = next_due, counts_from = next_from
     WHERE destination_id = destination;
-    IF passed.due_at IS NULL THEN
+    -- A new definition has no previous due time to check.
+    IF previous.due_at IS NULL THEN
         RETURN;
     END IF;
-    key := expected_delivery(destination, passed.counts_from, next_from, passed.due_at);
+    key := expected_delivery(destination, previous.counts_from, next_from, previous.due_at);
     IF key IS NOT NULL THEN
-        PERFORM give_deadline(destination, key, passed.due_at);
+        PERFORM give_deadline(destination, key, previous.due_at);
     ELSE
         INSERT INTO problems (tenant_id, destination_id, due_at, counts_from, counts_until)
-        SELECT tenant_id, id, passed.due_at, passed.counts_from, next_from
+        SELECT tenant_id, id, previous.due_at, previous.counts_from, next_from
         FROM destinations
         WHERE id = destination AND enabled;
     END IF;
@@ -199,5 +210,6 @@ END $$;
 COMMENT ON FUNCTION advance_expected_file IS
     'Moves a destination on to its next expected file. If the file that was due has no job, it opens a problem, unless '
     'the destination is disabled. It does nothing unless the definition and the due time are still those that the '
-    'caller has read (`seen_definition`, `seen_due`), so only one host makes each step.';
+    'caller has read (`seen_definition`, `seen_due`), so only one host makes each step. The next file is due at '
+    '`next_due`, and jobs that start after `next_from` count as that file.';
 GRANT EXECUTE ON FUNCTION advance_expected_file TO waybill_recovery;

@@ -8,8 +8,14 @@
 -- - A joint incident has the nil UUID as its tenant. It combines the incidents of several tenants with the same cause,
 --   which are its parts and name it in `joint_id`.
 --
--- `incidents.announced` is null while an incident is still collecting members, and afterwards holds what was announced.
--- The table `webhooks` has all channels. Those for mail and chat have the kind 'notify'.
+-- To announce an incident is to write its event, and queue that for the subscribed channels. The table `webhooks` has
+-- all channels. Those for mail and chat have the kind 'notify'.
+--
+-- In `incidents`, `announced` is null while an incident is still collecting problems or findings, and afterwards holds
+-- the summary that was announced. `cause` is the grouping key: a message without its names and numbers, or the name of
+-- a check. `why` is the text for people, and `grown_at` is when the incident last gained a problem.
+-- `problems.incidents` lists the incidents that cannot end before that problem does. A finding is identified by its
+-- `check_name` and `subject`, and its text is in `finding`.
 
 CREATE FUNCTION lock_incidents() RETURNS void
 LANGUAGE sql AS $$
@@ -27,6 +33,7 @@ LANGUAGE sql STABLE AS $$
         'files', (array_agg(
             jsonb_build_object(
                 'tenant', problem.tenant_id,
+                -- The tenant is named only if the installation has several.
                 'tenant_name', CASE
                     WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM public.destinations)
                         THEN coalesce(destinations.tenant_name, problem.tenant_id::text)
@@ -38,6 +45,7 @@ LANGUAGE sql STABLE AS $$
                 'file', job.expected_file_name,
                 'outcome', problem.closed_as,
                 'time_zone', destinations.rules -> 'time_zone',
+                -- This is when the delivery was first requested, so it comes from the set's job or the original.
                 'created_at', (
                     SELECT created_at
                     FROM public.export_jobs
@@ -92,6 +100,7 @@ BEGIN
                     ),
                     'rows', totals -> 'rows',
                     'sums', totals -> 'sums',
+                    -- Set if the file is unusually small, or has the same content as another delivery.
                     'waits_because', coalesce(
                         (SELECT waits_because FROM kept_files WHERE job_id = (one).id),
                         (SELECT why FROM small_exports WHERE job_id = (one).id AND approved_by IS NULL)
@@ -179,28 +188,29 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION record_findings IS
     'Replaces the stored findings with `all_found`. Each new finding joins an incident of its check that has not been '
-    'announced yet, or opens one.';
+    'announced yet, or opens one. `all_found` is an array of objects with the keys check, subject, finding (the text), '
+    'advice and destinations (the ids of those that it concerns).';
 GRANT EXECUTE ON FUNCTION record_findings TO waybill_recovery;
 
 CREATE FUNCTION announce_problem(problem uuid, seen_state text, seen_job uuid, reason text, of_cause text)
 RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own open_problems;
-    joined bigint;
-    joint bigint;
+    this_problem open_problems;
+    joined_incident bigint;
+    joint_incident bigint;
 BEGIN
     PERFORM lock_incidents();
     PERFORM FROM problems WHERE id = problem FOR UPDATE;
-    SELECT * INTO own FROM open_problems
+    SELECT * INTO this_problem FROM open_problems
     WHERE id = problem AND state = seen_state AND job_id IS NOT DISTINCT FROM seen_job AND NOT is_announced;
     IF NOT FOUND THEN
         RETURN false;
     END IF;
     SELECT id, joint_id
-    INTO joined, joint
+    INTO joined_incident, joint_incident
     FROM incidents AS incident
-    WHERE tenant_id = own.tenant_id
+    WHERE tenant_id = this_problem.tenant_id
       AND cause = of_cause
       AND (
           announced IS NULL
@@ -210,13 +220,14 @@ BEGIN
           OR (
               EXISTS (
                   SELECT FROM problems
-                  WHERE incidents @> ARRAY[incident.id] AND destination_id = own.destination_id AND closed_at IS NULL
+                  WHERE incidents @> ARRAY[incident.id]
+                    AND destination_id = this_problem.destination_id AND closed_at IS NULL
               )
               AND (
                   grown_at > clock_timestamp() - interval '1 hour'
                   OR NOT EXISTS (
                       SELECT FROM export_jobs
-                      WHERE destination_id = own.destination_id
+                      WHERE destination_id = this_problem.destination_id
                         AND created_at > incident.grown_at
                         AND status = 'Completed'
                   )
@@ -225,34 +236,39 @@ BEGIN
       )
     ORDER BY id DESC LIMIT 1;
     IF FOUND THEN
-        UPDATE incidents SET grown_at = clock_timestamp() WHERE id = joined;
+        UPDATE incidents SET grown_at = clock_timestamp() WHERE id = joined_incident;
     ELSE
         INSERT INTO incidents (tenant_id, cause, state, why)
-        VALUES (own.tenant_id, of_cause, seen_state, reason)
+        VALUES (this_problem.tenant_id, of_cause, seen_state, reason)
         RETURNING id
-        INTO joined;
+        INTO joined_incident;
     END IF;
+    -- The problem is added to its incident, and to that incident's joint one if there is any. They are removed from the
+    -- array first, so that neither appears twice.
     UPDATE problems
-    SET state = seen_state, job_id = seen_job, why = reason, destination_id = own.destination_id,
-        incidents = array_remove(array_remove(incidents, joined), joint) || array_remove(ARRAY[joint, joined], NULL)
+    SET state = seen_state, job_id = seen_job, why = reason, destination_id = this_problem.destination_id,
+        incidents = array_remove(array_remove(incidents, joined_incident), joint_incident)
+            || array_remove(ARRAY[joint_incident, joined_incident], NULL)
     WHERE id = problem;
     PERFORM announce(
-        'problem.opened', own.tenant_id, own.destination_id, seen_job,
-        jsonb_build_object('delivery_key', own.delivery_key, 'problem', problem, 'state', seen_state, 'why', reason)
+        'problem.opened', this_problem.tenant_id, this_problem.destination_id, seen_job,
+        jsonb_build_object(
+            'delivery_key', this_problem.delivery_key, 'problem', problem, 'state', seen_state, 'why', reason
+        )
     );
     RETURN true;
 END $$;
 COMMENT ON FUNCTION announce_problem IS
     'Announces a problem, and adds it to the incident of its cause. Returns false, and does nothing, if it is already '
-    'announced or its state or job differs from what the watcher saw. `reason` is the sentence for people, and '
-    '`of_cause` is the cause without names and numbers, by which problems are grouped.';
+    'announced or its state or job differs from what the watcher saw (`seen_state`, `seen_job`). `reason` is the '
+    'sentence for people, and `of_cause` is the cause without names and numbers, by which problems are grouped.';
 GRANT EXECUTE ON FUNCTION announce_problem TO waybill_recovery;
 
-CREATE FUNCTION message_type(event_type text, incident jsonb) RETURNS text
+CREATE FUNCTION message_type(event_type text, summary jsonb) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE
         -- A request for an approval is not a failure, so no message is sent when it ends.
-        WHEN incident ? 'approvals' THEN CASE event_type WHEN 'incident.opened' THEN 'approval.requested' END
+        WHEN summary ? 'approvals' THEN CASE event_type WHEN 'incident.opened' THEN 'approval.requested' END
         ELSE event_type
     END
 $$;
@@ -260,36 +276,39 @@ COMMENT ON FUNCTION message_type IS
     'Returns the type to which a mail or chat channel must subscribe to get this event of an incident, or null if no '
     'such channel gets it.';
 
-CREATE FUNCTION announce_incident(what text, incident incidents, told jsonb) RETURNS bigint
+CREATE FUNCTION announce_incident(event_type text, incident incidents, summary jsonb) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
     nil_id constant uuid := '00000000-0000-0000-0000-000000000000';
     tenant uuid := coalesce(incident.tenant_id, nil_id);
     event bigint;
 BEGIN
+    -- The event is filed under the incident's first file, if it has one. `subjects` is kept only for matching snoozes
+    -- when the incident ends, and is not sent.
     INSERT INTO events (type, tenant_id, destination_id, job_id, detail)
-    VALUES (what, tenant, coalesce((told #>> '{files,0,destination}')::uuid, nil_id), (told #>> '{files,0,job}')::uuid,
-            jsonb_build_object('why', incident.why, 'incident', told - 'subjects'))
+    VALUES (event_type, tenant, coalesce((summary #>> '{files,0,destination}')::uuid, nil_id),
+            (summary #>> '{files,0,job}')::uuid,
+            jsonb_build_object('why', incident.why, 'incident', summary - 'subjects'))
     RETURNING id INTO event;
     PERFORM add_to_channel(event, kind || ':' || name) FROM webhooks
     WHERE coalesce(tenant_id, tenant) = tenant
       AND CASE kind
-          WHEN 'notify' THEN message_type(what, told) = ANY (types) AND incident.joint_id IS NULL
-          ELSE what = ANY (types) AND incident.tenant_id IS DISTINCT FROM nil_id
+          WHEN 'notify' THEN message_type(event_type, summary) = ANY (types) AND incident.joint_id IS NULL
+          ELSE event_type = ANY (types) AND incident.tenant_id IS DISTINCT FROM nil_id
       END;
     RETURN event;
 END $$;
 COMMENT ON FUNCTION announce_incident IS
-    'Writes an event of type `what` for an incident, with the summary `told`, queues it for the subscribed channels, '
-    'and returns its id. Mail and chat get a joint incident instead of its parts, and webhooks get only the parts.';
+    'Writes an event for an incident, queues it for the subscribed channels, and returns its id. `summary` is built by '
+    'announce_incidents. Mail and chat get a joint incident instead of its parts, and webhooks get only the parts.';
 
-CREATE FUNCTION announce_incidents(quiet interval, longest interval) RETURNS void
+CREATE FUNCTION announce_incidents(quiet_period interval, max_delay interval) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     nil_id constant uuid := '00000000-0000-0000-0000-000000000000';
     incident incidents;
     summary jsonb;
-    due text[];
+    due_causes text[];
 BEGIN
     IF NOT EXISTS (SELECT FROM incidents) THEN
         RETURN;
@@ -303,6 +322,8 @@ BEGIN
         RETURNING *
     LOOP
         CONTINUE WHEN incident.announced IS NULL;
+        -- `outcomes` counts how the problems were closed. For findings, it counts those that ended only because a
+        -- person snoozed them ('acknowledged'), so that the message does not call them fixed.
         summary := incident.announced || jsonb_build_object(
             'outcomes', coalesce(
                 (
@@ -329,20 +350,20 @@ BEGIN
         END IF;
         PERFORM announce_incident('incident.closed', incident, summary);
     END LOOP;
-    due := ARRAY(
+    due_causes := ARRAY(
         SELECT cause
         FROM incidents
         -- Nothing is announced in recovery mode, because a file that is recorded as failed may have been delivered in
         -- the lost time.
         WHERE announced IS NULL AND tenant_id IS NOT NULL AND NOT installation_in_recovery_mode()
         GROUP BY cause
-        HAVING min(opened_at) <= clock_timestamp() - longest OR max(grown_at) <= clock_timestamp() - quiet
+        HAVING min(opened_at) <= clock_timestamp() - max_delay OR max(grown_at) <= clock_timestamp() - quiet_period
     );
     -- If several tenants have an incident with a cause that is due, combine them into a joint incident.
     WITH joint AS (
         INSERT INTO incidents (tenant_id, cause, state, why)
         SELECT nil_id, cause, min(state), min(why) FROM incidents
-        WHERE announced IS NULL AND tenant_id <> nil_id AND cause = ANY (due) GROUP BY cause HAVING count(*) > 1
+        WHERE announced IS NULL AND tenant_id <> nil_id AND cause = ANY (due_causes) GROUP BY cause HAVING count(*) > 1
         RETURNING id, cause),
     part AS (
         UPDATE incidents SET joint_id = joint.id FROM joint
@@ -350,11 +371,13 @@ BEGIN
         RETURNING incidents.id, joint_id)
     UPDATE problems SET incidents = ARRAY(SELECT joint_id FROM part WHERE part.id = ANY (incidents)) || incidents
     WHERE incidents && ARRAY(SELECT id FROM part) AND EXISTS (SELECT FROM part);
+    -- Last, announce the incidents that are due.
     FOR incident IN
         SELECT *
         FROM incidents
         WHERE announced IS NULL
-          AND CASE WHEN tenant_id IS NULL THEN opened_at <= clock_timestamp() - longest ELSE cause = ANY (due) END
+          AND CASE WHEN tenant_id IS NULL THEN opened_at <= clock_timestamp() - max_delay
+                   ELSE cause = ANY (due_causes) END
         ORDER BY id
     LOOP
         IF incident.tenant_id IS NULL THEN
@@ -383,13 +406,14 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION announce_incidents IS
     'Announces the end of each incident that is over, and the beginning of each one that is due. An incident is due '
-    'once it is older than `longest`, or if it is about problems and has gained none for the time `quiet`. An event '
+    'once it is older than `max_delay`, or if it is about problems and has gained none for `quiet_period`. An event '
     'about the installation has the nil UUID as its tenant and destination.';
 GRANT EXECUTE ON FUNCTION announce_incidents TO waybill_recovery;
 
 CREATE FUNCTION announce_open_incidents() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    -- These are the event types to which the channel has just subscribed. For a new channel, OLD is null.
     added text[] := ARRAY(SELECT unnest(NEW.types) EXCEPT SELECT unnest(OLD.types) WHERE OLD.kind = 'notify');
 BEGIN
     IF added <> '{}' THEN

@@ -5,6 +5,10 @@
 --
 -- The mark is `quotes.is_overdue`. That table has the identifiers by which an answer can name a job, and the mark is on
 -- the row for the job's delivery key. `answer_folders.overdue_noted_until` says up to which due time the marks are set.
+--
+-- `answer_waits` returns a row for each sent file and reader. The answer is due a `period` after `sent_at`, and
+-- `began_at` is when Waybill began to fetch answers for that reader. Files that were sent earlier are never marked.
+-- `quotes.authorized_at` is when a job passed cutoff 2.
 
 CREATE FUNCTION answer_due_at(destination uuid, of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -21,6 +25,7 @@ DECLARE
     since timestamptz;
     until timestamptz;
 BEGIN
+    -- A day's delay does no harm, because the marks are needed only once an answer is a week overdue.
     SELECT destination_id, coalesce(overdue_noted_until, began_at)
     INTO destination, since
     FROM answer_folders
@@ -32,7 +37,8 @@ BEGIN
         RETURN false;
     END IF;
     until := least(since + interval '7 days', statement_timestamp());
-    -- Once the marks have caught up with the present, clear those of jobs that have been answered since.
+    -- Once the marks have caught up with the present, clear those of jobs that have been answered since. Only the
+    -- newest 5,000 are checked, to keep the statement short.
     UPDATE quotes SET is_overdue = NULL WHERE kind = 'key' AND job_id = ANY (ARRAY(
         SELECT job_id FROM (SELECT job_id FROM quotes WHERE destination_id = destination AND is_overdue
                             AND until = statement_timestamp() ORDER BY authorized_at DESC LIMIT 5000) AS marked
@@ -57,6 +63,8 @@ DECLARE
         WHERE is_retired(destination) AND target = destination::text AND action = 'retire_destination'
           AND recorded_at < statement_timestamp()), week_ago);
 BEGIN
+    -- A mark may be out of date, so each job is checked again. `OFFSET 0` keeps that check outside the sorted subquery,
+    -- so that it stops after four files.
     RETURN ARRAY(
         SELECT delivery_key
         FROM (SELECT job_id FROM quotes WHERE destination_id = destination AND is_overdue AND authorized_at < week_ago

@@ -1,8 +1,12 @@
 -- Closes and dismisses problems.
 --
 -- A row of `problems` tracks a delivery that needs attention. It stays open until the delivery is no longer owed, or a
--- person dismisses it. sql/triggers/problems.sql opens problems, and incidents.sql announces them. `why` is null until
--- a problem has been announced, and `raised_at` is when something last went wrong.
+-- person dismisses it, which means to give the delivery up. sql/triggers/problems.sql opens problems, and incidents.sql
+-- announces them, by writing an event. `why` is null until a problem has been announced, and `raised_at` is when
+-- something last went wrong. `is_about_rows` marks a problem that concerns only owed rows.
+--
+-- The view `open_problems` adds each delivery's present state, which sql/states/codes.sql explains. The files of a set
+-- share one problem, under the set's delivery key, which `owed_key` returns.
 
 CREATE FUNCTION announce_closed_problem(closed problems) RETURNS void
 LANGUAGE sql AS $$
@@ -20,7 +24,8 @@ DECLARE
     ended record;
     problem problems;
 BEGIN
-    -- A delivery's state depends on its owed rows, so first update the ledgers (`row_records`) that have any.
+    -- A delivery's state depends on its owed rows, so first update the ledgers (`row_records`) that may have any
+    -- (`has_debts`).
     PERFORM update_owed_rows(id)
     FROM (
         SELECT id
@@ -28,7 +33,7 @@ BEGIN
         WHERE id = ANY (ARRAY(SELECT record_id FROM row_batches WHERE has_debts))
         ORDER BY id
         FOR NO KEY UPDATE SKIP LOCKED
-    ) AS known;
+    ) AS ledger;
     -- If the file itself was dismissed earlier, this open problem was about its owed rows, and those are settled.
     FOR ended IN
         SELECT id, raised_at, job_id, CASE state WHEN 'dismissed' THEN 'rows_settled' ELSE state END AS state
@@ -58,36 +63,41 @@ COMMENT ON FUNCTION close_problems IS
 GRANT EXECUTE ON FUNCTION close_problems TO waybill_recovery;
 
 CREATE FUNCTION dismiss_problem(
-    tenant uuid, named uuid, person text, reason text, OUT outcome text, OUT found_state text, OUT found_job uuid
+    tenant uuid, problem_or_job uuid, person text, reason text,
+    OUT outcome text, OUT found_state text, OUT found_job uuid
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    key text := (SELECT owed_key(one) FROM export_jobs AS one WHERE tenant_id = tenant AND id = named);
+    of_key text := (SELECT owed_key(one) FROM export_jobs AS one WHERE tenant_id = tenant AND id = problem_or_job);
     of_set uuid;
     problem problems;
-    needs_one boolean;
+    needs_attention boolean;
 BEGIN
     SELECT * INTO problem
     FROM problems
-    WHERE tenant_id = tenant AND closed_at IS NULL AND (id = named OR delivery_key = key)
+    WHERE tenant_id = tenant AND closed_at IS NULL AND (id = problem_or_job OR delivery_key = of_key)
     FOR UPDATE;
-    SELECT state, job_id, needs_person INTO found_state, found_job, needs_one FROM open_problems WHERE id = problem.id;
+    SELECT state, job_id, needs_person INTO found_state, found_job, needs_attention
+    FROM open_problems WHERE id = problem.id;
     of_set := (SELECT member_of FROM export_jobs WHERE id = found_job);
-    IF NOT coalesce(needs_one, false) THEN
+    IF NOT coalesce(needs_attention, false) THEN
         outcome := 'NothingToDismiss';
     ELSIF found_state = 'unknown' THEN
         outcome := 'OutcomeUnknown';
     ELSIF found_state = 'rows_owed' THEN
         outcome := 'RowsOwed';
-    ELSIF named NOT IN (problem.id, found_job, coalesce(of_set, found_job)) THEN
-        -- The problem is about another job than the named one, so the person may not know what has happened since.
+    ELSIF problem_or_job NOT IN (problem.id, found_job, coalesce(of_set, found_job)) THEN
+        -- The problem is about another job than the given one, so the person may not know what has happened since.
         outcome := 'AnotherJob';
-    ELSIF named = of_set
+    ELSIF problem_or_job = of_set
        AND (SELECT status FROM export_jobs WHERE id = found_job) = 'Completed'
        AND EXISTS (SELECT FROM row_records WHERE destination_id = problem.destination_id)
-       AND NOT EXISTS (SELECT FROM export_jobs WHERE tenant_id = tenant AND delivery_key = key AND status = 'Completed')
+       AND NOT EXISTS (
+           SELECT FROM export_jobs WHERE tenant_id = tenant AND delivery_key = of_key AND status = 'Completed'
+       )
     THEN
-        -- Ending an incomplete set must not write off the rows that were refused in one of its files.
+        -- The person has named an incomplete set, but the problem is about one of its delivered files. Ending the set
+        -- must not write off the rows that the partner refused in that file.
         outcome := 'AnotherJob';
     ELSE
         outcome := 'Dismissed';
@@ -102,6 +112,7 @@ BEGIN
             jsonb_build_object('reason', reason)
         );
         PERFORM announce_closed_problem(problem);
+        -- If the job is a member of a set, the set's queued jobs must notice the decision.
         PERFORM wake_set(of_set);
         -- A contradiction of one job hides what has gone wrong with another job of the delivery. If that still needs
         -- attention, it gets a new problem.
@@ -116,8 +127,8 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION dismiss_problem IS
-    'Records a person''s decision that nobody needs to act on a problem. It changes no job. `named` is the id of the '
-    'problem or of its job. The outcome is Dismissed, or AnotherIsOpen if the dismissal has uncovered another problem '
-    'of the delivery. The other outcomes change nothing: NothingToDismiss, OutcomeUnknown (the job must be settled), '
-    'RowsOwed (its owed rows need a decision) and AnotherJob (the problem is about `found_job` instead).';
+    'Records a person''s decision that nobody needs to act on a problem. It changes no job. `problem_or_job` is the id '
+    'of the problem or of its job. The outcome is Dismissed, or AnotherIsOpen if the dismissal has uncovered another '
+    'problem of the delivery. The other outcomes change nothing: NothingToDismiss, OutcomeUnknown (the job must be '
+    'settled), RowsOwed (its owed rows need a decision) and AnotherJob (the problem is about `found_job` instead).';
 GRANT EXECUTE ON FUNCTION dismiss_problem TO waybill_api;
