@@ -4,6 +4,8 @@
 -- `row_amounts` has the amount of each row in a batch of the ledger. `row_sums` has their subtotals, for each chunk of
 -- 1,024 positions, each currency and each number of decimal places.
 
+-- Sequential scans are off because PostgreSQL caches the plan, and one that was made while `row_sums` was small would
+-- scan the whole table each time.
 CREATE FUNCTION update_row_sums() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$
@@ -13,6 +15,7 @@ DECLARE
 BEGIN
     WITH updated AS (
         INSERT INTO row_sums AS stored (batch_id, chunk, currency, decimals, rows, amount)
+        -- Shifting by 10 bits divides the position by 1,024.
         SELECT batch_id, position >> 10, currency, scale(amount), direction * count(*), direction * sum(amount)
         FROM changed_amounts
         GROUP BY 1, 2, 3, 4
@@ -21,6 +24,7 @@ BEGIN
         RETURNING ctid, rows
     )
     SELECT array_agg(ctid) INTO emptied FROM updated WHERE rows = 0;
+    -- A subtotal without rows is deleted. That needs a second statement, because one cannot change a row twice.
     IF emptied IS NOT NULL THEN
         DELETE FROM row_sums WHERE ctid = ANY (emptied);
     END IF;

@@ -1,4 +1,6 @@
 -- Writes an event when a job is created, and another if it is a replacement that needs an approval.
+--
+-- To announce something is to write its event (sql/events/announcements.sql).
 
 CREATE FUNCTION announce_job() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

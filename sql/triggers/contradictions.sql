@@ -10,7 +10,7 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION review_rows_after_contradiction IS
-    'Reviews the rows of the delivery that a job.contradicted event is about.';
+    'Recomputes which rows count as sent, for the delivery that a job.contradicted event is about.';
 
 CREATE TRIGGER review_contradicted AFTER INSERT ON events
 FOR EACH ROW WHEN (NEW.type = 'job.contradicted')

@@ -41,27 +41,37 @@ DECLARE
     is_in_attempt boolean := NEW.status IN ('Running', 'Delivering');
 BEGIN
     IF has_new_status THEN
+        -- The next job of its set or run may be able to start.
         IF NOT is_in_attempt THEN
             PERFORM advance_set(OLD, NEW);
         END IF;
         PERFORM announce_state(NEW);
-        -- Recording that a file has arrived does not take back the partner's refusal of it.
+        -- Recording that a file has arrived does not take back the partner's refusal of it, so that refusal contradicts
+        -- the new status. The last argument says that the evidence is a refusal.
         IF NEW.status = 'Completed' AND OLD.status IN ('OutcomeUnknown', 'Failed') THEN
             PERFORM announce_contradiction(job_id, 'The partner refused this file.', true)
             FROM job_answers WHERE job_id = NEW.id AND result = 'refused';
         END IF;
     END IF;
+    -- A kept file is outdated if the edit changed the job's scope or destination. A purge, which erases the job's data,
+    -- does not count as such an edit.
     IF is_edited AND NEW.purged_at IS NULL THEN
         PERFORM discard_kept_file(OLD, NEW);
     END IF;
+    -- Jobs that need the same file name queue for it. A job leaves that queue when it ends, or when an edit may have
+    -- changed its name.
     IF is_edited OR (has_new_status AND NOT is_in_attempt AND NEW.status <> 'Queued') THEN
         PERFORM end_name_wait(NEW);
     END IF;
+    -- A job takes its position in the delivery order when it is claimed. When it ends or moves to another destination,
+    -- the next job may get its turn.
     IF (has_new_status AND NEW.status NOT IN ('Queued', 'Delivering')) OR NEW.destination_id <> OLD.destination_id THEN
         PERFORM keep_order(OLD, NEW);
     END IF;
     IF OLD.status = 'Running' AND NEW.status = 'Delivering' THEN
         PERFORM index_identifiers_at_cutoff(NEW);
+    -- A recorded outcome has changed, or this replacement has found the original's file at the partner
+    -- ('OriginalDelivered'). Either can change which rows count as sent.
     ELSIF has_new_status
        AND (OLD.status IN ('Completed', 'Failed', 'OutcomeUnknown') OR NEW.failure_reason = 'OriginalDelivered')
     THEN
@@ -71,7 +81,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION after_job_change IS
     'Reacts to a job''s new status or to an edit. It announces the status, wakes the jobs that wait for this one, '
-    'discards an outdated kept file, indexes the identifiers that answers can quote, and reviews the rows after a '
+    'discards an outdated kept file, indexes the identifiers that answers can quote, and updates the ledger after a '
     'correction.';
 
 CREATE TRIGGER follow_job AFTER UPDATE OF status, version, destination_id ON export_jobs

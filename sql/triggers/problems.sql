@@ -6,22 +6,23 @@
 CREATE FUNCTION open_problem() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = NEW.job_id);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = NEW.job_id);
 BEGIN
     -- A cancellation is not a problem, unless it is an approver's refusal of the file, which leaves the delivery owed.
-    IF NEW.type = 'job.ended' AND NEW.detail ->> 'status' = 'Canceled' AND NOT is_refused(own) THEN
+    IF NEW.type = 'job.ended' AND NEW.detail ->> 'status' = 'Canceled' AND NOT is_refused(this_job) THEN
         RETURN NULL;
     END IF;
-    -- A delivery that was dismissed or has arrived gets no new problem merely because its deadline passes, or because
-    -- the remaining files of its set are rejected.
-    IF (NEW.type = 'job.deadline_missed' OR own.rejection ->> 'code' = 'set_incomplete')
-       AND state_of_file(file_facts(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
+    -- A delivery that was given up ('dismissed') or has arrived gets no new problem merely because its deadline passes,
+    -- or because the remaining files of its set are rejected ('set_incomplete').
+    IF (NEW.type = 'job.deadline_missed' OR this_job.rejection ->> 'code' = 'set_incomplete')
+       AND state_of_file(file_facts(NEW.tenant_id, owed_key(this_job))) IN ('dismissed', 'delivered') THEN
         RETURN NULL;
     END IF;
-    -- If a problem is already open, the update locks it and sets `raised_at`. That keeps `close_problems` from closing
-    -- it because of the state that the delivery had before this event.
+    -- If a problem is already open, the update locks it and sets `raised_at`, the time when something last went wrong.
+    -- That keeps `close_problems` from closing it because of the state that the delivery had before this event.
+    -- Clearing `is_about_rows` says that the problem concerns the file, and not only its owed rows.
     INSERT INTO problems (tenant_id, destination_id, delivery_key)
-    VALUES (NEW.tenant_id, NEW.destination_id, owed_key(own))
+    VALUES (NEW.tenant_id, NEW.destination_id, owed_key(this_job))
     ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
     SET raised_at = excluded.raised_at, is_about_rows = false;
     RETURN NULL;
