@@ -4,19 +4,20 @@
 -- reports, so the two commit together. The same transaction puts the event into the outbox for each subscribed channel.
 -- A channel is a webhook, mail or chat, and the table `webhooks` lists all of them.
 
-CREATE FUNCTION announce(what text, tenant uuid, destination uuid, job uuid, about jsonb) RETURNS void
+CREATE FUNCTION announce(event_type text, tenant uuid, destination uuid, job uuid, event_detail jsonb) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
     event bigint;
 BEGIN
     INSERT INTO events (type, tenant_id, destination_id, job_id, detail)
-    VALUES (what, tenant, destination, job, about) RETURNING id INTO event;
+    VALUES (event_type, tenant, destination, job, event_detail) RETURNING id INTO event;
+    -- A channel without a tenant gets the events of all tenants.
     PERFORM add_to_channel(event, kind || ':' || name)
     FROM webhooks
-    WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant;
+    WHERE event_type = ANY (types) AND coalesce(tenant_id, tenant) = tenant;
 END $$;
 COMMENT ON FUNCTION announce IS
-    'Writes an event of type `what` with the detail `about`, and an outbox row for each channel that subscribes to it.';
+    'Writes an event, and an outbox row for each channel that subscribes to its type and tenant.';
 
 CREATE FUNCTION announce_attention() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -38,8 +39,9 @@ SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
            'tenant', event.tenant_id, 'destination', event.destination_id, 'job', event.job_id,
            'destination_name', (SELECT name FROM destinations WHERE id = event.destination_id),
            'file', (
-               -- A job gets `expected_file_name` only at cutoff 2. For a piece, the name of its kept file is used until
-               -- then, because only the name tells a reader which piece it is, such as which purchase order.
+               -- A job gets `expected_file_name` only at cutoff 2. For a piece, which has a `piece_value`, the name of
+               -- its kept file is used until then, because only the name tells people which piece it is, such as which
+               -- purchase order.
                SELECT coalesce(
                    job.expected_file_name,
                    (
@@ -55,7 +57,8 @@ SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
            )) AS data
 FROM events AS event;
 COMMENT ON VIEW event_data IS
-    'The events as their readers get them. The names of the destination and the file are those at the time of reading.';
+    'The events as the API and the channels show them. The names of the destination and the file are those at the time '
+    'of reading.';
 GRANT SELECT ON event_data TO waybill_api, waybill_dispatcher, waybill_reader;
 
 CREATE FUNCTION add_to_channel(event bigint, of_channel text) RETURNS uuid
@@ -63,11 +66,14 @@ LANGUAGE plpgsql AS $$
 DECLARE
     message uuid := gen_random_uuid();
 BEGIN
+    -- The kind 'Webhook' is used for mail and chat too. `outbox_claims` tracks the sending of the entry.
     INSERT INTO outbox (message_id, kind, event_id, created_at) VALUES (message, 'Webhook', event, clock_timestamp());
     INSERT INTO outbox_claims (message_id, channel, ready_at) VALUES (message, of_channel, clock_timestamp());
     RETURN message;
 END $$;
-COMMENT ON FUNCTION add_to_channel IS 'Puts an event into the outbox for one channel, and returns the id of the entry.';
+COMMENT ON FUNCTION add_to_channel IS
+    'Puts an event into the outbox for one channel, and returns the id of the entry. A channel is named webhook:NAME '
+    'or, for mail and chat, notify:NAME.';
 
 CREATE FUNCTION latest_contradiction(job uuid) RETURNS text
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

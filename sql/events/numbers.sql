@@ -1,9 +1,10 @@
 -- Gives events their positions in the stream that clients follow.
 --
--- Transactions do not commit in the order of their events' ids, so a reader that followed the ids could miss an event.
--- Positions are therefore assigned after the commit, and a reader that follows them misses none.
+-- Transactions do not commit in the order of their events' ids, so a client that followed the ids could miss an event.
+-- Positions are therefore assigned after the commit, and a client that follows them misses none. The single row of
+-- `event_stream` has the highest position so far.
 
-CREATE FUNCTION number_events(most integer) RETURNS bigint
+CREATE FUNCTION number_events(max_count integer) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     last bigint;
@@ -14,22 +15,24 @@ BEGIN
     END IF;
     -- This lock lets only one host at a time assign positions, so that they become visible in ascending order.
     SELECT last_position INTO last FROM event_stream FOR UPDATE;
+    -- All these positions are null. Sorting by them anyway lets the index on (position, id) supply the order.
     UPDATE events SET position = last + next.number
     FROM (SELECT id, row_number() OVER (ORDER BY id) AS number
-          FROM (SELECT id FROM events WHERE position IS NULL ORDER BY position, id LIMIT most) AS page) AS next
+          FROM (SELECT id FROM events WHERE position IS NULL ORDER BY position, id LIMIT max_count) AS page) AS next
     WHERE events.id = next.id;
     GET DIAGNOSTICS numbered = ROW_COUNT;
     UPDATE event_stream SET last_position = last + numbered;
     RETURN last + numbered;
 END $$;
 COMMENT ON FUNCTION number_events IS
-    'Gives positions to committed events, up to `most` of them, and returns the highest position so far.';
+    'Gives positions to committed events, up to `max_count` of them, and returns the highest position so far.';
 
-CREATE FUNCTION advance_events(most integer) RETURNS bigint
+CREATE FUNCTION advance_events(max_count integer) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    -- This is the PostgreSQL cluster's system identifier and its present timeline.
     here record := database_history();
-    last bigint := number_events(most);
+    last bigint := number_events(max_count);
 BEGIN
     -- After a failover, positions may be assigned a second time. `event_timelines` records up to which position the
     -- cursors of each PostgreSQL timeline are valid. The check keeps a poll that finds nothing new from writing.
@@ -41,6 +44,6 @@ BEGIN
     RETURN last;
 END $$;
 COMMENT ON FUNCTION advance_events IS
-    'Gives positions to committed events, up to `most` of them. It records the highest position for the present '
+    'Gives positions to committed events, up to `max_count` of them. It records the highest position for the present '
     'timeline, and returns it.';
 GRANT EXECUTE ON FUNCTION advance_events TO waybill_api;
