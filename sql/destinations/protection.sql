@@ -3,6 +3,9 @@
 -- Hosts can serve different versions of a destination, for example during a rollout. No host may send a file with less
 -- protection than the active version has, or than another running host asks for. The active version is the row of
 -- `destination_versions` that has `in_force_since`, and `served_versions` lists the version that each host serves.
+--
+-- A version's `revision` is the number in its partner.toml, or 0 if that has none. `chosen_at` is null if the version
+-- was never active.
 
 CREATE FUNCTION protection_of(description jsonb) RETURNS text[] LANGUAGE sql IMMUTABLE
     RETURN array_remove(ARRAY[
@@ -13,8 +16,9 @@ CREATE FUNCTION protection_of(description jsonb) RETURNS text[] LANGUAGE sql IMM
         CASE WHEN description ->> 'rules.approval' = 'true' THEN 'approval' END
     ], NULL);
 COMMENT ON FUNCTION protection_of IS
-    'Returns which of encryption, signing and approval a version of a destination has. description holds its settings '
-    'as flat keys, as in destination_versions.';
+    'Returns which of encryption, signing and approval a version of a destination has. description is '
+    'destination_versions.description, which maps the dotted path of each setting to its value as text. Encryption is '
+    'either OpenPGP (recipients) or a ZIP password.';
 GRANT EXECUTE ON FUNCTION protection_of TO PUBLIC;
 
 CREATE FUNCTION protection_gaps(destination uuid) RETURNS TABLE (version_digest text, missing text[])
@@ -22,8 +26,8 @@ LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
     WITH active AS (
-        SELECT description, chosen_at, own.revision, own.rules
-        FROM public.destination_versions JOIN public.destinations AS own ON own.id = destination_id
+        SELECT description, chosen_at, target.revision, target.rules
+        FROM public.destination_versions JOIN public.destinations AS target ON target.id = destination_id
         WHERE destination_id = destination AND in_force_since IS NOT NULL
     ), at_workers AS (
         SELECT digest, revision, chosen_at, public.protection_of(description) AS protection,
@@ -31,8 +35,11 @@ BEGIN
         FROM public.served_versions AS served
         JOIN public.destination_versions USING (destination_id, digest)
         LEFT JOIN public.hosts ON hosts.id = served.host_id
+        -- A host that is not yet in the table `hosts` is assumed to run workers.
         WHERE destination_id = destination AND stopped_at IS NULL AND coalesce('worker' = ANY (roles), true)
     ), required (kind) AS (
+        -- The encryption and signing of the active version. Its approval is left out, because the database enforces
+        -- that for every host.
         SELECT unnest(array_remove(public.protection_of(description), 'approval')) FROM active
         UNION
         -- Protection that a running worker's version has. Approval is a special case: only the active version can turn
@@ -43,25 +50,27 @@ BEGIN
           AND (kind <> 'approval'
                OR (other.chosen_at IS NULL AND other.revision NOT BETWEEN 1 AND active.revision - 1))
         UNION
-        -- Protection that a running worker has found in bundle files that it refused to load.
+        -- Protection that a running worker has found in bundle files that it refused to load. Its `report` lists the
+        -- kinds for each destination. As in is_still_served, a host counts as running for 30 seconds after it was last
+        -- seen.
         SELECT jsonb_array_elements_text(report -> 'refused_protection' -> destination::text)
         FROM public.hosts
         WHERE stopped_at IS NULL AND seen_at > statement_timestamp() - interval '30 seconds' AND 'worker' = ANY (roles)
     )
-    SELECT own.digest, ARRAY(
+    SELECT worker.digest, ARRAY(
         SELECT kind FROM required
         WHERE NOT CASE
             -- The database enforces approvals for every host.
             WHEN kind = 'approval' THEN rules @> '{"keeping": {"approval": true}}'
-            -- This kind names one file of a set. A description does not list those files, so each host compares its own
-            -- with those of the active version.
-            WHEN kind LIKE 'encryption of %' THEN 'encryption' = ANY (own.protection)
+            -- The kind 'encryption of NAME' is about one file of a set. A description does not list those files, so
+            -- each host compares its own with those of the active version, which are in `encrypted_members`.
+            WHEN kind LIKE 'encryption of %' THEN 'encryption' = ANY (worker.protection)
                 OR coalesce(rules #> '{protection,encrypted_members}' ? substring(kind FROM ' of (.*)'), false)
-            ELSE kind = ANY (own.protection)
+            ELSE kind = ANY (worker.protection)
         END
         ORDER BY kind
     )
-    FROM active, at_workers AS own;
+    FROM active, at_workers AS worker;
 END $$;
 COMMENT ON FUNCTION protection_gaps IS
     'Returns a row for each worker that serves the destination and has not stopped: the digest of its version, and the '

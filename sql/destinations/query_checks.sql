@@ -2,13 +2,16 @@
 --
 -- A query that cannot run is reported from the moment its version becomes active until one check succeeds. The report
 -- does not stop any job. In `query_checks`, `fault` is the error, and is null after a success.
+--
+-- A version is identified by its `digest`. The active one is the row of `destination_versions` that has
+-- `in_force_since`.
 
-CREATE FUNCTION note_query_check(destination uuid, checked text, why text, certain boolean) RETURNS void
+CREATE FUNCTION note_query_check(destination uuid, checked_digest text, error_text text, certain boolean) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     INSERT INTO query_checks AS known
-    SELECT destination_id, digest, why, certain
+    SELECT destination_id, digest, error_text, certain
     FROM destination_versions
-    WHERE destination_id = destination AND digest = checked AND in_force_since IS NOT NULL
+    WHERE destination_id = destination AND digest = checked_digest AND in_force_since IS NOT NULL
     ON CONFLICT (destination_id) DO UPDATE
     SET digest = excluded.digest, fault = excluded.fault, is_certain = excluded.is_certain
     -- A success is never overwritten for the same version, so the result does not flip between hosts that disagree. Nor
@@ -17,8 +20,8 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
        OR (known.fault IS NOT NULL AND (excluded.is_certain OR NOT known.is_certain));
 $$;
 COMMENT ON FUNCTION note_query_check IS
-    'Records the result of checking the queries of the version with the digest "checked", if that is the active '
-    'version. why is the error, or null on success. certain is false if the database could not be asked.';
+    'Records the result of checking the queries of the version with checked_digest, if that is the active version. '
+    'error_text is the error, or null on success. certain is false if the source database could not be asked.';
 GRANT EXECUTE ON FUNCTION note_query_check TO waybill_worker;
 
 CREATE FUNCTION query_errors() RETURNS SETOF query_checks LANGUAGE sql STABLE AS $$

@@ -1,5 +1,8 @@
 -- Whether a destination is still in service: it can be retired, no longer served by a host, or disabled by the recovery
 -- after a database restore.
+--
+-- `retirements` has a row for each destination that a person has taken out of service. `served_versions` lists the
+-- version of each destination that each host has loaded.
 
 CREATE FUNCTION is_retired(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -19,6 +22,8 @@ COMMENT ON FUNCTION guard_retired IS
     'Refuses to queue a job for a retired destination. The jobs that an existing job creates for the files of its set, '
     'or for its pieces, are exempt.';
 
+-- `member_of` is set for a job that sends one file of a set, and `piece_of` for a piece. Their retries, which have
+-- `replaces_job_id`, are not exempt.
 CREATE TRIGGER guard_retired_insert BEFORE INSERT ON export_jobs
 FOR EACH ROW WHEN (
     NEW.status = 'Queued' AND (coalesce(NEW.member_of, NEW.piece_of) IS NULL OR NEW.replaces_job_id IS NOT NULL)
@@ -39,6 +44,8 @@ GRANT EXECUTE ON FUNCTION is_still_served TO PUBLIC;
 
 CREATE FUNCTION disabled_by_recovery(destination uuid) RETURNS text
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    -- The recovery disables a destination if the restore has lost a person's decision about it, and marks that entry of
+    -- the audit log with the key needs_person.
     SELECT CASE WHEN detail ? 'needs_person' THEN detail ->> 'reason' END
     FROM audit
     WHERE target = destination::text AND action IN ('disable_destination', 'retire_destination')

@@ -3,6 +3,10 @@
 --
 -- `logins.cause` identifies the credential that stopped a destination. Destinations with the same cause are resumed
 -- together (see logins.sql).
+--
+-- A destination is stopped while `destinations.attention_since` is set. Its active version is the row of
+-- `destination_versions` that has `in_force_since`, and that row's `description` maps the dotted path of each setting
+-- to its value.
 
 CREATE FUNCTION note_sources(destination uuid, notes jsonb) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -11,37 +15,41 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     ON CONFLICT (destination_id, kind) DO UPDATE SET note = excluded.note;
 $$;
 COMMENT ON FUNCTION note_sources IS
-    'Replaces the warnings about a destination''s sources. notes maps the name of a doctor''s check to its text.';
+    'Replaces the warnings about a destination''s sources. notes maps the name of a check of `waybill doctor` to the '
+    'text of its warning.';
 GRANT EXECUTE ON FUNCTION note_sources TO waybill_worker;
 
 CREATE FUNCTION queries_sharing_source(of_destination uuid, of_query text)
 RETURNS TABLE (destination uuid, query text, address text)
 LANGUAGE sql STABLE AS $$
-    WITH reader AS MATERIALIZED (
-        -- A relative path is resolved within its bundle, so the partner's name is part of the address.
-        SELECT destination_id, part[1] AS query,
+    WITH all_queries AS MATERIALIZED (
+        -- A query's source is in one of the settings queries.NAME.url, url_file and url_env. path_parts[1] is the
+        -- query's name, and path_parts[2] says which of the three it is. A relative path is resolved within its bundle,
+        -- so the partner's name is then part of the address.
+        SELECT destination_id, path_parts[1] AS query,
                concat_ws(
-                   ' ', part[2], value, CASE WHEN part[2] = 'url_file' AND value !~ '^"?/' THEN partner END
+                   ' ', path_parts[2], value, CASE WHEN path_parts[2] = 'url_file' AND value !~ '^"?/' THEN partner END
                ) AS address
         FROM destination_versions
         JOIN destinations ON id = destination_id, jsonb_each_text(description),
             regexp_match(
                 CASE WHEN key LIKE 'queries.%.url%' THEN key END, '^queries\.(.+)\.(url|url_file|url_env)$'
-            ) AS part
-        WHERE in_force_since IS NOT NULL AND part IS NOT NULL
+            ) AS path_parts
+        WHERE in_force_since IS NOT NULL AND path_parts IS NOT NULL
     )
     SELECT *
-    FROM reader
-    WHERE address = (SELECT address FROM reader WHERE destination_id = of_destination AND query = of_query)
+    FROM all_queries
+    WHERE address = (SELECT address FROM all_queries WHERE destination_id = of_destination AND query = of_query)
 $$;
 COMMENT ON FUNCTION queries_sharing_source IS
     'Returns the queries of all active versions that have the same url_file or url_env as this query, including '
     'itself. A literal url never matches another destination''s, because it is stored as a digest that differs for '
-    'each destination.';
+    'each destination. address is a text that identifies the source, and contains no credential.';
 
 CREATE FUNCTION note_refused_source(of_destination uuid, of_query text, version text, why text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    WITH reader AS MATERIALIZED (
+    WITH sharing AS MATERIALIZED (
+        -- Take one query of each destination, preferring one with the name of the refused query.
         SELECT DISTINCT ON (destination) destination, query, address
         FROM queries_sharing_source(of_destination, of_query)
         WHERE version = (
@@ -54,12 +62,13 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
         SET attention_since = clock_timestamp(),
             -- Each destination's message names its own query, because the refused query may be another tenant's.
             attention_why = replace(
-                why, to_json(of_query)::text, (SELECT to_json(query)::text FROM reader WHERE destination = id)
+                why, to_json(of_query)::text, (SELECT to_json(query)::text FROM sharing WHERE destination = id)
             )
+        -- The rows are locked in the order of their ids, so that two concurrent calls cannot deadlock.
         WHERE id = ANY (ARRAY(
             SELECT id
             FROM destinations
-            WHERE id IN (SELECT destination FROM reader) AND enabled AND attention_since IS NULL
+            WHERE id IN (SELECT destination FROM sharing) AND enabled AND attention_since IS NULL
             ORDER BY id
             FOR NO KEY UPDATE
         ))
@@ -68,7 +77,7 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     INSERT INTO logins (destination_id, cause)
     SELECT id, 'source ' || address
     FROM stopped
-    JOIN reader ON destination = id
+    JOIN sharing ON destination = id
     ON CONFLICT (destination_id) DO UPDATE
     SET cause = excluded.cause
 $$;
