@@ -5,22 +5,28 @@
 -- - The destination has `approval = true`. This takes a second person, who has not created or edited the job.
 -- - The file is suspicious, because it is small or repeats another delivery (`waits_because`). Its author may approve
 --   it.
+--
+-- A delivery's authors are the people who have created or edited one of its jobs. A set is approved as a whole, through
+-- the job that built it and sends its last file. Its other files are sent by member jobs, which have `member_of` (see
+-- sql/sets/members.sql).
 
-CREATE FUNCTION kept_file_rules_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION kept_file_rules_of(this_job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN coalesce((SELECT rules -> 'keeping' FROM public.destinations WHERE id = own.destination_id), '{}')
+    RETURN coalesce((SELECT rules -> 'keeping' FROM public.destinations WHERE id = this_job.destination_id), '{}')
         || coalesce(
             (
                 SELECT carried_rules
                 FROM public.deliveries
-                WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+                WHERE tenant_id = this_job.tenant_id AND delivery_key = this_job.delivery_key
             ),
             '{}'
         );
 END $$;
 COMMENT ON FUNCTION kept_file_rules_of IS
     'Returns the rules of a job''s destination for keeping and approving files. If the job was moved from a '
-    'destination that requires approval, that requirement (carried_rules) is included.';
+    'destination that requires approval, that requirement (carried_rules) is included. In the result, approval says '
+    'that a second person must approve each file, and independent_approver that this person must not use a token that '
+    'an author has issued.';
 GRANT EXECUTE ON FUNCTION kept_file_rules_of TO PUBLIC;
 
 CREATE FUNCTION needs_second_person(kept kept_files) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -36,42 +42,45 @@ COMMENT ON FUNCTION needs_second_person IS
     'when the file was built, or requires it at present.';
 GRANT EXECUTE ON FUNCTION needs_second_person TO PUBLIC;
 
-CREATE FUNCTION authors_of(own export_jobs) RETURNS text[]
+CREATE FUNCTION authors_of(this_job export_jobs) RETURNS text[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN ARRAY(
         WITH job AS (
-            SELECT id, created_by FROM export_jobs WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+            SELECT id, created_by FROM export_jobs
+            WHERE tenant_id = this_job.tenant_id AND delivery_key = this_job.delivery_key
         )
         SELECT created_by
         FROM job
         UNION
         SELECT actor
         FROM job
-        JOIN audit ON audit.tenant_id = own.tenant_id AND audit.target = job.id::text AND audit.action = 'edit'
+        JOIN audit ON audit.tenant_id = this_job.tenant_id AND audit.target = job.id::text AND audit.action = 'edit'
     );
 END $$;
 COMMENT ON FUNCTION authors_of IS
     'Returns everyone who has created or edited a job of this delivery. None of them counts as a second person.';
 
-CREATE FUNCTION checksum_to_approve(own export_jobs) RETURNS bytea LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION checksum_to_approve(this_job export_jobs) RETURNS bytea LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    IF own.member_of IS NOT NULL OR public.set_of(own) IS NULL THEN
+    IF this_job.member_of IS NOT NULL OR public.set_of(this_job) IS NULL THEN
         RETURN (
-            SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id WHERE job_id = own.id
+            SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id
+            WHERE job_id = this_job.id
         );
     END IF;
     RETURN (
         SELECT sha256(
             convert_to(string_agg(encode(sha256, 'hex') || '  ' || kept_files.name || E'\n', '' ORDER BY place), 'UTF8')
         )
-        FROM public.jobs_of_set(public.set_of(own))
+        FROM public.jobs_of_set(public.set_of(this_job))
         JOIN public.kept_files ON job_id = (job).id
         JOIN public.uploads ON uploads.id = upload_id
     );
 END $$;
 COMMENT ON FUNCTION checksum_to_approve IS
-    'The SHA-256 of a job''s kept file. For a set, it is the SHA-256 of what sha256sum prints for its files in order.';
+    'Returns the checksum that an approver confirms, which is the SHA-256 of the job''s kept file. For the job that '
+    'built a set, it is the SHA-256 of what sha256sum prints for the set''s files in order.';
 GRANT EXECUTE ON FUNCTION checksum_to_approve TO PUBLIC;
 
 CREATE FUNCTION awaits_approval(kept kept_files) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -82,65 +91,69 @@ END $$;
 COMMENT ON FUNCTION awaits_approval IS 'True if a kept file needs an approval that it does not have yet.';
 GRANT EXECUTE ON FUNCTION awaits_approval TO PUBLIC;
 
-CREATE FUNCTION approve_with_token(named uuid, person text, is_identified boolean, checksum bytea, token uuid)
+CREATE FUNCTION approve_with_token(of_job uuid, person text, is_identified boolean, checksum bytea, token uuid)
 RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs;
+    this_job export_jobs;
     kept kept_files;
-    is_second boolean;
+    needs_second boolean;
     issuing_author text;
 BEGIN
     -- An edit, which discards the file, takes this lock too.
-    SELECT * INTO own FROM export_jobs WHERE id = named FOR NO KEY UPDATE;
-    SELECT * INTO kept FROM kept_files WHERE job_id = named;
-    IF NOT FOUND OR own.status NOT IN ('Queued', 'Running') OR NOT awaits_approval(kept) OR job_in_recovery_mode(own)
-       OR (own.member_of IS NOT NULL AND own.replaces_job_id IS NULL) THEN
+    SELECT * INTO this_job FROM export_jobs WHERE id = of_job FOR NO KEY UPDATE;
+    SELECT * INTO kept FROM kept_files WHERE job_id = of_job;
+    -- A member cannot be approved apart from its set. Only its replacement can, because that may need a new approval.
+    IF NOT FOUND OR this_job.status NOT IN ('Queued', 'Running') OR NOT awaits_approval(kept)
+       OR job_in_recovery_mode(this_job) OR (this_job.member_of IS NOT NULL AND this_job.replaces_job_id IS NULL) THEN
         RETURN 'NotWaiting';
     END IF;
-    is_second := needs_second_person(kept);
+    needs_second := needs_second_person(kept);
     -- Find an author of the job who issued the approver's token, and so could have used it. If the caller does not say
     -- which token was used, every token with the approver's name is considered.
     SELECT author
     INTO issuing_author
-    FROM api_tokens AS used, unnest(issuers_of(used)) AS issuer, unnest(authors_of(own)) AS author
-    WHERE is_second AND coalesce(used.id = token, used.name = person) AND is_same_person(issuer, author)
+    FROM api_tokens AS used, unnest(issuers_of(used)) AS issuer, unnest(authors_of(this_job)) AS author
+    WHERE needs_second AND coalesce(used.id = token, used.name = person) AND is_same_person(issuer, author)
     LIMIT 1;
-    IF is_second AND NOT is_identified THEN
+    IF needs_second AND NOT is_identified THEN
         RETURN 'NotIdentified';
-    ELSIF is_second AND EXISTS (SELECT FROM unnest(authors_of(own)) AS author WHERE is_same_person(person, author)) THEN
+    ELSIF needs_second AND EXISTS (
+        SELECT FROM unnest(authors_of(this_job)) AS author WHERE is_same_person(person, author)
+    ) THEN
         RETURN 'SamePerson';
-    ELSIF issuing_author IS NOT NULL AND kept_file_rules_of(own) @> '{"independent_approver": true}' THEN
+    ELSIF issuing_author IS NOT NULL AND kept_file_rules_of(this_job) @> '{"independent_approver": true}' THEN
         RETURN 'TokenFromAuthor';
-    ELSIF is_second AND checksum IS NULL THEN
+    ELSIF needs_second AND checksum IS NULL THEN
         RETURN 'ChecksumMissing';
-    ELSIF checksum <> checksum_to_approve(own) THEN
+    ELSIF checksum <> checksum_to_approve(this_job) THEN
         RETURN 'OtherChecksum';
     END IF;
     -- The approval covers the job's own file and the waiting files of its set.
     UPDATE kept_files
-    SET approved_by = person, approved_at = clock_timestamp(), approved_by_second_person = is_second,
+    SET approved_by = person, approved_at = clock_timestamp(), approved_by_second_person = needs_second,
         token_issued_by = issuing_author
     WHERE job_id = ANY (
-        own.id || ARRAY(
+        this_job.id || ARRAY(
             SELECT id
             FROM export_jobs
-            WHERE member_of = coalesce(own.replaces_job_id, own.id)
+            WHERE member_of = coalesce(this_job.replaces_job_id, this_job.id)
               AND replaces_job_id IS NULL
               AND status IN ('Queued', 'Running')
         )
     );
-    PERFORM wake_set(coalesce(set_of(own), own.replaces_job_id, own.id));
+    PERFORM wake_set(coalesce(set_of(this_job), this_job.replaces_job_id, this_job.id));
     -- If an earlier job of the delivery has an unknown outcome, wake_set looks at that job and misses the replacement.
-    PERFORM wake_job(own.id) WHERE own.replaces_job_id IS NOT NULL;
+    PERFORM wake_job(this_job.id) WHERE this_job.replaces_job_id IS NOT NULL;
     RETURN 'Approved';
 END $$;
 COMMENT ON FUNCTION approve_with_token IS
-    'Approves the kept file of the job "named", or all files of its set. is_identified says that the person is signed '
-    'in or used a token, and checksum is the SHA-256 of what they reviewed. Returns Approved, or else changes nothing '
-    'and returns NotWaiting (no file awaits approval), NotIdentified, SamePerson (the approver is an author), '
-    'TokenFromAuthor (an author issued the token, which independent_approver forbids), ChecksumMissing or '
-    'OtherChecksum.';
+    'Approves the kept file of of_job, or all files of its set. is_identified says that the person is signed in or '
+    'used a token, token is the id of that token if it is known, and checksum is the checksum_to_approve of what they '
+    'reviewed. Returns Approved, or else changes nothing and returns NotWaiting (no file awaits approval), '
+    'NotIdentified (a second person must be identified), SamePerson (the approver is an author), TokenFromAuthor (an '
+    'author issued the token, which independent_approver forbids), ChecksumMissing (a second person must give one) or '
+    'OtherChecksum (it does not match).';
 GRANT EXECUTE ON FUNCTION approve_with_token TO waybill_api;
 
 CREATE FUNCTION guard_kept_file(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -148,6 +161,8 @@ DECLARE
     kept kept_files := (SELECT one FROM kept_files AS one WHERE job_id = changed.id);
     of_set uuid;
 BEGIN
+    -- Only a fixed file can have an approval. A job may have none because it built its file before approval was
+    -- required.
     IF NOT coalesce(kept.is_fixed, false) AND kept_file_rules_of(changed) @> '{"approval": true}' THEN
         RAISE EXCEPTION 'the file of job % is not approved', changed.id USING ERRCODE = 'WB009';
     ELSIF kept.job_id IS NULL THEN
@@ -165,6 +180,7 @@ BEGIN
         RAISE EXCEPTION 'the file of job % is not approved', changed.id USING ERRCODE = 'WB009';
     END IF;
     of_set := set_of(changed);
+    -- The job must be the one for the first file of its set that is not delivered yet.
     IF of_set IS NOT NULL AND (set_has_ended(of_set) OR changed.delivery_key <> (
         SELECT (job).delivery_key FROM jobs_of_set(of_set)
         WHERE (job).status <> 'Completed' OR (job).delivery_key = changed.delivery_key ORDER BY place LIMIT 1)) THEN
@@ -175,9 +191,9 @@ END $$;
 COMMENT ON FUNCTION guard_kept_file IS
     'Refuses cutoff 2 (the authorization to send) if the file lacks a required approval or is not the file that the '
     'job must send. For a set, it also refuses if the set cannot be completed, or an earlier file is not delivered '
-    'yet.';
+    'yet. changed is the job''s row with the name and checksum of the file that it is about to send.';
 
-CREATE FUNCTION announce_wait_for_approval(named uuid) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION announce_wait_for_approval(of_job uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM announce(
         'job.awaits_approval', job.tenant_id, job.destination_id, job.id,
@@ -185,7 +201,7 @@ BEGIN
     )
     FROM export_jobs AS job
     JOIN kept_files AS kept ON kept.job_id = job.id
-    WHERE job.id = named AND awaits_approval(kept);
+    WHERE job.id = of_job AND awaits_approval(kept);
 END $$;
 COMMENT ON FUNCTION announce_wait_for_approval IS
     'Emits the event job.awaits_approval if the job''s file needs an approval.';

@@ -1,44 +1,52 @@
 -- Kept files are built files that Waybill stores, so that they can be approved, downloaded or sent again with the same
--- bytes. `kept_files` links a job to the content, which is stored once in `uploads`.
+-- bytes. `kept_files` links a job to up to three contents, each stored once in `uploads`: the bytes that are sent
+-- (`upload_id`), their clear text before encryption (`clear_upload_id`), and the first rows, which an approver sees
+-- (`rows_upload_id`). A content is complete once it has `bytes`, and is gone once it has `removed_at`.
 --
 -- If `is_fixed` is set, the job must send exactly that file. Otherwise each attempt builds a new one. A member is a job
--- that sends one file of a set (see sql/sets/members.sql).
+-- that sends one file of a set (see sql/sets/members.sql). A resend is a new delivery of a file that was delivered
+-- before, and its `resends` refers to the original job of that file.
 
-CREATE FUNCTION note_content(named uuid, attempt uuid, content bytea) RETURNS TABLE (earlier_job uuid, earlier_key text)
+CREATE FUNCTION note_content(of_job uuid, attempt uuid, input_digest bytea)
+RETURNS TABLE (earlier_job uuid, earlier_key text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (
-        SELECT one FROM export_jobs AS one WHERE id = named AND attempt_id = attempt AND status = 'Running'
+    this_job export_jobs := (
+        SELECT one FROM export_jobs AS one WHERE id = of_job AND attempt_id = attempt AND status = 'Running'
     );
 BEGIN
-    IF own.id IS NULL THEN
+    IF this_job.id IS NULL THEN
         RETURN;
     END IF;
-    -- If two jobs record the same content at the same moment, this lock makes the second one see the first.
-    PERFORM pg_advisory_xact_lock(hashtextextended(content::text, 3));
+    -- If two jobs record the same content at the same moment, this lock makes the second one see the first. The seed 3
+    -- separates it from other kinds of advisory lock.
+    PERFORM pg_advisory_xact_lock(hashtextextended(input_digest::text, 3));
     INSERT INTO content_digests AS noted (job_id, destination_id, digest)
-    VALUES (own.id, own.destination_id, content)
+    VALUES (this_job.id, this_job.destination_id, input_digest)
     ON CONFLICT (job_id) DO UPDATE
     SET digest = excluded.digest, noted_at = excluded.noted_at
     WHERE noted.digest <> excluded.digest;
     RETURN QUERY
     SELECT job.id, job.delivery_key
+    -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for each row.
     FROM content_digests AS other CROSS JOIN LATERAL (SELECT * FROM export_jobs WHERE id = other.job_id OFFSET 0) AS job
-    WHERE other.destination_id = own.destination_id AND other.digest = content AND job.delivery_key <> own.delivery_key
-      AND other.noted_at < (SELECT noted_at FROM content_digests WHERE job_id = own.id)
+    WHERE other.destination_id = this_job.destination_id AND other.digest = input_digest
+      AND job.delivery_key <> this_job.delivery_key
+      AND other.noted_at < (SELECT noted_at FROM content_digests WHERE job_id = this_job.id)
       AND (job.status NOT IN ('Canceled', 'Rejected', 'Stopped') OR set_has_begun(set_of(job)))
     ORDER BY other.noted_at DESC LIMIT 1;
 END $$;
 COMMENT ON FUNCTION note_content IS
-    'Detects duplicate content. It records the digest of the input of a job''s builder, and returns the latest earlier '
-    'delivery to the destination that has the same digest and was sent or may still be sent.';
+    'Detects duplicate content. It records input_digest, the digest of the input of a job''s builder, and returns the '
+    'latest earlier delivery to the destination that has the same digest and was sent or may still be sent. Returns no '
+    'row if there is none, or if this attempt does not own the job.';
 GRANT EXECUTE ON FUNCTION note_content TO waybill_worker;
 
-CREATE FUNCTION keep_files(named uuid, attempt uuid, files jsonb, keep_for interval, second_person boolean, why text)
+CREATE FUNCTION keep_files(of_job uuid, attempt uuid, files jsonb, keep_for interval, second_person boolean, why text)
 RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs;
+    this_job export_jobs;
     stored uuid[] := ARRAY(SELECT DISTINCT id FROM jsonb_populate_recordset(NULL::kept_files, files),
                                                    unnest(ARRAY[upload_id, clear_upload_id, rows_upload_id]) AS id
                            WHERE id IS NOT NULL);
@@ -48,28 +56,30 @@ DECLARE
 BEGIN
     -- A cancellation takes this lock too. So it either sees the member jobs that are created below, or commits first
     -- and prevents their creation.
-    SELECT * INTO own
+    SELECT * INTO this_job
     FROM export_jobs
-    WHERE id = named AND attempt_id = attempt AND status = 'Running'
+    WHERE id = of_job AND attempt_id = attempt AND status = 'Running'
     FOR NO KEY UPDATE;
-    IF NOT FOUND OR job_in_recovery_mode(own) THEN
+    IF NOT FOUND OR job_in_recovery_mode(this_job) THEN
         RETURN 'NotOwner';
-    ELSIF own.stop_request_id IS NOT NULL THEN
+    ELSIF this_job.stop_request_id IS NOT NULL THEN
         RETURN 'StopRecorded';
-    ELSIF EXISTS (SELECT FROM kept_files WHERE job_id = named AND is_fixed) THEN
+    ELSIF EXISTS (SELECT FROM kept_files WHERE job_id = of_job AND is_fixed) THEN
         -- The worker is repeating its call, because the reply to the first one was lost.
         RETURN 'Waits';
     ELSIF cardinality(stored) <> (
         SELECT count(*)
         FROM (
             SELECT FROM uploads WHERE id = ANY (stored) AND removed_at IS NULL AND bytes IS NOT NULL FOR SHARE
-        ) AS whole
+        ) AS complete
     ) THEN
         RAISE EXCEPTION 'a built file is not complete, or no longer kept' USING ERRCODE = 'WB008';
     END IF;
-    second_person := second_person OR kept_file_rules_of(own) @> '{"approval": true}';
+    second_person := second_person OR kept_file_rules_of(this_job) @> '{"approval": true}';
+    -- A file that waits for an approval, or belongs to a set, is sent by a later attempt, which must not build it
+    -- again.
     fixed := second_person OR why IS NOT NULL OR total > 1;
-    DELETE FROM kept_files WHERE job_id = named;
+    DELETE FROM kept_files WHERE job_id = of_job;
     FOR place IN 1..total LOOP
         file := jsonb_populate_record(NULL::kept_files, files -> (place - 1));
         INSERT INTO kept_files (
@@ -78,22 +88,26 @@ BEGIN
         )
         VALUES (
             CASE
-                WHEN place = total THEN named
-                ELSE add_member(own, coalesce(own.replaces_job_id, named), place, NULL)
+                WHEN place = total THEN of_job
+                ELSE add_member(this_job, coalesce(this_job.replaces_job_id, of_job), place, NULL)
             END,
             file.upload_id, file.clear_upload_id, file.name, file.member, file.part, file.row_count,
-            (SELECT serial FROM turns WHERE original_job_id = coalesce(own.replaces_job_id, named)), file.is_encrypted,
-            fixed, keep_for, why, second_person, file.rows_upload_id
+            -- `turns` has the delivery's serial number.
+            (SELECT serial FROM turns WHERE original_job_id = coalesce(this_job.replaces_job_id, of_job)),
+            file.is_encrypted, fixed, keep_for, why, second_person, file.rows_upload_id
         );
     END LOOP;
-    PERFORM announce_wait_for_approval(named);
+    PERFORM announce_wait_for_approval(of_job);
     RETURN CASE WHEN fixed THEN 'Waits' ELSE 'Leaves' END;
 END $$;
 COMMENT ON FUNCTION keep_files IS
-    'Records the stored files that an attempt has built. The job "named" gets the last file, and a member job is '
-    'created for each of the others. why is the reason why a suspicious file needs approval, or null. Returns Leaves '
-    'if the attempt may go on to send the file, and Waits if the job must go back to the queue to wait for an approval '
-    'or for its members. NotOwner and StopRecorded (a stop was requested) mean that nothing was recorded.';
+    'Records the stored files that an attempt has built. files is an array in sending order, whose keys are columns of '
+    'kept_files. of_job gets the last file, and a member job is created for each of the others. keep_for is how long '
+    'they are kept after sending, second_person says that the host''s version of the destination requires approval, '
+    'and why is the reason why a suspicious file needs approval, or null. Returns Leaves if the attempt may go on to '
+    'send the file, and Waits if the job must go back to the queue to wait for an approval or for its members. '
+    'NotOwner (the attempt does not own the job, or the job is in recovery mode) and StopRecorded (a stop was '
+    'requested) mean that nothing was recorded.';
 GRANT EXECUTE ON FUNCTION keep_files TO waybill_worker;
 
 CREATE FUNCTION file_for_replacement(tenant uuid, key text) RETURNS SETOF kept_files
@@ -112,7 +126,8 @@ BEGIN
       -- A replacement gets the original job's scope. If the latest job was edited to another scope, its file does not
       -- fit.
       AND (one).scope = (SELECT scope FROM public.export_jobs WHERE id = coalesce((one).replaces_job_id, (one).id))
-      -- The file cannot be reused if its rows must not be sent, for example because another file has them.
+      -- The file cannot be reused if its rows must not be sent, for example because another file has them. `row_files`
+      -- says which of the ledger's rows are in the file.
       AND NOT EXISTS (
           SELECT FROM public.row_files
           WHERE upload_id = kept.upload_id
@@ -140,6 +155,8 @@ GRANT EXECUTE ON FUNCTION file_for_replacement TO PUBLIC;
 
 CREATE FUNCTION discard_kept_file(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
+    -- `last_piece` is set for a run that has been divided into pieces. The "terms" in the message are the fields that a
+    -- person can edit.
     IF coalesce(former.resends, former.piece_of, set_of(former)) IS NOT NULL
        OR (
            SELECT last_piece FROM deliveries WHERE tenant_id = former.tenant_id AND delivery_key = former.delivery_key
@@ -154,6 +171,7 @@ BEGIN
                OR (SELECT needs_second_person FROM kept_files WHERE job_id = former.id)
            )
         THEN
+            -- Store the requirement with the delivery, so that moving a job is not a way around its approval.
             UPDATE deliveries
             SET carried_rules = jsonb_strip_nulls(jsonb_build_object(
                 'approval', true,
@@ -166,9 +184,9 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION discard_kept_file IS
-    'Called when a job is edited. If the scope or destination has changed, it discards the kept file and its approval. '
-    'A job that moves to another destination still needs approval if it did before. Raises an error for a resend, set, '
-    'run or piece, whose files are already built.';
+    'Called when a job is edited, with its row before and after the edit. If the scope or destination has changed, it '
+    'discards the kept file and its approval. A job that moves to another destination still needs approval if it did '
+    'before. Raises an error for a resend, set, run or piece, whose files are already built.';
 
 CREATE FUNCTION kept_until(upload uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -180,16 +198,17 @@ BEGIN
           AND (
               job.status = 'Completed'
               OR job.publish_intended_at IS NOT NULL
+              -- A restore has lost the attempts of this member's set, and a person has closed the set as delivered.
               OR (SELECT delivery_forgotten FROM public.export_jobs WHERE id = job.member_of)
           )
     );
 END $$;
 COMMENT ON FUNCTION kept_until IS
     'Returns when stored content may be removed under the keep_files setting, counted from the last time that it was '
-    'sent. Null if it has not been sent.';
+    'sent, or from its build if that time is not recorded. Null if it has not been sent.';
 GRANT EXECUTE ON FUNCTION kept_until TO PUBLIC;
 
-CREATE FUNCTION describe_kept_file(named uuid) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION describe_kept_file(of_job uuid) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         SELECT to_jsonb(kept) || jsonb_build_object(
@@ -202,11 +221,12 @@ BEGIN
             'awaits_approval', public.awaits_approval(kept)
         )
         FROM public.kept_files AS kept
-        WHERE job_id = named
+        WHERE job_id = of_job
     );
 END $$;
 COMMENT ON FUNCTION describe_kept_file IS
-    'Returns a job''s kept file as JSON, with its stored content and its approval status.';
+    'Returns a job''s row of kept_files as JSON, with its approval status. content, clear_text and row_tables describe '
+    'the stored bytes that are sent, their clear text, and the rows that an approver sees.';
 GRANT EXECUTE ON FUNCTION describe_kept_file TO PUBLIC;
 
 CREATE FUNCTION supersedes_resend(later export_jobs, earlier export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$

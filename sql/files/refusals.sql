@@ -2,6 +2,9 @@
 --
 -- A refusal is stored as a cancellation request with `is_refusal`. It cancels the job, but the delivery is still owed.
 -- A retry then builds the file again under the same delivery key.
+--
+-- `resends` is set for a job that sends a delivered file again, `member_of` for one that sends a file of a set, and
+-- `piece_of` for a piece.
 
 CREATE FUNCTION is_refused(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -14,25 +17,27 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION is_refused IS 'True if the job has ended because an approver refused its file.';
 
-CREATE FUNCTION refuse_file(named uuid, person text, why text) RETURNS boolean LANGUAGE plpgsql AS $$
+CREATE FUNCTION refuse_file(of_job uuid, person text, why text) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    own export_jobs;
+    this_job export_jobs;
 BEGIN
     -- An approval takes this lock too, so only one of the two decisions is recorded.
-    SELECT * INTO own FROM public.export_jobs WHERE id = named FOR NO KEY UPDATE;
-    IF own.status <> 'Queued'
-       OR public.job_in_recovery_mode(own)
-       OR NOT EXISTS (SELECT FROM public.kept_files AS kept WHERE job_id = named AND public.awaits_approval(kept))
+    SELECT * INTO this_job FROM public.export_jobs WHERE id = of_job FOR NO KEY UPDATE;
+    IF this_job.status <> 'Queued'
+       OR public.job_in_recovery_mode(this_job)
+       OR NOT EXISTS (SELECT FROM public.kept_files AS kept WHERE job_id = of_job AND public.awaits_approval(kept))
     THEN
         RETURN false;
-    ELSIF public.cancel_members(named, person, why) = 'HistoryUnknown' THEN
+    -- This cancels the other files of a set. HistoryUnknown means that one of them is in recovery mode.
+    ELSIF public.cancel_members(of_job, person, why) = 'HistoryUnknown' THEN
         RETURN false;
     END IF;
-    PERFORM public.cancel_part(own, person, why, true);
+    PERFORM public.cancel_part(this_job, person, why, true);
     RETURN true;
 END $$;
 COMMENT ON FUNCTION refuse_file IS
-    'Refuses a kept file, or all files of a set. It returns false, and changes nothing, unless they await an approval.';
+    'Refuses the kept file of a queued job, or all files of its set. It returns false, and changes nothing, unless '
+    'they await an approval and are not in recovery mode.';
 GRANT EXECUTE ON FUNCTION refuse_file TO PUBLIC;
 
 CREATE FUNCTION separate_retry_of(job export_jobs) RETURNS SETOF export_jobs LANGUAGE sql STABLE AS $$
@@ -45,8 +50,8 @@ CREATE FUNCTION separate_retry_of(job export_jobs) RETURNS SETOF export_jobs LAN
 $$;
 COMMENT ON FUNCTION separate_retry_of IS
     'Returns the job, if any, that retried this canceled job as a separate delivery. Version 0.5.0 rebuilt an '
-    'unapproved file that way, under one of the two keys above. If such a job exists, another rebuild would send the '
-    'data twice.';
+    'unapproved file that way, with "-retry" appended to the key, or with the reversed digits of the job''s id as the '
+    'key. If such a job exists, another rebuild would send the data twice.';
 
 CREATE FUNCTION ended_unapproved(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -84,7 +89,9 @@ BEGIN
         AND (is_refused(latest) OR arrival_of_delivery(tenant, key) = 'never');
 END $$;
 COMMENT ON FUNCTION must_be_rebuilt IS
-    'True if the next job of a delivery must build new files, because the last ones were not approved.';
+    'True if the next job of a delivery must build new files, because the last ones were not approved. False if a '
+    'member of its set may have arrived. If the job was canceled and not refused, it is also false if any earlier job '
+    'of the delivery may have arrived.';
 GRANT EXECUTE ON FUNCTION must_be_rebuilt TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -101,11 +108,12 @@ COMMENT ON FUNCTION describe_refusal IS 'Returns as JSON who refused a job''s fi
 GRANT EXECUTE ON FUNCTION describe_refusal TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION describe_unapproved_file(own export_jobs) RETURNS jsonb
+CREATE FUNCTION describe_unapproved_file(this_job export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     canceled export_jobs[] := ARRAY(
-        SELECT one FROM jobs_with_keys(own.tenant_id, ARRAY[own.delivery_key]) AS one WHERE status = 'Canceled'
+        SELECT one FROM jobs_with_keys(this_job.tenant_id, ARRAY[this_job.delivery_key]) AS one
+        WHERE status = 'Canceled'
     );
 BEGIN
     IF cardinality(canceled) = 0 THEN
@@ -121,7 +129,7 @@ BEGIN
         'original_can_be_rebuilt', EXISTS (
             SELECT FROM unnest(canceled) AS job WHERE replaces_job_id IS NULL AND can_be_rebuilt(job)
         ),
-        'must_be_rebuilt', must_be_rebuilt(own.tenant_id, own.delivery_key),
+        'must_be_rebuilt', must_be_rebuilt(this_job.tenant_id, this_job.delivery_key),
         'separate_retry', (
             SELECT retry.id FROM unnest(canceled) AS job, separate_retry_of(job) AS retry WHERE ended_unapproved(job)
             LIMIT 1
@@ -129,37 +137,44 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION describe_unapproved_file IS
-    'Returns the part of a job''s conditions that concerns unapproved files of its delivery: the latest refusal, and '
-    'whether the file can or must be rebuilt. Null if the delivery has no canceled job.';
+    'Returns as JSON what policy and explanations need to know about a delivery''s unapproved files: the latest '
+    'refusal, whether the file can or must be rebuilt, and the id of its separate retry (see separate_retry_of). Null '
+    'if the delivery has no canceled job.';
 GRANT EXECUTE ON FUNCTION describe_unapproved_file TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
 -- Sequential scans are off, because a plan that was cached while the tables were small would scan one of them for each
 -- row.
-CREATE FUNCTION compare_with_refused_files(named uuid) RETURNS jsonb
+CREATE FUNCTION compare_with_refused_files(of_job uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
-    own_batches bigint[] := ARRAY(SELECT id FROM row_batches WHERE job_id = named AND attempt_id = own.attempt_id);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    own_batches bigint[] := ARRAY(
+        SELECT id FROM row_batches WHERE job_id = of_job AND attempt_id = this_job.attempt_id
+    );
+    -- The job's own delivery, and those of its destination that have an open problem.
     keys text[] := ARRAY(
-        SELECT own.delivery_key
+        SELECT this_job.delivery_key
         UNION
         SELECT delivery_key
         FROM problems
-        WHERE tenant_id = own.tenant_id
-          AND destination_id = own.destination_id
+        WHERE tenant_id = this_job.tenant_id
+          AND destination_id = this_job.destination_id
           AND closed_at IS NULL
           AND delivery_key IS NOT NULL
     );
 BEGIN
     RETURN to_jsonb(ARRAY(
         SELECT describe_refusal(refused) || jsonb_build_object(
-            'other_delivery', nullif(refused.delivery_key, own.delivery_key),
+            'other_delivery', nullif(refused.delivery_key, this_job.delivery_key),
             'has_same_content', (
-                SELECT digest = (SELECT digest FROM content_digests WHERE job_id = named)
+                SELECT digest = (SELECT digest FROM content_digests WHERE job_id = of_job)
                 FROM content_digests
                 WHERE job_id = refused.id
             ),
+            -- `row_entries` has the ledger's rows: `key` identifies a row, and `digest` its values. A refused row is
+            -- repeated if its current entry is in a batch of the new file. A query with send = "all" sends the same
+            -- rows every time, so it is left out.
             'rows', (
                 SELECT jsonb_build_object(
                     'refused', count(*),
@@ -167,6 +182,8 @@ BEGIN
                     'unchanged', count(*) FILTER (WHERE again.digest = entry.digest)
                 )
                 FROM row_batches AS batch
+                -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for
+                -- each row.
                 CROSS JOIN LATERAL (SELECT * FROM row_entries WHERE batch_id = batch.id OFFSET 0) AS entry
                 LEFT JOIN LATERAL (
                     SELECT * FROM row_entries WHERE key = entry.key AND is_current LIMIT 1
@@ -177,15 +194,17 @@ BEGIN
         )
         FROM (
             SELECT DISTINCT ON (delivery_key) job
-            FROM jobs_with_keys(own.tenant_id, keys) AS job
+            FROM jobs_with_keys(this_job.tenant_id, keys) AS job
             WHERE is_refused(job)
             ORDER BY delivery_key, created_at DESC
         ) AS latest, unnest(ARRAY[latest.job]) AS refused
-        ORDER BY refused.delivery_key <> own.delivery_key, refused.created_at DESC LIMIT 5
+        ORDER BY refused.delivery_key <> this_job.delivery_key, refused.created_at DESC LIMIT 5
     ));
 END $$;
 COMMENT ON FUNCTION compare_with_refused_files IS
     'Compares what a running job has built with the last refused file of its delivery, and with the refused files of '
-    'its destination that still need attention. Returns a JSON array of up to five refusals. Each says whether the '
-    'content is the same, and how many of the refused rows the new file repeats, in all and without a change.';
+    'its destination that still need attention. Returns a JSON array of up to five refusals, that of its own delivery '
+    'first. Each has the keys of describe_refusal, other_delivery (the refused delivery''s key, or null if it is the '
+    'job''s own), has_same_content and rows. rows counts the rows of the refused file (refused), those of them that '
+    'the new file has too (repeated), and those that it has with the same values (unchanged).';
 GRANT EXECUTE ON FUNCTION compare_with_refused_files TO waybill_worker;
