@@ -4,9 +4,19 @@
 -- role may make, and `allowed_event_kinds` the events that it may record. A job's "terms" are the fields that a person
 -- can edit: destination, scope and not_before. `delivery_forgotten` marks a job that a person closed as delivered after
 -- a restore had lost its attempt.
+--
+-- These columns of `export_jobs` also appear here:
+-- - `version` counts the edits of the terms, from 1.
+-- - `sweep_count` counts how often the job had to be woken again because no worker picked it up.
+-- - `known_system` and `known_timeline` identify the database in which the job was created or last claimed, so that a
+--   restore can be detected.
+-- - `completed_by_pieces` marks a run that is Completed because its pieces have arrived. It sent no file itself.
+-- - `overwrite_agreement_ref` and `cannot_upload_statement` are statements of the person who created a replacement:
+--   that the partner has agreed to an overwrite, and that no earlier attempt can still upload.
 
 CREATE FUNCTION job_is_consistent(job export_jobs) RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
+    -- Each branch describes a violation, and gives the name of the rule.
     broken text := CASE
         WHEN job.status <> ALL ('{Queued,Running,Delivering,Canceled,Rejected,Stopped,Failed,Completed,OutcomeUnknown}')
             THEN 'status'
@@ -90,6 +100,8 @@ GRANT EXECUTE ON FUNCTION event_is_consistent TO PUBLIC;
 -- - WB004: the job's terms may not change in this way.
 -- - WB005: the role may not record this kind of event.
 -- - WB006: the final name belongs to another delivery.
+-- - WB007: the delivery's history was purged.
+-- Higher numbers are raised in other folders, each with a message that explains it.
 CREATE FUNCTION guard_export_jobs_insert() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF NOT EXISTS (
@@ -107,6 +119,8 @@ COMMENT ON FUNCTION guard_export_jobs_insert IS
     'Refuses a new job that the current database role may not create, or whose version and counters do not have their '
     'initial values.';
 
+-- Automatic retries (`standing_order_id`), scheduled jobs (`occurrence`), members of a set, resends and pieces are
+-- exempt. They are created by functions that run as the schema's owner, who is not in `allowed_transitions`.
 CREATE TRIGGER guard_insert BEFORE INSERT ON export_jobs
 FOR EACH ROW WHEN (
     NEW.standing_order_id IS NULL
@@ -203,6 +217,8 @@ COMMENT ON FUNCTION guard_export_jobs_update IS
     'Refuses a status transition that the current database role may not make, and any change to a column outside the '
     'step that is allowed to write it.';
 
+-- Three changes are exempt, because they are made with the privileges of the schema's owner: closing a job whose
+-- attempt a restore has lost, purging a job, and completing a run.
 CREATE TRIGGER guard_update BEFORE UPDATE ON export_jobs
     FOR EACH ROW WHEN (NEW.delivery_forgotten = OLD.delivery_forgotten AND NEW.purged_at IS NULL
                        AND (NEW.completed_by_pieces IS NULL OR OLD.completed_by_pieces IS NOT NULL))
@@ -225,7 +241,8 @@ EXECUTE FUNCTION guard_export_attempt_events();
 CREATE FUNCTION guard_purged() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- After marking a job as purged, the purge still has to mask a piece's value in the file name.
+    -- After marking a job as purged, the purge still has to mask a piece's value in the file name, which it replaces
+    -- with *** (see sql/pieces/values.sql).
     IF NEW.expected_file_name <> OLD.expected_file_name
        AND NEW.expected_file_name LIKE '%***%'
        AND to_jsonb(NEW) - 'expected_file_name' = to_jsonb(OLD) - 'expected_file_name'
