@@ -1,12 +1,15 @@
 -- Two running counts that a delivery gets together with its serial number: the number of its file within the day
 -- (`day_serial`), and the total of rows in all earlier files (`rows_before`).
 --
--- Both are stored in the delivery's row of `turns`, and are computed from the previous row that has a serial number. So
--- when a serial number is freed, the counts are freed with it.
+-- Both are stored in `turns`, which has each delivery's position in the delivery order and its serial number.
+-- `counted_on` is the date to which `day_serial` belongs. The counts are computed from the previous row that has a
+-- serial number, so when a serial number is freed, they are freed with it.
 
 CREATE FUNCTION size_of_delivery(original uuid, OUT files bigint, OUT row_total bigint) LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    SELECT greatest(count(most), 1), coalesce(sum(most), 0)
+    -- A file counts with the highest row count among its jobs. A file without a row count, such as a set's list of
+    -- files, is not a data file, but every delivery counts as at least one file.
+    SELECT greatest(count(file_rows), 1), coalesce(sum(file_rows), 0)
     INTO files, row_total
     FROM (
         SELECT tenant_id, delivery_key
@@ -19,7 +22,7 @@ BEGIN
          LATERAL (
              SELECT max(
                  coalesce(job.row_count, (SELECT kept.row_count FROM public.kept_files AS kept WHERE job_id = job.id))
-             ) AS most
+             ) AS file_rows
              FROM public.export_jobs AS job
              WHERE (job.tenant_id, job.delivery_key) = (file.tenant_id, file.delivery_key)
          ) AS sent;
@@ -65,7 +68,12 @@ BEGIN
         1
     );
     -- A restore may have lost deliveries that no journal has, and their sizes are unknown. Both counts jump ahead by a
-    -- generous estimate, so that they do not repeat a value that the partner has seen.
+    -- generous estimate, so that they do not repeat a value that the partner has seen. Each skipped serial number is
+    -- taken as one lost delivery:
+    -- - The row total assumes one lost delivery more than that, and at most 101. Each has ten times the rows of the
+    --   previous delivery, and at least 10,000.
+    -- - The file number assumes at most 10 lost deliveries, each with as many files as the previous one. It jumps only
+    --   if the loss may include deliveries of this date.
     IF was_lost_since(coalesce(
         (SELECT coalesce(delivery_authorized_at, created_at) FROM export_jobs WHERE id = previous.original_job_id),
         '-infinity'
@@ -80,6 +88,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION next_counts IS
     'Returns the counts for a job that is about to get the serial number "number", and whose file names show the time '
-    '"moment": its date, the number of its first file on that date, and the total of rows in earlier deliveries.';
+    '"moment": its date (of_date), the number of its first file on that date (first_file), and the total of rows in '
+    'earlier deliveries (earlier_rows).';
 GRANT EXECUTE ON FUNCTION next_counts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -1,17 +1,22 @@
 -- Serial numbers of a destination's files. Within a period, no two files that may have arrived have the same number.
 --
--- `serial_numbers` is the destination's counter, and `turns` records the number that each delivery got. The rules under
--- `counting` are optional: with `reset`, numbering starts again in each period (a day, month or year), and with `last`,
--- it wraps around. `round` increases whenever numbers may repeat for another reason than a new period. `spent_serials`
--- has the highest number of a period that must not be reused although no row of `turns` has it.
+-- In a destination's rules, `serial.first` is the first number. The rules under `counting` are optional: with `reset`,
+-- numbering starts again in each period (a day, month or year), and with `last`, it wraps around after that number.
+--
+-- - `serial_numbers` is the destination's counter. Its column `last` is the number that was assigned last, which is not
+--   the rule of that name. No number up to `spent_through` may be freed for reuse.
+-- - `turns` records the number that each delivery got, and with `reset` also the `day` that its file name shows.
+-- - `round` increases whenever numbers may repeat for another reason than a new period, such as a wrap-around.
+-- - `spent_serials` has, in `through`, the highest number of a period that must not be reused although no row of
+--   `turns` has it.
 
 CREATE FUNCTION time_in_names(job uuid) RETURNS timestamptz
 LANGUAGE sql STABLE
 RETURN (
     SELECT coalesce(original.occurrence, original.created_at)
-    FROM export_jobs AS own
-    JOIN export_jobs AS original ON original.id = coalesce(own.replaces_job_id, own.id)
-    WHERE own.id = job
+    FROM export_jobs AS this_job
+    JOIN export_jobs AS original ON original.id = coalesce(this_job.replaces_job_id, this_job.id)
+    WHERE this_job.id = job
 );
 COMMENT ON FUNCTION time_in_names IS
     'Returns the time that {date} and {time} show in a job''s file names: the scheduled time of the original job, or '
@@ -42,6 +47,7 @@ LANGUAGE sql IMMUTABLE
 RETURN least(
     (rules #>> '{counting,last}')::bigint,
     CASE
+        -- More than 18 nines would not fit into a bigint.
         WHEN (manifest ->> 'serial_digits')::integer BETWEEN 1 AND 18
             THEN repeat('9', (manifest ->> 'serial_digits')::integer)::bigint
     END
@@ -92,12 +98,14 @@ BEGIN
         FROM public.highest_serial(destination, days) AS highest;
     END IF;
     number := greatest(previous + 1, counter.first);
+    -- Without an upper limit, or without rules under `counting`, the counter never wraps around.
     IF counter.most IS NULL OR NOT counter.rules ? 'counting' THEN
         RETURN;
     END IF;
     IF number > counter.most THEN
         in_round := in_round + 1;
         number := counter.first;
+        -- `spent_serials` has only the period's highest number, so any lower one may have been used too.
         IF EXISTS (SELECT FROM public.spent_serials WHERE destination_id = destination AND day = ANY (days)) THEN
             number := NULL;
         END IF;
@@ -146,6 +154,7 @@ BEGIN
              AND (round, through) = (turn.round, turn.serial)
        )
     THEN
+        -- The period has used a higher number, or this number is recorded as spent.
         RETURN false;
     END IF;
     UPDATE serial_numbers
@@ -153,31 +162,36 @@ BEGIN
     WHERE destination_id = turn.destination_id
       AND (round, last) = (turn.round, turn.serial)
       AND coalesce(spent_through < last, true);
+    -- With `reset`, the next number is read from the period's rows of `turns`, so the counter need not have moved.
     RETURN FOUND OR days IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION free_serial IS
     'Frees a delivery''s serial number for the next job, and returns whether it did. Only the latest number can be '
-    'freed, and only if no file with it may have arrived and it is not recorded as spent.';
+    'freed, and only if no file with it may have arrived and it is not recorded as spent. The caller must delete the '
+    'row of turns, or clear its number.';
 
 CREATE FUNCTION sync_counter_reset() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     -- The names of earlier files show their dates in the time zone that the destination had then.
-    before jsonb := OLD.rules || jsonb_build_object('counting', NEW.rules -> 'counting');
+    earlier_rules jsonb := OLD.rules || jsonb_build_object('counting', NEW.rules -> 'counting');
     -- This also refuses a time zone that PostgreSQL does not know, before a claim depends on it.
     today date := serial_day(NEW.rules, clock_timestamp());
 BEGIN
+    -- today is null exactly if the new rules have no `reset`, so this returns unless `reset` was added or removed.
     IF TG_OP = 'INSERT' OR (today IS NULL) = (OLD.rules #> '{counting,reset}' IS NULL) THEN
         RETURN NULL;
     END IF;
-    -- Claims take this lock too, so no job gets a number meanwhile.
+    -- Claims take this lock too (see admit_in_order), so no job gets a number meanwhile.
     PERFORM pg_advisory_xact_lock(hashtextextended(NEW.id::text, 2));
     IF today IS NOT NULL THEN
         -- `reset` was added. Give recent deliveries their dates, so that periods which have begun continue from the
         -- numbers that they have used. No period is longer than a year, so 400 days are enough.
-        UPDATE turns SET day = serial_day(before, coalesce(job.occurrence, job.created_at)) FROM export_jobs AS job
+        UPDATE turns SET day = serial_day(earlier_rules, coalesce(job.occurrence, job.created_at))
+        FROM export_jobs AS job
         WHERE job.id = original_job_id AND turns.destination_id = NEW.id AND day IS NULL AND serial IS NOT NULL
           AND job.created_at > clock_timestamp() - interval '400 days';
+        -- With `reset`, spent numbers are recorded for each period, so move the counter's to today's period.
         INSERT INTO spent_serials
         SELECT NEW.id, today, round, last, false
         FROM serial_numbers
@@ -244,7 +258,8 @@ WHERE enabled
           ) > clock_timestamp() - interval '30 days'
   END;
 COMMENT ON VIEW counters_running_out IS
-    'Counters that have few numbers left, overall or in the current period. most is the highest allowed number. A '
-    'counter that wraps around and has no `reset` is never listed.';
+    'Counters that have few numbers left. most is the highest allowed number. With `reset`, few means a tenth of the '
+    'range in the current period. Otherwise it means a tenth of the range but at most 100, or no more than the last 30 '
+    'days have used. A counter that wraps around and has no `reset` is never listed.';
 GRANT SELECT ON counters_running_out TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

@@ -4,6 +4,10 @@
 -- A delivery gets a row in `turns` when it is first claimed. This row, its "turn", holds its position in the delivery
 -- order and its serial number. The delivery with the highest position blocks later ones until it is delivered, or until
 -- a person lets them pass, which is recorded in `released_by`.
+--
+-- A delivery is identified by its original job, to which `replaces_job_id` of a replacement refers. A member, which
+-- sends one file of a set, has `member_of`. A resend, which sends a delivered file again, has `resends`. serials.sql
+-- explains the columns for serial numbers.
 
 CREATE FUNCTION job_blocking_order(destination uuid) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -13,6 +17,7 @@ BEGIN
         JOIN public.export_jobs AS original ON original.id = turn.original_job_id
         JOIN public.export_jobs AS job USING (tenant_id, delivery_key)
         WHERE turn.released_by IS NULL
+          -- A piece has a row in `turns` only for its serial number, and blocks nothing.
           AND original.piece_of IS NULL
           AND EXISTS (SELECT FROM public.destinations WHERE id = destination AND rules ? 'in_order')
         HAVING NOT bool_or(job.status = 'Completed')
@@ -38,6 +43,8 @@ BEGIN
        OR (job.resends IS NOT NULL AND (public.set_of(job) IS NULL OR public.set_has_begun(public.set_of(job)))) THEN
         RETURN working;
     END IF;
+    -- Any other job waits for the queued job just before it, else for the job in progress, else for a delivery that has
+    -- ended without being delivered.
     RETURN coalesce(
         (
             SELECT id
@@ -57,6 +64,8 @@ GRANT EXECUTE ON FUNCTION job_ahead TO PUBLIC;
 -- The function is volatile, so the statement after the advisory lock sees what its previous holder committed.
 CREATE FUNCTION admit_in_order(job export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
+    -- This lock protects the destination's order and its serial numbers. The seed 2 separates it from other kinds of
+    -- advisory lock.
     PERFORM pg_advisory_xact_lock(hashtextextended(job.destination_id::text, 2));
     RETURN (SELECT public.job_ahead(job) IS NULL AND NOT public.serial_needs_confirmation(job.destination_id));
 END $$;
@@ -71,7 +80,7 @@ DECLARE
     destination destinations := (SELECT one FROM destinations AS one WHERE id = job.destination_id);
     turn turns := (SELECT one FROM turns AS one WHERE original_job_id = original);
     of_day date;
-    taken record;
+    assigned record;
 BEGIN
     IF NOT destination.rules ? 'serial' THEN
         INSERT INTO turns (original_job_id, destination_id)
@@ -101,14 +110,15 @@ BEGIN
             RETURN;
         END IF;
     END IF;
-    SELECT * INTO taken FROM next_serial(destination.id, of_day);
+    SELECT * INTO assigned FROM next_serial(destination.id, of_day);
+    -- The number is null if its period has none left. `spent_through` applies to one round, so a new round clears it.
     UPDATE serial_numbers
-    SET last = taken.number, round = greatest(round, taken.in_round),
-        spent_through = CASE WHEN round = taken.in_round THEN spent_through END
-    WHERE destination_id = destination.id AND taken.number IS NOT NULL;
+    SET last = assigned.number, round = greatest(round, assigned.in_round),
+        spent_through = CASE WHEN round = assigned.in_round THEN spent_through END
+    WHERE destination_id = destination.id AND assigned.number IS NOT NULL;
     INSERT INTO turns (original_job_id, destination_id, serial, round, day, counted_on, day_serial, rows_before)
-    SELECT original, destination.id, taken.number, taken.in_round, of_day, counts.*
-    FROM next_counts(destination.id, time_in_names(original), taken.number) AS counts
+    SELECT original, destination.id, assigned.number, assigned.in_round, of_day, counts.*
+    FROM next_counts(destination.id, time_in_names(original), assigned.number) AS counts
     ON CONFLICT (original_job_id) DO UPDATE
     SET serial = excluded.serial, round = excluded.round, day = excluded.day, counted_on = excluded.counted_on,
         day_serial = excluded.day_serial, rows_before = excluded.rows_before;
@@ -154,7 +164,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION keep_order IS
     'Maintains the delivery order when a job changes. A claimed job gets a position and a serial number, and a job '
-    'that is canceled, stopped, rejected or moved gives them up. When a job ends, the next one is woken.';
+    'that is canceled, stopped, rejected or moved gives them up. When a job ends, the next one is woken. former and '
+    'changed are the job''s row before and after the change.';
 
 CREATE FUNCTION wake_next(destination uuid) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -183,7 +194,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION wake_next IS 'Wakes the queued jobs that may be next in a destination''s delivery order.';
 
-CREATE FUNCTION release_turn(job uuid, who text, OUT released boolean, OUT number bigint, OUT given_back boolean)
+CREATE FUNCTION release_turn(job uuid, person text, OUT released boolean, OUT number bigint, OUT given_back boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     turn turns;
@@ -192,19 +203,20 @@ BEGIN
     WHERE original_job_id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = job)
     FOR UPDATE;
     released := EXISTS (
-        SELECT FROM export_jobs AS holder
+        SELECT FROM export_jobs AS blocker
         WHERE id = job_blocking_order(turn.destination_id)
           AND coalesce(replaces_job_id, id) = turn.original_job_id
           AND status NOT IN ('Queued', 'Running', 'Delivering')
-          AND NOT job_in_recovery_mode(holder)
+          AND NOT job_in_recovery_mode(blocker)
     );
     number := turn.serial;
     given_back := CASE WHEN released THEN free_serial(turn) ELSE false END;
     IF released THEN
         UPDATE turns
-        SET released_by = who, serial = CASE WHEN NOT given_back THEN serial END
+        SET released_by = person, serial = CASE WHEN NOT given_back THEN serial END
         WHERE original_job_id = turn.original_job_id;
-        -- The next job gets the same number, and so may need the same file name.
+        -- The next job gets the same number, and so may need the same file name. Drop this delivery's reservation of
+        -- the name, unless it is `reused`, in which case it passes on anyway.
         DELETE FROM final_names
         WHERE given_back
           AND NOT reused
@@ -213,7 +225,8 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION release_turn IS
-    'Lets later deliveries pass one that has ended without being delivered. That delivery cannot be retried '
-    'afterwards. released is false if it is not the one that blocks the order, is still in progress or is in recovery '
-    'mode. number is its serial number, and given_back says whether the next job gets that number.';
+    'Records a person''s decision to let later deliveries pass one that has ended without being delivered. That '
+    'delivery cannot be retried afterwards. released is false if it is not the one that blocks the order, is still in '
+    'progress or is in recovery mode. number is its serial number, and given_back says whether the next job gets that '
+    'number.';
 GRANT EXECUTE ON FUNCTION release_turn TO waybill_api;
