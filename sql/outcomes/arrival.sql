@@ -3,6 +3,13 @@
 --
 -- The main proof is the publish fence (`publish_intended_at`), which an attempt must commit before it publishes. A job
 -- without it has not published, unless a restore has lost that commit.
+--
+-- `known_system` and `known_timeline` identify the database in which a row was written. history_is_known is false for
+-- them if a restore or failover may have lost commits since.
+--
+-- `export_attempt_events` is the history of each attempt. An event's `detail` lists the partner's acknowledgments that
+-- were found, and each of them `says` received, accepted or refused. `job_answers` has the combined result of the
+-- partner's answers about a job.
 
 CREATE FUNCTION arrival_of(job export_jobs, OUT arrival text, OUT reason text) LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -37,10 +44,10 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION arrival_of IS
     'Returns whether this job shows that its delivery has arrived (never, possibly or certainly), and the first reason '
-    'that applies: fence (it passed the publish fence), purged (its events are gone), temporary_taken (the partner '
-    'took the temporary file), history_lost (a restore may have lost its fence), stated (it is Completed without a '
-    'fence), unsettled (its outcome is still open), found (it found that an earlier job had delivered) or answered '
-    '(the partner sent an acknowledgment).';
+    'that applies: fence (it passed the publish fence), purged (its events are gone), temporary_taken (the temporary '
+    'file is gone, so the partner may have taken it), history_lost (a restore may have lost its fence), stated (it is '
+    'recorded as Completed without a fence), unsettled (its outcome is still open), found (it found that an earlier '
+    'job had delivered) or answered (the partner sent an acknowledgment).';
 GRANT EXECUTE ON FUNCTION arrival_of TO PUBLIC;
 
 CREATE FUNCTION arrival_of_delivery(tenant uuid, key text) RETURNS text LANGUAGE plpgsql STABLE AS $$
@@ -73,6 +80,8 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 DECLARE
     answers job_answers := (SELECT one FROM job_answers AS one WHERE job_id = job.id);
 BEGIN
+    -- An answer that decides anything takes priority over acknowledgments. `is_disputed` means that the partner has
+    -- also accepted some or all of the file.
     IF answers.result IN ('accepted', 'partly_accepted', 'refused') THEN
         RETURN answers.result = 'refused' AND NOT answers.is_disputed;
     END IF;
@@ -106,7 +115,7 @@ BEGIN ATOMIC
                   job.publish_intended_at IS NOT NULL
                   OR NOT history_is_known(job.id, job.known_system, job.known_timeline, true)
               )
-              -- An attempt publishes at most once, so it is over if the partner has refused that publish.
+              -- An attempt publishes at most once, so it is over if the server has refused that request.
               AND NOT EXISTS (
                   SELECT FROM export_attempt_events AS event
                   WHERE event.job_id = job.id
@@ -117,6 +126,7 @@ BEGIN ATOMIC
               )
               -- It is also over if it sent the publish and the partner then refused the file. The same goes for an API
               -- that completed the request (200, 201 or 204), if a person has since settled that reply as a refusal.
+              -- The HTTP status is read from the text that describes the reply, such as "... got 200 OK".
               AND NOT EXISTS (
                   SELECT FROM export_attempt_events AS event
                   WHERE event.job_id = job.id
@@ -127,6 +137,8 @@ BEGIN ATOMIC
                         OR (job.status = 'Failed' AND event.detail ->> 'why' ~ ' got 20[014] ')
                     )
               )
+              -- And it is over if its temporary file was removed, because nothing is left to publish. Here "answer" is
+              -- the server's reply to the request to remove the file, and "acknowledged" means that it succeeded.
               AND NOT EXISTS (
                   SELECT FROM export_attempt_events AS event
                   WHERE event.job_id = job.id

@@ -2,6 +2,8 @@
 -- job.
 --
 -- `looks` schedules the later checks of the partner's server for a job, and `last_found` is what the latest one saw.
+--
+-- Another job of the same delivery is the original or a replacement, which may have sent a file with the same name.
 
 CREATE FUNCTION evidence_is_unambiguous(job export_jobs, evidence_kind text) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
@@ -21,7 +23,8 @@ END $$;
 COMMENT ON FUNCTION evidence_is_unambiguous IS
     'True if evidence of this kind cannot be about another job of the same delivery. The kind attempt names the '
     'attempt, and is always unambiguous. The kind content is a checksum, which is ambiguous if another job may have '
-    'arrived with the same content. The kind listing is ambiguous if any other job may have arrived.';
+    'arrived with the same content. The kind listing is a file that was seen on the server, and is ambiguous if any '
+    'other job may have arrived.';
 GRANT EXECUTE ON FUNCTION evidence_is_unambiguous TO PUBLIC;
 
 CREATE FUNCTION set_destination_of_check() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -40,8 +43,8 @@ WHERE look.last_found ? 'not_understood'
   AND (look.ended_at IS NULL OR look.ended_at > statement_timestamp() - interval '7 days')
 ORDER BY look.destination_id, subject, look.job_id DESC;
 COMMENT ON VIEW unclear_answers IS
-    'Files that match the name pattern of the partner''s answers, but could not be attributed to a delivery. Each is '
-    'listed once, with the newest job whose latest check saw it. A week after the checks have ended, condition_facts '
-    'reports it instead.';
+    'Files that should be the partner''s acknowledgments, but could not be interpreted or attributed to a delivery. '
+    'subject is the sentence that describes such a file. Each is listed once, with the newest job whose latest check '
+    'saw it. A week after the checks have ended, condition_facts reports it instead.';
 GRANT SELECT ON unclear_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;

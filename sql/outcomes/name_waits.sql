@@ -1,5 +1,7 @@
 -- Some destinations use the same file name for every delivery, so a job must wait until the partner has collected the
 -- previous file. `name_waits` is the queue of jobs that wait for a name. The delivery that was due first gets it first.
+--
+-- `final_names` has the delivery that holds each name (see names.sql).
 
 CREATE FUNCTION job_ahead_for_name(job export_jobs, final_name text) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -19,15 +21,18 @@ BEGIN
         ORDER BY due_at, job_id LIMIT 1
     );
 END $$;
-COMMENT ON FUNCTION job_ahead_for_name IS 'The oldest job that waits for this name, if it is older than the given job.';
+COMMENT ON FUNCTION job_ahead_for_name IS
+    'Returns the first job in the queue for this name, if its delivery was due before that of the given job. Otherwise '
+    'null.';
 GRANT EXECUTE ON FUNCTION job_ahead_for_name TO PUBLIC;
 
-CREATE FUNCTION wait_for_name(job uuid, attempt uuid, final_name text, seen jsonb, delay double precision) RETURNS void
+CREATE FUNCTION wait_for_name(job uuid, attempt uuid, final_name text, occupying_file jsonb, delay double precision)
+RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     INSERT INTO name_waits (job_id, destination_id, name, due_at, attempt_count, file, next_check_at)
-    SELECT id, destination_id, final_name, first_due(own), attempt_count, seen,
+    SELECT id, destination_id, final_name, first_due(this_job), attempt_count, occupying_file,
            clock_timestamp() + make_interval(secs => delay)
-    FROM export_jobs AS own
+    FROM export_jobs AS this_job
     WHERE id = job AND attempt_id = attempt AND status = 'Running'
     FOR SHARE
     ON CONFLICT (job_id) DO UPDATE
@@ -35,8 +40,9 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
         checked_at = excluded.checked_at, next_check_at = excluded.next_check_at
 $$;
 COMMENT ON FUNCTION wait_for_name IS
-    'Puts a job into the queue for a name, provided that this attempt still owns the job. seen describes the file that '
-    'occupies the name, and delay is the number of seconds until the server is checked again.';
+    'Puts a job into the queue for a name, provided that this attempt still owns the job. occupying_file describes the '
+    'file that has the name (UntakenFile in Rust), and is null if the job waits only for other jobs. delay is the '
+    'number of seconds until the server is checked again.';
 GRANT EXECUTE ON FUNCTION wait_for_name TO waybill_worker;
 
 CREATE FUNCTION prolong_name_wait(job uuid, delay double precision) RETURNS void
@@ -87,16 +93,18 @@ BEGIN
     END IF;
     RETURN jsonb_build_object('name_wait', jsonb_build_object(
         'name', wait.name, 'checks', wait.checks, 'checked_at', wait.checked_at, 'next_check_at', wait.next_check_at,
+        -- What an attempt saw on the server is out of date once the job has been claimed again.
         'file', CASE WHEN wait.attempt_count = waiter.attempt_count THEN wait.file END,
         'ahead', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
                   FROM public.export_jobs WHERE id = (SELECT public.job_ahead_for_name(waiter, wait.name)))));
 END $$;
 COMMENT ON FUNCTION name_wait_conditions IS
-    'Returns the part of a queued job''s conditions that describes its wait for a name, or an empty object. The job of '
-    'a set also reports a wait of one of its members.';
+    'Returns what policy and explanations need to know about a queued job''s wait for a name, under the key name_wait, '
+    'or else an empty object. checks is how often the previous file was seen, file describes it, and ahead is the '
+    'result of job_ahead_for_name. The job that built a set also reports a wait of one of its members.';
 GRANT EXECUTE ON FUNCTION name_wait_conditions TO PUBLIC;
 
--- A resend has the content of the delivery that it repeats, so it gets that delivery's time.
+-- A resend, which sends a delivered file again, has the content of that delivery, so it gets that delivery's time.
 CREATE FUNCTION first_due(job export_jobs) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (

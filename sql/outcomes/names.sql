@@ -3,6 +3,8 @@
 --
 -- `final_names` has the delivery that holds each name at present, and `final_name_uses` has every job that was ever
 -- authorized to send under it. `folded_name` is the last part of the path, with letter case folded.
+--
+-- `final_names.reused` says that the holder's contract allowed names to be reused when it reserved the name.
 
 CREATE FUNCTION name_spaces_overlap(one text, other text) RETURNS boolean LANGUAGE sql IMMUTABLE
     RETURN one = other OR one = split_part(other, '@', -1) OR other = split_part(one, '@', -1);
@@ -18,18 +20,18 @@ COMMENT ON FUNCTION name_digest IS
     'directory. It begins with a slash, so it cannot equal the last part of a real name.';
 GRANT EXECUTE ON FUNCTION name_digest TO PUBLIC;
 
-CREATE FUNCTION name_is_busy(held final_names) RETURNS boolean LANGUAGE sql STABLE
+CREATE FUNCTION name_is_busy(reserved final_names) RETURNS boolean LANGUAGE sql STABLE
     RETURN EXISTS (SELECT FROM export_jobs AS holder
-                   WHERE holder.tenant_id = held.tenant_id AND holder.delivery_key = held.delivery_key
+                   WHERE holder.tenant_id = reserved.tenant_id AND holder.delivery_key = reserved.delivery_key
                      AND holder.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown'));
 COMMENT ON FUNCTION name_is_busy IS
     'True while the delivery that holds this name has a job that is queued, in progress or has an unknown outcome.';
 GRANT EXECUTE ON FUNCTION name_is_busy TO PUBLIC;
 
-CREATE FUNCTION name_is_reusable(held final_names) RETURNS boolean LANGUAGE sql STABLE
+CREATE FUNCTION name_is_reusable(reserved final_names) RETURNS boolean LANGUAGE sql STABLE
     RETURN EXISTS (SELECT FROM export_jobs AS holder
                    JOIN destinations AS destination ON destination.id = holder.destination_id
-                   WHERE holder.id = held.job_id AND destination.contract @> '{"names_reused": true}');
+                   WHERE holder.id = reserved.job_id AND destination.contract @> '{"names_reused": true}');
 COMMENT ON FUNCTION name_is_reusable IS
     'True if the contract of the delivery that holds this name lets another delivery use the name afterwards.';
 GRANT EXECUTE ON FUNCTION name_is_reusable TO PUBLIC;
@@ -44,19 +46,21 @@ BEGIN
     -- The same file can have a row under each of two overlapping endpoints, so a row lock would not serialize writers.
     PERFORM pg_advisory_xact_lock(hashtext(NEW.directory), hashtext(NEW.folded_name));
     IF EXISTS (
-        SELECT FROM public.final_names AS held
-        WHERE (held.directory, held.folded_name) IN (
+        SELECT FROM public.final_names AS reserved
+        -- The name may be stored as it is, or as the digest that a purge has left.
+        WHERE (reserved.directory, reserved.folded_name) IN (
                   (NEW.directory, NEW.folded_name), ('', public.name_digest(NEW.directory, NEW.folded_name))
               )
-          AND public.name_spaces_overlap(held.endpoint, NEW.endpoint)
-          AND (held.tenant_id, held.delivery_key) <> (NEW.tenant_id, NEW.delivery_key)
+          AND public.name_spaces_overlap(reserved.endpoint, NEW.endpoint)
+          AND (reserved.tenant_id, reserved.delivery_key) <> (NEW.tenant_id, NEW.delivery_key)
           AND (
-              public.name_is_busy(held)
+              public.name_is_busy(reserved)
               OR NOT (
-                  (NEW.reused AND public.name_is_reusable(held))
-                  -- A resend takes the name of the delivery that it repeats.
+                  (NEW.reused AND public.name_is_reusable(reserved))
+                  -- A resend, which sends a delivered file again, takes the name of the delivery that it repeats.
                   OR (SELECT coalesce(resends, replaces_job_id, id) FROM public.export_jobs WHERE id = NEW.job_id)
-                      = (SELECT coalesce(resends, replaces_job_id, id) FROM public.export_jobs WHERE id = held.job_id)
+                      = (SELECT coalesce(resends, replaces_job_id, id)
+                         FROM public.export_jobs WHERE id = reserved.job_id)
               )
           )
     ) THEN
@@ -108,6 +112,7 @@ CREATE FUNCTION blocking_file(job export_jobs)
                  AND later.delivery_authorized_at > seen.seen_at
            )
     FROM (
+        -- The key `look` of an event has what the attempt saw on the server, and `at` is the name that it checked.
         SELECT detail #>> '{look,at}' AS name, (detail #>> '{look,bytes}')::bigint AS bytes,
                decode(detail #>> '{look,sha256}', 'hex') AS sha256, recorded_at AS seen_at
         FROM public.export_attempt_events
@@ -123,7 +128,7 @@ CREATE FUNCTION blocking_file(job export_jobs)
     )
 $$;
 COMMENT ON FUNCTION blocking_file IS
-    'Returns the file that occupied a reused name and made this job fail as FinalNameOccupied. adopted_by is the '
-    'person who has since declared that Waybill may replace that file. overtaken is true if a later job has been '
-    'delivered under that name.';
+    'For a destination that reuses names, returns the file that occupied the name and made this job fail as '
+    'FinalNameOccupied. adopted_by is the person who has since declared that Waybill may replace that file. overtaken '
+    'is true if a later job has been delivered under that name.';
 GRANT EXECUTE ON FUNCTION blocking_file TO PUBLIC;
