@@ -3,39 +3,46 @@
 --
 -- After its build, a run first records how many pieces it has (plan_pieces), and then creates them a few at a time
 -- (add_pieces). If it is interrupted, the rows of the missing pieces are due again at its next build.
+--
+-- A row's `position` is its place in its batch, from 0. `row_batches.held` is the set of positions whose rows have
+-- arrived or still may, and the range [0,) stands for all of them. In `deliveries`, a run has `last_piece`, the highest
+-- number given to a piece, `planned_pieces`, how many pieces it should have, and `pieces_built_at`, the start of the
+-- build that last planned some.
 
-CREATE FUNCTION obstacle_to_pieces(named uuid, attempt uuid) RETURNS text LANGUAGE plpgsql AS $$
+CREATE FUNCTION obstacle_to_pieces(of_job uuid, attempt uuid) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
-    own export_jobs;
+    this_job export_jobs;
 BEGIN
     -- A cancellation takes this lock too. So it either sees a new piece, or commits first and prevents its creation.
-    SELECT * INTO own
+    SELECT * INTO this_job
     FROM export_jobs
-    WHERE id = named AND attempt_id = attempt AND status = 'Running'
+    WHERE id = of_job AND attempt_id = attempt AND status = 'Running'
     FOR NO KEY UPDATE;
     RETURN CASE
-        WHEN own.id IS NULL OR job_in_recovery_mode(own) THEN 'NotOwner'
-        WHEN own.stop_request_id IS NOT NULL THEN 'StopRecorded'
-        WHEN EXISTS (SELECT FROM cancellation_requests WHERE tenant_id = own.tenant_id AND job_id = named)
+        WHEN this_job.id IS NULL OR job_in_recovery_mode(this_job) THEN 'NotOwner'
+        WHEN this_job.stop_request_id IS NOT NULL THEN 'StopRecorded'
+        WHEN EXISTS (SELECT FROM cancellation_requests WHERE tenant_id = this_job.tenant_id AND job_id = of_job)
             THEN 'Canceled'
-        WHEN kept_file_rules_of(own) @> '{"approval": true}' THEN 'NeedsApproval'
+        WHEN kept_file_rules_of(this_job) @> '{"approval": true}' THEN 'NeedsApproval'
     END;
 END $$;
 COMMENT ON FUNCTION obstacle_to_pieces IS
-    'Locks the job of a run, and returns why this attempt must not create pieces: NotOwner, StopRecorded, Canceled or '
-    'NeedsApproval (the destination requires approval). Null if it may.';
+    'Locks the job of a run, and returns why this attempt must not create pieces: NotOwner (the attempt does not own '
+    'the job, or the job is in recovery mode), StopRecorded (a stop was requested), Canceled (the run was canceled '
+    'after some pieces were sent) or NeedsApproval (the destination requires approval). Null if it may.';
 
-CREATE FUNCTION plan_pieces(named uuid, attempt uuid, keys text[]) RETURNS text
+CREATE FUNCTION plan_pieces(of_job uuid, attempt uuid, keys text[]) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    obstacle text := obstacle_to_pieces(named, attempt);
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    obstacle text := obstacle_to_pieces(of_job, attempt);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
     IF obstacle IS NOT NULL THEN
         RETURN obstacle;
     ELSIF EXISTS (
         SELECT FROM unnest(keys) AS key
-        WHERE (SELECT true FROM deliveries WHERE tenant_id = own.tenant_id AND delivery_key = key)
+        -- Unlike EXISTS, a scalar subquery cannot become a join, so each key is looked up in the index.
+        WHERE (SELECT true FROM deliveries WHERE tenant_id = this_job.tenant_id AND delivery_key = key)
     ) THEN
         RETURN 'KeyTaken';
     END IF;
@@ -44,20 +51,20 @@ BEGIN
         planned_pieces = (
             SELECT count(*) FROM export_jobs WHERE piece_of = original_job_id AND replaces_job_id IS NULL
         ) + cardinality(keys),
-        pieces_built_at = (SELECT max(began_at) FROM row_batches WHERE job_id = named AND attempt_id = attempt)
-    WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key;
+        pieces_built_at = (SELECT max(began_at) FROM row_batches WHERE job_id = of_job AND attempt_id = attempt)
+    WHERE tenant_id = this_job.tenant_id AND delivery_key = this_job.delivery_key;
     -- Free the file names of failed pieces whose rows are all owed again (`row_batches.held` is empty). Such a piece
     -- can never be sent, and the new piece that has its rows may need the same name.
     DELETE FROM final_names
     WHERE ctid = ANY (ARRAY(
         SELECT (
-            SELECT held.ctid
+            SELECT reserved.ctid
             FROM final_name_uses AS used
-            JOIN final_names AS held USING (endpoint, directory, folded_name, job_id)
+            JOIN final_names AS reserved USING (endpoint, directory, folded_name, job_id)
             WHERE job_id = failed.id
         )
         FROM export_jobs AS failed
-        WHERE destination_id = own.destination_id
+        WHERE destination_id = this_job.destination_id
           AND status = 'Failed'
           AND piece_of IS NOT NULL
           AND (
@@ -71,16 +78,19 @@ COMMENT ON FUNCTION plan_pieces IS
     'KeyTaken if one of the keys exists, or the result of obstacle_to_pieces.';
 GRANT EXECUTE ON FUNCTION plan_pieces TO waybill_worker;
 
-CREATE FUNCTION divide_batch(whole bigint, parts bigint[], starts integer[], until integer) RETURNS void
+CREATE FUNCTION divide_batch(run_batch bigint, piece_batches bigint[], starts integer[], until integer) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     keys uuid[];
 BEGIN
+    -- `row_entries` has the ledger's rows, and `row_amounts` and `row_labels` have their amounts and labels.
+    -- width_bucket returns the index of the last start that is not above the position, which selects the row's piece.
     WITH moved AS (
         UPDATE row_entries
-        SET batch_id = parts[width_bucket(position, starts)],
+        SET batch_id = piece_batches[width_bucket(position, starts)],
             position = position - starts[width_bucket(position, starts)]
-        WHERE batch_id = whole
+        WHERE batch_id = run_batch
+          -- The index is on (batch_id, position >> 14), so this redundant condition lets it narrow the search.
           AND position >> 14 BETWEEN starts[1] >> 14 AND until >> 14
           AND position >= starts[1]
           AND position < until
@@ -90,44 +100,51 @@ BEGIN
     INTO keys
     FROM moved;
     UPDATE row_amounts
-    SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
-    WHERE batch_id = whole AND position >= starts[1] AND position < until;
+    SET batch_id = piece_batches[width_bucket(position, starts)],
+        position = position - starts[width_bucket(position, starts)]
+    WHERE batch_id = run_batch AND position >= starts[1] AND position < until;
     UPDATE row_labels
-    SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
-    WHERE batch_id = whole AND position >= starts[1] AND position < until;
+    SET batch_id = piece_batches[width_bucket(position, starts)],
+        position = position - starts[width_bucket(position, starts)]
+    WHERE batch_id = run_batch AND position >= starts[1] AND position < until;
     -- `row_debts` has the owed rows, and `carried_by` is the batch that is delivering each of them.
-    IF EXISTS (SELECT FROM row_debts WHERE carried_by = whole) THEN
+    IF EXISTS (SELECT FROM row_debts WHERE carried_by = run_batch) THEN
         UPDATE row_debts
-        SET carried_by = parts[width_bucket(position, starts)],
+        SET carried_by = piece_batches[width_bucket(position, starts)],
             position = position - starts[width_bucket(position, starts)]
-        WHERE key = ANY (keys) AND carried_by + 0 = whole;
+        -- The + 0 keeps PostgreSQL from using the index on `carried_by`, which would read all owed rows of the run for
+        -- each call.
+        WHERE key = ANY (keys) AND carried_by + 0 = run_batch;
     END IF;
-    UPDATE row_batches SET rows_taken = rows_taken - cardinality(keys), rows_dropped = 0 WHERE id = whole;
+    -- The pieces' batches have their own counts of rows taken and dropped.
+    UPDATE row_batches SET rows_taken = rows_taken - cardinality(keys), rows_dropped = 0 WHERE id = run_batch;
 END $$;
 COMMENT ON FUNCTION divide_batch IS
-    'Moves consecutive rows of the batch "whole" to the batches in parts. parts[i] gets the rows from position '
-    'starts[i] up to the next start, and the last part those up to until. Positions in each part begin at 0.';
+    'Moves consecutive rows of run_batch to piece_batches. piece_batches[i] gets the rows from position starts[i] up '
+    'to the next start, and the last one those up to until, which is excluded. Positions in each new batch begin at 0.';
 
 -- Sequential scans are off, because the tables grow while a run calls this, and a cached plan must not assume that they
 -- are small.
-CREATE FUNCTION add_pieces(named uuid, attempt uuid, pieces jsonb, keep_for interval) RETURNS text
+CREATE FUNCTION add_pieces(of_job uuid, attempt uuid, pieces jsonb, keep_for interval) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    obstacle text := obstacle_to_pieces(named, attempt);
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
-    latest timestamptz := (
+    obstacle text := obstacle_to_pieces(of_job, attempt);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    -- Pieces inherit the run's `not_after`, unless a person has retried the run. `standing_order_id` marks an automatic
+    -- retry.
+    send_until timestamptz := (
         SELECT not_after
         FROM deliveries
-        WHERE tenant_id = own.tenant_id
-          AND delivery_key = own.delivery_key
-          AND (own.replaces_job_id IS NULL OR own.standing_order_id IS NOT NULL)
+        WHERE tenant_id = this_job.tenant_id
+          AND delivery_key = this_job.delivery_key
+          AND (this_job.replaces_job_id IS NULL OR this_job.standing_order_id IS NOT NULL)
     );
     positions int4range := int4range((pieces #>> '{0,start}')::integer, (pieces #>> '{-1,end}')::integer);
     here record := database_history();
-    whole row_batches;
+    run_batch row_batches;
     piece record;
-    part bigint;
-    parts bigint[];
+    piece_batch bigint;
+    piece_batches bigint[];
     starts integer[];
 BEGIN
     IF obstacle IS NOT NULL THEN
@@ -135,21 +152,21 @@ BEGIN
     END IF;
     -- Lock the destination's ledgers (`row_records`), so that the rows cannot change between the check and the move.
     PERFORM FROM row_records
-    WHERE destination_id = own.destination_id AND retired_at IS NULL
+    WHERE destination_id = this_job.destination_id AND retired_at IS NULL
     ORDER BY id
     FOR NO KEY UPDATE;
-    SELECT * INTO STRICT whole FROM row_batches WHERE job_id = named AND attempt_id = attempt;
-    IF obstacle_of_rows(whole.id, int4multirange(positions), false) IS NOT NULL THEN
+    SELECT * INTO STRICT run_batch FROM row_batches WHERE job_id = of_job AND attempt_id = attempt;
+    IF obstacle_of_rows(run_batch.id, int4multirange(positions), false) IS NOT NULL THEN
         RETURN 'RowsMovedOn';
     END IF;
     IF pieces #>> '{0,serial}' IS NOT NULL THEN
         -- confirm_last_serial takes this lock too.
-        PERFORM pg_advisory_xact_lock(hashtextextended(own.destination_id::text, 2));
+        PERFORM pg_advisory_xact_lock(hashtextextended(this_job.destination_id::text, 2));
         -- Setting `spent_through` means that these numbers are never freed for reuse. So a piece that is in a backup
         -- still owns its number after a restore.
         UPDATE serial_numbers
         SET last = (pieces #>> '{-1,serial}')::bigint, spent_through = (pieces #>> '{-1,serial}')::bigint
-        WHERE destination_id = own.destination_id
+        WHERE destination_id = this_job.destination_id
           AND (next_serial(destination_id, NULL)).number = (pieces #>> '{0,serial}')::bigint
           AND NOT serial_needs_confirmation(destination_id);
         IF NOT FOUND THEN
@@ -166,15 +183,15 @@ BEGIN
             RAISE EXCEPTION 'a built file is not complete, or no longer kept' USING ERRCODE = 'WB008';
         END IF;
         INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, not_after, piece_value)
-        VALUES (own.tenant_id, piece.key, piece.job, latest, piece.value);
+        VALUES (this_job.tenant_id, piece.key, piece.job, send_until, piece.value);
         INSERT INTO export_jobs (
             id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, created_at,
             woken_at, known_system, known_timeline, trace_parent, piece_of, built_by
         )
         VALUES (
-            piece.job, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, piece.key,
-            own.created_by, clock_timestamp(), clock_timestamp(), here.system, here.timeline, own.trace_parent,
-            coalesce(own.replaces_job_id, named), own.built_by
+            piece.job, this_job.tenant_id, 'Queued', 1, this_job.destination_id, this_job.scope, this_job.priority,
+            piece.key, this_job.created_by, clock_timestamp(), clock_timestamp(), here.system, here.timeline,
+            this_job.trace_parent, coalesce(this_job.replaces_job_id, of_job), this_job.built_by
         );
         INSERT INTO kept_files (
             job_id, upload_id, clear_upload_id, name, row_count, is_encrypted, is_fixed, keep, needs_second_person,
@@ -184,32 +201,38 @@ BEGIN
             piece.job, piece.upload_id, piece.clear_upload_id, piece.name, piece.row_count, piece.is_encrypted, true,
             keep_for, false, piece.serial
         );
+        -- `turns` records the piece's serial number and its running counts (see sql/order/).
         INSERT INTO turns (original_job_id, destination_id, serial, round, counted_on, day_serial, rows_before)
         SELECT piece.job, destination_id, piece.serial, round, counts.*
-        FROM serial_numbers, next_counts(destination_id, time_in_names(named), piece.serial) AS counts
-        WHERE destination_id = own.destination_id AND piece.serial IS NOT NULL;
+        FROM serial_numbers, next_counts(destination_id, time_in_names(of_job), piece.serial) AS counts
+        WHERE destination_id = this_job.destination_id AND piece.serial IS NOT NULL;
+        -- The piece's batch copies the facts of the build. With `counts_debts`, its rows are owed again if the file
+        -- does not arrive. `has_debts` says that it may have owed rows already, because the builder has dropped some.
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, send, began_at, built_at, scope_digest, since, counts_debts,
             period_end, source_time, rows_read, rows_taken, rows_dropped, has_debts, latest_creation
         )
         VALUES (
-            whole.record_id, 'file', piece.job, attempt, whole.send, whole.began_at, whole.built_at, whole.scope_digest,
-            whole.since, true, whole.period_end, whole.source_time, piece."end" - piece.start, piece.taken,
-            piece.dropped, piece.dropped > 0, whole.latest_creation
+            run_batch.record_id, 'file', piece.job, attempt, run_batch.send, run_batch.began_at, run_batch.built_at,
+            run_batch.scope_digest, run_batch.since, true, run_batch.period_end, run_batch.source_time,
+            piece."end" - piece.start, piece.taken, piece.dropped, piece.dropped > 0, run_batch.latest_creation
         )
         RETURNING id
-        INTO part;
-        INSERT INTO row_files (upload_id, batch_id, positions) VALUES (piece.upload_id, part, '{[0,)}');
-        PERFORM add_wakeup(piece.job, own.priority, clock_timestamp());
-        parts := parts || part;
+        INTO piece_batch;
+        INSERT INTO row_files (upload_id, batch_id, positions) VALUES (piece.upload_id, piece_batch, '{[0,)}');
+        PERFORM add_wakeup(piece.job, this_job.priority, clock_timestamp());
+        piece_batches := piece_batches || piece_batch;
         starts := starts || piece.start;
     END LOOP;
-    PERFORM divide_batch(whole.id, parts, starts, upper(positions));
+    PERFORM divide_batch(run_batch.id, piece_batches, starts, upper(positions));
     RETURN 'Done';
 END $$;
 COMMENT ON FUNCTION add_pieces IS
     'Creates the jobs of some consecutive pieces, and gives each its stored file, its serial number and its rows. '
     'Returns Done, or creates nothing and returns the result of obstacle_to_pieces, RowsMovedOn (the rows must not be '
     'sent any more) or CounterMovedOn (the serial numbers in the files are not the next ones, or the counter needs '
-    'confirmation).';
+    'confirmation). Each element of pieces has the delivery key (key), the value that its rows share (value), its '
+    'serial number or null (serial), its positions in the run''s batch (from start up to end, which is excluded), how '
+    'many rows the builder received (taken) and how many fewer it reported (dropped). Its other keys are columns of '
+    'kept_files. keep_for is how long the files are kept after sending.';
 GRANT EXECUTE ON FUNCTION add_pieces TO waybill_worker;

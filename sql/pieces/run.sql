@@ -3,6 +3,9 @@
 --
 -- status_of_piece (sql/sets/pieces.sql) explains the statuses of a piece. The rows of a postponed piece are owed again,
 -- and the run builds again to put them into new pieces.
+--
+-- A run is identified by its original job, to which `piece_of` of its pieces refers. creation.sql explains the run's
+-- columns of `deliveries`. Each piece has its own batch in the ledger (`row_batches`), whose rows are in `row_entries`.
 
 CREATE FUNCTION undelivered_pieces(run uuid) RETURNS TABLE (original uuid, standing text, ended_at timestamptz)
 LANGUAGE plpgsql STABLE AS $$
@@ -12,29 +15,31 @@ BEGIN
     FROM export_jobs
     WHERE piece_of = run AND status IN ('Queued', 'Running', 'Delivering') AND replaces_job_id IS NULL
     UNION ALL
-    SELECT first.id,
+    SELECT first_job.id,
            CASE
                WHEN (shown).status <> 'Failed' THEN status_of_piece(shown)
                WHEN outcome_of_rows(shown) = 'in_doubt' THEN 'unknown'
                WHEN pending_automatic_retry(shown) IS NOT NULL THEN 'under_way'
                ELSE status_of_piece(shown)
            END,
-           -- Evidence may show only later that a piece has not arrived.
+           -- The time of the piece's latest event, because it may be settled as not delivered long after its attempt.
+           -- DeliveryEvidence only records what was seen, and decides nothing.
            (
-               SELECT coalesce(max(recorded_at), first.created_at)
+               SELECT coalesce(max(recorded_at), first_job.created_at)
                FROM export_attempt_events
                WHERE job_id = (shown).id AND kind <> 'DeliveryEvidence'
            )
-    FROM export_jobs AS first,
+    FROM export_jobs AS first_job,
          LATERAL (
+             -- The job that determines the piece's status, among the original and its replacements.
              SELECT shown
              FROM export_jobs AS shown
-             WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key
+             WHERE tenant_id = first_job.tenant_id AND delivery_key = first_job.delivery_key
              ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1
          ) AS latest
-    WHERE first.piece_of = run
-      AND first.status IN ('Failed', 'OutcomeUnknown', 'Canceled', 'Stopped', 'Rejected')
-      AND first.replaces_job_id IS NULL
+    WHERE first_job.piece_of = run
+      AND first_job.status IN ('Failed', 'OutcomeUnknown', 'Canceled', 'Stopped', 'Rejected')
+      AND first_job.replaces_job_id IS NULL
       AND (shown).status <> 'Completed';
 END $$;
 COMMENT ON FUNCTION undelivered_pieces IS
@@ -42,23 +47,26 @@ COMMENT ON FUNCTION undelivered_pieces IS
     'standing) and the time at which it ended. The statuses are those of status_of_piece, but a failed piece counts as '
     'unknown if its rows may have arrived, and as under_way if an automatic retry is pending.';
 
-CREATE FUNCTION next_step_of_run(own export_jobs, delivery deliveries, missing bigint) RETURNS text
+CREATE FUNCTION next_step_of_run(this_job export_jobs, delivery deliveries, missing bigint) RETURNS text
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     run uuid := delivery.original_job_id;
     may_build boolean := NOT EXISTS (
-        SELECT FROM cancellation_requests WHERE tenant_id = own.tenant_id AND job_id = own.id
+        SELECT FROM cancellation_requests WHERE tenant_id = this_job.tenant_id AND job_id = this_job.id
     );
-    has_pieces boolean := (
-        SELECT rules @? '$.rows.queries.*.in_pieces' FROM destinations WHERE id = own.destination_id
+    -- Whether the destination's present rules still divide a query into pieces.
+    still_divides boolean := (
+        SELECT rules @? '$.rows.queries.*.in_pieces' FROM destinations WHERE id = this_job.destination_id
     );
     rest record;
 BEGIN
-    -- Summarize the undelivered pieces:
+    -- Summarize the undelivered pieces, whose status is in the column `standing`:
     -- - is_open: a piece has failed or has an unknown outcome.
     -- - is_carried: another file is delivering rows of a postponed piece.
     -- - is_due: a piece was postponed after the last build, and has rows that a new build can take.
-    -- - lacks_rows: some of the run's rows have not been sent.
+    -- - lacks_rows: some of the run's rows have not been sent. Either a piece is unsent, or a postponed piece has rows
+    --   that are still owed, or that are in no file, for example because they were written off.
+    -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for each row.
     SELECT bool_or(standing IN ('failed', 'unknown')) AS is_open, bool_or(is_carried) AS is_carried,
            bool_or(is_due AND ended_at > delivery.pieces_built_at) AS is_due,
            bool_or(
@@ -94,11 +102,11 @@ BEGIN
            missing > 0
            OR (
                rest.is_due
-               AND has_pieces
+               AND still_divides
                AND 10 > (
                    SELECT count(*)
                    FROM row_batches
-                   WHERE job_id = own.id
+                   WHERE job_id = this_job.id
                      AND built_at > (
                          SELECT coalesce(max(publish_intended_at), '-infinity')
                          FROM export_jobs
@@ -115,8 +123,10 @@ BEGIN
            AND (
                rest.is_carried
                OR EXISTS (
-                   -- Another run may have taken the rows of an interrupted build.
-                   SELECT FROM batches_of_delivery(own.tenant_id, own.delivery_key) AS batch, rows_owed_by(batch)
+                   -- Another run may have taken the rows of an interrupted build. Rows that this run left for a later
+                   -- file (`is_surplus`) do not count.
+                   SELECT FROM batches_of_delivery(this_job.tenant_id, this_job.delivery_key) AS batch,
+                          rows_owed_by(batch)
                    WHERE is_carried AND NOT is_surplus
                )
            )
@@ -127,10 +137,12 @@ BEGIN
     RETURN CASE WHEN missing > 0 OR rest.lacks_rows THEN 'end' ELSE 'complete' END;
 END $$;
 COMMENT ON FUNCTION next_step_of_run IS
-    'Returns what a queued run does once none of its pieces is under way: build, wait, complete, or end (without being '
-    'complete). missing is the number of pieces that were planned but not created.';
+    'Returns what a queued run does once none of its pieces is under way: build (again, to create more pieces), wait '
+    '(for a piece that has failed or has an unknown outcome, or for another file that has its rows), complete, or end '
+    '(without being complete). A run with a cancellation request does not build. missing is the number of pieces that '
+    'were planned but not created.';
 
-CREATE FUNCTION pieces_needing_attention(run export_jobs, most integer)
+CREATE FUNCTION pieces_needing_attention(run export_jobs, max_count integer)
 RETURNS TABLE (job uuid, delivery_key text, name text, state text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp ROWS 5 AS $$
 DECLARE
@@ -155,20 +167,20 @@ BEGIN
                one.state
         FROM open_problems AS one
         WHERE id = problem AND needs_person;
-        most := most - FOUND::integer;
-        EXIT WHEN most = 0;
+        max_count := max_count - FOUND::integer;
+        EXIT WHEN max_count = 0;
     END LOOP;
 END $$;
 COMMENT ON FUNCTION pieces_needing_attention IS
-    'Returns up to "most" pieces of a run that need attention, in the order in which their problems were opened.';
+    'Returns up to max_count pieces of a run that need attention, in the order in which their problems were opened.';
 GRANT EXECUTE ON FUNCTION pieces_needing_attention TO waybill_api, waybill_corrector, waybill_reader;
 
-CREATE FUNCTION describe_pieces(own export_jobs) RETURNS jsonb
+CREATE FUNCTION describe_pieces(this_job export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
 SET enable_seqscan = off AS $$
 DECLARE
     delivery deliveries := (
-        SELECT one FROM deliveries AS one WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+        SELECT one FROM deliveries AS one WHERE tenant_id = this_job.tenant_id AND delivery_key = this_job.delivery_key
     );
     run uuid := delivery.original_job_id;
     created record;
@@ -188,7 +200,7 @@ BEGIN
            count(*) FILTER (WHERE standing = 'unsent') AS unsent,
            -- Postponed pieces whose rows have gone into later pieces. They are left out of the total.
            count(*) FILTER (
-               WHERE standing = 'postponed' AND (own.status = 'Completed' OR ended_at < delivery.pieces_built_at)
+               WHERE standing = 'postponed' AND (this_job.status = 'Completed' OR ended_at < delivery.pieces_built_at)
            ) AS followed
     INTO rest
     FROM undelivered_pieces(run);
@@ -198,16 +210,19 @@ BEGIN
         'delivered_rows', created.rows,
         'last_number', delivery.last_piece,
         'has_begun', pieces_have_begun(run),
-        'problems', ARRAY(SELECT to_jsonb(one) FROM pieces_needing_attention(own, 5) AS one),
+        'problems', ARRAY(SELECT to_jsonb(one) FROM pieces_needing_attention(this_job, 5) AS one),
         'next', CASE
-            WHEN own.status <> 'Queued' THEN NULL
+            WHEN this_job.status <> 'Queued' THEN NULL
             WHEN rest.under_way > 0 THEN 'wait'
-            ELSE next_step_of_run(own, delivery, delivery.planned_pieces - created.pieces)
+            ELSE next_step_of_run(this_job, delivery, delivery.planned_pieces - created.pieces)
         END
     );
 END $$;
 COMMENT ON FUNCTION describe_pieces IS
-    'Returns as JSON the progress of a run''s pieces, and what the run does next. Null for a job that is not a run.';
+    'Returns as JSON the progress of a run''s pieces, and what the run does next. Null for a job that is not a run. '
+    'total, delivered, under_way, failed, unknown and unsent count pieces, and delivered_rows counts rows. last_number '
+    'is the highest number given to a piece, has_begun says that a piece may have arrived, and problems lists up to '
+    'five pieces that need attention. next is the next step (see next_step_of_run), or null unless the run is queued.';
 GRANT EXECUTE ON FUNCTION describe_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -221,7 +236,7 @@ DECLARE
     );
     pieces jsonb;
 BEGIN
-    SELECT own.state, own.job INTO state, job FROM delivery_state(tenant, key) AS own;
+    SELECT of_delivery.state, of_delivery.job INTO state, job FROM delivery_state(tenant, key) AS of_delivery;
     IF state = 'delivered'
        AND EXISTS (
            SELECT FROM unread_results
@@ -237,6 +252,9 @@ BEGIN
         RETURN;
     END IF;
     pieces := (SELECT describe_pieces(one) FROM export_jobs AS one WHERE id = job);
+    -- sql/states/codes.sql explains the states. A piece that needs attention gives its state to the run. Otherwise the
+    -- pieces matter only if the run itself looks finished. It is then shown as given up ('dismissed') if a piece is
+    -- unsent, or if a person has given up a piece whose outcome was contradicted.
     state := CASE
         WHEN pieces -> 'problems' <> '[]' THEN pieces #>> '{problems,0,state}'
         WHEN state NOT IN ('delivered', 'rows_settled') THEN state
@@ -266,14 +284,15 @@ COMMENT ON FUNCTION state_with_pieces IS
 GRANT EXECUTE ON FUNCTION state_with_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION complete_run(named uuid) RETURNS boolean
+CREATE FUNCTION complete_run(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs;
+    this_job export_jobs;
 BEGIN
-    SELECT * INTO own FROM export_jobs WHERE id = named FOR NO KEY UPDATE;
+    SELECT * INTO this_job FROM export_jobs WHERE id = of_job FOR NO KEY UPDATE;
     UPDATE export_jobs SET status = 'Completed', completed_by_pieces = true
-    WHERE id = named AND (SELECT NOT job_in_recovery_mode(own) AND describe_pieces(own) ->> 'next' = 'complete');
+    WHERE id = of_job
+      AND (SELECT NOT job_in_recovery_mode(this_job) AND describe_pieces(this_job) ->> 'next' = 'complete');
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION complete_run IS

@@ -2,17 +2,18 @@
 -- comes from the tenant's rows, so only people who may see content may see it. It is also part of the piece's file
 -- name, so names must be masked too.
 
-CREATE FUNCTION without_value(words text, value text) RETURNS text LANGUAGE sql IMMUTABLE
+CREATE FUNCTION without_value(clear_text text, value text) RETURNS text LANGUAGE sql IMMUTABLE
 RETURN CASE
     -- If a short number stands alone somewhere in the text, it is masked only there. If the value is 2, masking the 2
     -- in a date as well would reveal the value. Otherwise it is part of a longer number, such as the padded 0002, and
     -- every occurrence is masked.
-    WHEN value ~ '^[0-9]{1,3}$' AND value = ANY (regexp_split_to_array(words, '[^0-9]+'))
-        THEN regexp_replace(words, '(?<![0-9])' || value || '(?![0-9])', '***', 'g')
-    ELSE replace(words, value, '***')
+    WHEN value ~ '^[0-9]{1,3}$' AND value = ANY (regexp_split_to_array(clear_text, '[^0-9]+'))
+        THEN regexp_replace(clear_text, '(?<![0-9])' || value || '(?![0-9])', '***', 'g')
+    ELSE replace(clear_text, value, '***')
 END;
 COMMENT ON FUNCTION without_value IS
-    'Returns the text in words with a piece''s value replaced by ***.';
+    'Returns clear_text with a piece''s value replaced by ***. A number of up to three digits that stands alone '
+    'somewhere in the text is replaced only where it does.';
 GRANT EXECUTE ON FUNCTION without_value TO PUBLIC;
 
 CREATE FUNCTION piece_masks(ids uuid[], except_tenants uuid[]) RETURNS TABLE (clear text, masked text)
@@ -25,14 +26,20 @@ BEGIN
         SELECT job, piece_value AS value
         FROM export_jobs AS job,
              LATERAL (
+                 -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for
+                 -- each row.
                  SELECT piece_value FROM deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
                  OFFSET 0
              ) AS delivery
+        -- `answer_parts` links an answer to the jobs that it is about. Besides a piece, its resend or replacement can
+        -- have a value.
         WHERE id = ANY (ids || ARRAY(SELECT job_id FROM answer_parts WHERE answer_id = ANY (ids)))
           AND coalesce(piece_of, resends, replaces_job_id) IS NOT NULL
           AND tenant_id <> ALL (except_tenants)
           AND piece_value IS NOT NULL
     LOOP
+        -- The value can appear in the file's name, in its reference, and in the name of an answer about it. A name is
+        -- masked in three forms: in full, without its folders, and also without extensions such as .csv.gz.
         RETURN QUERY
         SELECT DISTINCT form, without_value(form, piece.value)
         FROM (
