@@ -4,6 +4,10 @@
 -- `standing_orders` stores these decisions, and is append-only. A destination's newest row is its active setting.
 -- `times` is the most retries for one delivery, and 0 turns them off. A replacement that an automatic retry created has
 -- `standing_order_id`.
+--
+-- A setting's `known_system` and `known_timeline` identify the database in which it was made, and change with a
+-- restore. `turns.released_by` is set if a person has let later deliveries pass a delivery in the delivery order, after
+-- which it cannot be retried.
 
 CREATE FUNCTION was_canceled(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -40,20 +44,20 @@ BEGIN
         RETURN;
     END IF;
     standing_order := active.id;
-    -- A setting covers only jobs that fail after it was made. A failure under an earlier setting stays covered when the
-    -- setting changes, unless a restore lies in between, or one of the settings since then allowed no further retry of
-    -- this delivery.
+    -- A setting covers only jobs that fail after it was made, which is shown by a later event of the job other than a
+    -- mere observation (DeliveryEvidence). A failure under an earlier setting stays covered when the setting changes,
+    -- unless a restore lies in between, or one of the settings since then allowed no further retry of this delivery.
     IF NOT EXISTS (
-        SELECT FROM standing_orders AS given
+        SELECT FROM standing_orders AS setting
         JOIN export_attempt_events AS event
-            ON event.job_id = failed.id AND event.kind <> 'DeliveryEvidence' AND event.recorded_at > given.recorded_at
-        WHERE given.destination_id = failed.destination_id
+            ON event.job_id = failed.id AND event.kind <> 'DeliveryEvidence' AND event.recorded_at > setting.recorded_at
+        WHERE setting.destination_id = failed.destination_id
           AND (
-              given.id = active.id
+              setting.id = active.id
               OR NOT EXISTS (
                   SELECT FROM standing_orders AS later
-                  WHERE later.destination_id = given.destination_id
-                    AND later.id >= given.id
+                  WHERE later.destination_id = setting.destination_id
+                    AND later.id >= setting.id
                     AND (
                         (later.known_system, later.known_timeline) <> (active.known_system, active.known_timeline)
                         OR later.times <= (
@@ -96,6 +100,8 @@ BEGIN
            )
        )
     THEN
+        -- The uploaded file was removed, or later deliveries have passed this one. Or the job is a resend, a piece or
+        -- part of a set, which cannot be built again, and its kept file cannot be reused or its set has ended.
         verdict := 'not_replaceable';
     ELSIF failed.publish_intended_at IS NOT NULL OR failed.failure_reason NOT IN ('AttemptsExhausted', 'NotDelivered')
     THEN
@@ -105,6 +111,7 @@ BEGIN
     ELSIF automatic_retry_in_recovery_mode(failed.destination_id) THEN
         verdict := 'not_renewed';
     ELSIF NOT is_unsent(failed) THEN
+        -- Unlike the check of the publish fence above, this one covers all jobs of the delivery.
         verdict := 'may_have_arrived';
     ELSE
         verdict := coalesce(
@@ -115,12 +122,13 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION automatic_retry_outlook IS
     'Returns whether a failed job will be retried automatically, and the id of the active setting. The verdict due '
-    'means that the next sweep retries it. With held (recovery mode) and waits_for_newer (a newer file with the same '
-    'name is being sent), it may be retried later. The other verdicts say why it will not be: failed_before (it failed '
-    'before retries were turned on), canceled, build_failed, used_up, too_late (not_after has passed), '
-    'not_replaceable, may_have_arrived, not_renewed (the setting is from before a restore) and overtaken (a newer file '
-    'has superseded it). No row if automatic retries are off, the destination is retired, or the job is purged, not '
-    'Failed or not the latest of its delivery.';
+    'means that the next periodic call of create_automatic_retries retries it. With held (recovery mode) and '
+    'waits_for_newer (a newer file with the same name is being sent), it may be retried later. The other verdicts say '
+    'why it will not be: failed_before (it failed before retries were turned on), canceled, build_failed, used_up (it '
+    'has had all its retries), too_late (not_after has passed), not_replaceable (its file or its position in the order '
+    'is gone), may_have_arrived, not_renewed (the setting is from before a restore) and overtaken (a newer file has '
+    'superseded it). No row if automatic retries are off, the destination is retired, or the job is purged, not Failed '
+    'or not the latest of its delivery.';
 GRANT EXECUTE ON FUNCTION automatic_retry_outlook TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -136,12 +144,14 @@ COMMENT ON FUNCTION pending_automatic_retry IS
     'Returns the id of the automatic retry setting that will retry this job, or may still do so. Otherwise null.';
 GRANT EXECUTE ON FUNCTION pending_automatic_retry TO PUBLIC;
 
-CREATE FUNCTION create_automatic_retries(most integer) RETURNS TABLE (job uuid, replaces uuid, standing_order bigint)
+CREATE FUNCTION create_automatic_retries(max_count integer)
+RETURNS TABLE (job uuid, replaces uuid, standing_order bigint)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     candidate export_jobs;
 BEGIN
-    -- Only one host sweeps at a time, so that its count of retries includes those that other hosts have created.
+    -- Only one host runs this sweep at a time, so that its count of retries includes those that other hosts have
+    -- created.
     PERFORM pg_advisory_xact_lock(hashtextextended('standing orders', 0));
     FOR candidate IN
         SELECT failed.*
@@ -153,7 +163,7 @@ BEGIN
         JOIN export_jobs AS failed USING (destination_id)
         CROSS JOIN automatic_retry_outlook(failed) AS outlook
         WHERE active.times > 0 AND failed.status = 'Failed' AND outlook.verdict = 'due'
-        ORDER BY failed.created_at LIMIT most
+        ORDER BY failed.created_at LIMIT max_count
     LOOP
         -- Avoid a race with a cancellation, which locks its job's row. If a job of the delivery is locked, skip the
         -- delivery in this sweep. Otherwise a cancellation has either committed, and the next statement sees it, or it
@@ -193,8 +203,8 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION create_automatic_retries IS
-    'Creates a replacement for up to "most" failed jobs whose automatic retry is due, and returns them. The database '
-    'roles of a host cannot insert such jobs directly.';
+    'Creates a replacement for up to max_count failed jobs whose automatic retry is due, and returns each new job with '
+    'the original job and the id of the setting. The database roles of a host cannot insert such jobs directly.';
 GRANT EXECUTE ON FUNCTION create_automatic_retries TO waybill_recovery;
 
 CREATE FUNCTION is_unsent(failed export_jobs) RETURNS boolean

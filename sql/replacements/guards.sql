@@ -1,23 +1,27 @@
 -- Guards for replacements, which are the jobs that retries create. They decide whether a delivery may be retried, and
 -- which file the retry sends. Where a destination reuses a file name, they also keep a retry from overwriting a newer
 -- file with an older one.
+--
+-- Of two deliveries, the newer is the one that was first due later (first_due). `final_name_uses` records the name
+-- under which each job was authorized to send. `standing_order_id` marks a replacement that an automatic retry created.
 
-CREATE FUNCTION newer_delivery(own export_jobs) RETURNS TABLE (newer_job uuid, arrived boolean)
+CREATE FUNCTION newer_delivery(this_job export_jobs) RETURNS TABLE (newer_job uuid, arrived boolean)
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    due timestamptz := public.first_due(own);
-    place public.final_name_uses;
-    -- A job's name is recorded only at cutoff 2. Before that it is known if the destination has just one name.
+    due timestamptz := public.first_due(this_job);
+    name_use public.final_name_uses;
+    -- A job's name is recorded only at cutoff 2. Before that it is known if the destination has just one name, which
+    -- means that its pattern for final names has no placeholder or wildcard.
     has_one_name boolean := EXISTS (
         SELECT FROM public.destinations
-        WHERE id = own.destination_id
+        WHERE id = this_job.destination_id
           AND contract @> '{"names_reused": true}'
           AND manifest #>> '{names,final}' !~ '[{*?]'
     );
 BEGIN
-    SELECT used.* INTO place
+    SELECT used.* INTO name_use
     FROM public.export_jobs AS job JOIN public.final_name_uses AS used ON used.job_id = job.id
-    WHERE job.tenant_id = own.tenant_id AND job.delivery_key = own.delivery_key
+    WHERE job.tenant_id = this_job.tenant_id AND job.delivery_key = this_job.delivery_key
     ORDER BY used.used_at DESC LIMIT 1;
 
     -- Look first for a newer file that may have arrived, and then for one that is being sent. A queued job does not
@@ -25,15 +29,15 @@ BEGIN
     FOREACH arrived IN ARRAY ARRAY[true, false] LOOP
         SELECT job.id INTO newer_job
         FROM public.final_name_uses AS used JOIN public.export_jobs AS job ON job.id = used.job_id
-        WHERE used.folded_name = place.folded_name AND used.directory = place.directory AND used.used_at > due
-          AND public.name_spaces_overlap(used.endpoint, place.endpoint) AND public.first_due(job) > due
+        WHERE used.folded_name = name_use.folded_name AND used.directory = name_use.directory AND used.used_at > due
+          AND public.name_spaces_overlap(used.endpoint, name_use.endpoint) AND public.first_due(job) > due
           AND CASE WHEN arrived THEN job.status = 'Completed' OR public.may_have_arrived(job)
                    ELSE job.status IN ('Delivering', 'OutcomeUnknown') END
         ORDER BY used.used_at DESC LIMIT 1;
         IF newer_job IS NULL AND has_one_name THEN
             SELECT job.id INTO newer_job
             FROM public.export_jobs AS job
-            WHERE job.destination_id = own.destination_id AND job.created_at > due AND public.first_due(job) > due
+            WHERE job.destination_id = this_job.destination_id AND job.created_at > due AND public.first_due(job) > due
               AND CASE WHEN arrived THEN job.status = 'Completed' OR public.may_have_arrived(job)
                        ELSE job.status IN ('Running', 'Delivering', 'OutcomeUnknown') END
             ORDER BY job.created_at DESC LIMIT 1;
@@ -59,7 +63,8 @@ BEGIN
               AND (
                   replacement.standing_order_id IS NOT NULL
                   -- A person may decide to overwrite a newer file with an older one. That decision does not cover a
-                  -- file that was published after the person created the replacement.
+                  -- file that was published after the person created the replacement. This matters only if the contract
+                  -- lets a file overwrite the previous one (`overwrites_last`).
                   OR (
                       job.publish_intended_at > replacement.created_at
                       AND EXISTS (
@@ -86,12 +91,17 @@ BEGIN
     NEW.piece_of := original.piece_of;
     NEW.resends := original.resends;
     IF must_be_rebuilt(NEW.tenant_id, NEW.delivery_key) THEN
-        -- This also discards the members of a set that was not approved.
+        -- The last file was not approved, so the replacement builds a new one. Setting `builds_anew` also discards the
+        -- members of its set (see is_discarded).
         NEW.builds_anew := true;
         of_set := NULL;
     END IF;
     SELECT * INTO kept FROM file_for_replacement(NEW.tenant_id, NEW.delivery_key) WHERE NOT NEW.builds_anew;
-    -- `turns.released_by` is set if a person has let later deliveries pass this one in the delivery order.
+    -- No replacement is created in these four cases:
+    -- - A person has let later deliveries pass this one in the delivery order (`turns.released_by`).
+    -- - The stored file that it would send was removed.
+    -- - It has no kept file, and cannot build one because it is part of a set, a resend or a piece.
+    -- - Its set cannot be completed.
     IF (
         SELECT released_by FROM turns WHERE original_job_id = coalesce(of_set, NEW.replaces_job_id) FOR SHARE
     ) IS NOT NULL
@@ -117,6 +127,8 @@ BEGIN
              kept.waits_because;
     END IF;
     IF kept.job_id IS NOT NULL THEN
+        -- Copy the kept file to the replacement, which must send exactly that file (`is_fixed`). `built_by` names the
+        -- builder that made it.
         NEW.built_by := (SELECT built_by FROM export_jobs WHERE id = kept.job_id);
         SELECT NEW.id, true INTO kept.job_id, kept.is_fixed;
         INSERT INTO kept_files SELECT kept.*;

@@ -1,8 +1,10 @@
 -- A resend sends a delivered file again, at a person's request. It is a new delivery with its own key, and has the same
 -- bytes as the kept file of the first one. `export_jobs.resends` refers to the original job of that first delivery.
+--
+-- A resend of a set is a set too, with a member job for each file but the last (see sql/sets/members.sql).
 
 CREATE FUNCTION create_resend(
-    new_job uuid, named uuid, person text, reason text, other_name text, whole_set boolean, OUT outcome text,
+    new_job uuid, of_job uuid, person text, reason text, other_name text, whole_set boolean, OUT outcome text,
     OUT about uuid
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -10,28 +12,34 @@ DECLARE
     original export_jobs := (
         SELECT one
         FROM export_jobs AS one
-        WHERE id = (SELECT coalesce(replaces_job_id, id) FROM export_jobs WHERE id = named)
+        WHERE id = (SELECT coalesce(replaces_job_id, id) FROM export_jobs WHERE id = of_job)
     );
-    first export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id));
+    -- The original job of the delivery that first sent the file.
+    first_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id));
+    -- For each file to resend, in sending order, the job that delivered it.
     sent export_jobs[];
     created export_jobs;
     key text;
 BEGIN
-    -- One resend at a time for a delivery and its members.
-    PERFORM pg_advisory_xact_lock(hashtextextended(coalesce(first.member_of, first.id)::text, 4));
+    -- Only one resend at a time is created for a delivery and its members. The seed 4 separates this lock from other
+    -- kinds of advisory lock.
+    PERFORM pg_advisory_xact_lock(hashtextextended(coalesce(first_job.member_of, first_job.id)::text, 4));
     sent := ARRAY(
         SELECT job
         FROM jobs_of_set(original.id)
         WHERE whole_set OR (job).delivery_key = original.delivery_key
         ORDER BY place
     );
-    -- If the named job is itself a resend, which may have failed, take the files from the first delivery.
+    -- If of_job is itself a resend, which may have failed, take the files from the first delivery. The last row of
+    -- jobs_of_set is the given job's own file.
     sent := ARRAY(
         SELECT (
             SELECT job FROM jobs_of_set(coalesce(one.resends, one.replaces_job_id, one.id)) ORDER BY place DESC LIMIT 1
         )
         FROM unnest(sent) AS one
     );
+    -- A member counts as delivered if a restore has lost the attempts of its set, and a person has closed the set as
+    -- delivered (`delivery_forgotten`).
     SELECT 'NotDelivered', id
     INTO outcome, about
     FROM unnest(sent) AS one
@@ -41,6 +49,7 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
+    -- Keep the stored files from being removed until the resend commits.
     PERFORM FROM uploads
     WHERE id IN (SELECT upload_id FROM kept_files JOIN unnest(sent) AS one ON one.id = job_id)
     FOR SHARE;
@@ -58,6 +67,7 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
+    -- `row_files` says which of the ledger's rows are in a file. A resend must not repeat an older version of a row.
     SELECT 'Outdated', one.id INTO outcome, about
     FROM unnest(sent) AS one JOIN kept_files AS kept ON kept.job_id = one.id JOIN row_files USING (upload_id)
     WHERE obstacle_of_rows(batch_id, positions, true) = 'outdated' LIMIT 1;
@@ -74,17 +84,18 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
-    key := first.delivery_key || '/resend-'
-        || (SELECT count(*) + 1 FROM export_jobs WHERE resends = first.id AND replaces_job_id IS NULL);
+    key := first_job.delivery_key || '/resend-'
+        || (SELECT count(*) + 1 FROM export_jobs WHERE resends = first_job.id AND replaces_job_id IS NULL);
+    -- `partner_key` is the key that file names and acknowledgments show, which remains that of the first delivery.
     INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, partner_key, resend_reason, piece_value)
     SELECT tenant_id, key, new_job, coalesce(partner_key, delivery_key), reason, piece_value
-    FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key;
+    FROM deliveries WHERE tenant_id = first_job.tenant_id AND delivery_key = first_job.delivery_key;
     INSERT INTO export_jobs (
         id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
         known_system, known_timeline, resends, built_by
     )
-    SELECT new_job, first.tenant_id, 'Queued', 1, first.destination_id, first.scope, first.priority, key, person,
-           clock_timestamp(), system, timeline, first.id, sent[1].built_by
+    SELECT new_job, first_job.tenant_id, 'Queued', 1, first_job.destination_id, first_job.scope, first_job.priority,
+           key, person, clock_timestamp(), system, timeline, first_job.id, sent[1].built_by
     FROM database_history()
     RETURNING * INTO created;
     PERFORM wake_job(new_job);
@@ -110,8 +121,8 @@ BEGIN
     SELECT 'Created', new_job INTO outcome, about;
 END $$;
 COMMENT ON FUNCTION create_resend IS
-    'Creates the job new_job, which sends the kept file of the delivered job "named" again, or with whole_set all '
-    'files of its set. other_name renames a single file. The outcome is Created, NotDelivered, NotKept (the content is '
-    'not stored), Outdated (its rows are out of date) or ResendOpen (another resend is not finished). about is the new '
+    'Creates the job new_job, which sends the kept file of the delivered job of_job again, or with whole_set all files '
+    'of its set. other_name renames a single file. The outcome is Created, NotDelivered, NotKept (the content is not '
+    'stored), Outdated (its rows are out of date) or ResendOpen (another resend is not finished). about is the new '
     'job, or the job that prevents the resend.';
 GRANT EXECUTE ON FUNCTION create_resend TO waybill_api;
