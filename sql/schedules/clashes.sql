@@ -1,8 +1,12 @@
 -- A clash occurs when a scheduled run would produce the same file name as the schedule's previous file. The run is then
 -- skipped. `last_occurrence` does not advance, so the next run also covers the skipped run's period.
+--
+-- In `schedules`, `last_occurrence` is the time of the last run, and no run up to `since` is due. `left_out` explains
+-- the last skipped run. `repeated_clash` is set if the schedule's own times give several runs the same name, which
+-- needs a person. The active version of a destination is the row of `destination_versions` that has `in_force_since`.
 
 CREATE FUNCTION skip_run(
-    of_chain uuid, own_version text, seen_since timestamptz, previous timestamptz, run timestamptz, why text,
+    of_chain uuid, host_version text, seen_since timestamptz, previous timestamptz, run timestamptz, why text,
     repeated text
 ) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -14,15 +18,15 @@ BEGIN
       AND last_occurrence = previous
       AND EXISTS (
           SELECT FROM destination_versions
-          WHERE destination_id = schedules.destination_id AND in_force_since IS NOT NULL AND digest = own_version
+          WHERE destination_id = schedules.destination_id AND in_force_since IS NOT NULL AND digest = host_version
       );
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION skip_run IS
-    'Skips the run at the time "run" by moving schedules.since to it, which hosts of every release respect. why is the '
-    'explanation, and repeated is set if the schedule''s own times give several runs the same name. Returns false if '
-    'the schedule has changed since the caller read seen_since and previous, or if own_version is not the active '
-    'version.';
+    'Skips the run at the time "run" of the schedule of_chain by moving schedules.since to it, which hosts of every '
+    'release respect. why is stored in left_out, and repeated, which may be null, in repeated_clash. seen_since and '
+    'previous are the since and last_occurrence that the caller has read. Returns false if they have changed, or if '
+    'host_version is not the digest of the active version.';
 GRANT EXECUTE ON FUNCTION skip_run TO waybill_recovery;
 
 CREATE FUNCTION clear_clashes() RETURNS trigger LANGUAGE plpgsql AS $$

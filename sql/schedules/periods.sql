@@ -1,8 +1,12 @@
 -- An open period is a period of a schedule that got no job, for example because its delivery key was taken. It stays in
 -- `open_periods` until a person sends or skips it. `chain` identifies the schedule, even across a rename.
+--
+-- `known_system` and `known_timeline` identify the database in which a row was written. history_is_known is false for
+-- them if a restore or failover may have lost commits since.
 
 CREATE FUNCTION flag_open_periods(destination uuid) RETURNS void LANGUAGE sql
 BEGIN ATOMIC
+    -- Only the schedules whose flag is wrong are selected, and their flag is toggled.
     UPDATE schedules
     SET problem = CASE WHEN problem IS NULL THEN 'open_period' END
     WHERE destination_id = destination
@@ -25,6 +29,7 @@ COMMENT ON FUNCTION mark_open_periods_uncertain IS
     'When a schedule is resumed after a restore, adds a warning to its open periods that they may already have been '
     'sent.';
 
+-- The system 0 means that the schedule's position is unknown (see sync_schedules), and identifies no database.
 CREATE TRIGGER doubt_open_periods AFTER UPDATE OF known_system, known_timeline ON schedules
 FOR EACH ROW WHEN (
     (NEW.known_system, NEW.known_timeline) <> (OLD.known_system, OLD.known_timeline)
@@ -38,6 +43,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     left_open open_periods;
 BEGIN
+    -- Lock the destination first, as a change of the destination does, to avoid a deadlock.
     PERFORM FROM destinations WHERE id = (SELECT destination_id FROM open_periods WHERE id = period) FOR KEY SHARE;
     SELECT * INTO left_open FROM open_periods WHERE id = period AND closed_at IS NULL FOR UPDATE;
     IF NOT FOUND THEN
@@ -65,6 +71,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION close_period IS
     'Records a person''s decision about an open period. It creates the job with this id, key and parameters, or skips '
-    'the period if job is null. Returns Closed, NotOpen, KeyTaken, or Held if the installation or the schedule is in '
-    'recovery mode.';
+    'the period if job is null. Returns Closed, NotOpen (it is already closed, or does not exist), KeyTaken (the '
+    'delivery key exists), or Held if the installation or the schedule is in recovery mode.';
 GRANT EXECUTE ON FUNCTION close_period TO waybill_api;

@@ -1,20 +1,24 @@
 -- A scheduled job must run the queries that were active when it was created. If they change while the job is queued, it
 -- waits until a person approves the new ones. `scheduled_jobs.query_digest` identifies the queries that a job is bound
 -- to.
+--
+-- The active version is the row of `destination_versions` that has `in_force_since`. `chain` identifies a schedule,
+-- even across a rename, and `scope_keys` are the names of the parameters that the schedule gave the job.
 
-CREATE FUNCTION awaits_query_approval(bound scheduled_jobs) RETURNS boolean
+CREATE FUNCTION awaits_query_approval(binding scheduled_jobs) RETURNS boolean
 LANGUAGE sql STABLE
 RETURN EXISTS (
-    SELECT FROM export_jobs WHERE id = (bound).job_id AND destination_id = (bound).destination_id AND status = 'Queued'
+    SELECT FROM export_jobs
+    WHERE id = (binding).job_id AND destination_id = (binding).destination_id AND status = 'Queued'
 )
 AND EXISTS (
     SELECT FROM destination_versions
-    WHERE destination_id = (bound).destination_id
+    WHERE destination_id = (binding).destination_id
       AND in_force_since IS NOT NULL
-      AND query_digest IS DISTINCT FROM (bound).query_digest
+      AND query_digest IS DISTINCT FROM (binding).query_digest
 )
 -- A job that sends a kept file runs no query.
-AND NOT EXISTS (SELECT FROM kept_files WHERE job_id = (bound).job_id AND is_fixed);
+AND NOT EXISTS (SELECT FROM kept_files WHERE job_id = (binding).job_id AND is_fixed);
 COMMENT ON FUNCTION awaits_query_approval IS
     'True if a scheduled job is queued, and was created for other queries than those of the active version.';
 GRANT EXECUTE ON FUNCTION awaits_query_approval TO PUBLIC;
@@ -41,11 +45,11 @@ DECLARE
     job uuid;
 BEGIN
     FOR job IN
-        UPDATE scheduled_jobs AS bound SET query_digest = active.query_digest
+        UPDATE scheduled_jobs AS binding SET query_digest = active.query_digest
         FROM destination_versions AS active
-        WHERE bound.job_id = ANY (jobs) AND awaits_query_approval(bound)
-          AND active.destination_id = bound.destination_id AND active.in_force_since IS NOT NULL
-        RETURNING bound.job_id
+        WHERE binding.job_id = ANY (jobs) AND awaits_query_approval(binding)
+          AND active.destination_id = binding.destination_id AND active.in_force_since IS NOT NULL
+        RETURNING binding.job_id
     LOOP
         PERFORM wake_job(job);
         RETURN NEXT job;
@@ -62,6 +66,7 @@ BEGIN
     INSERT INTO scheduled_jobs (job_id, destination_id, chain, scope_keys, query_digest)
     SELECT NEW.id, earlier.destination_id, earlier.chain, earlier.scope_keys,
            coalesce(
+               -- `standing_order_id` is set for an automatic retry.
                CASE WHEN NEW.standing_order_id IS NULL THEN queries_for_earlier_period(earlier.chain) END,
                earlier.query_digest
            )

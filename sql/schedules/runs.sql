@@ -6,6 +6,15 @@
 -- schedule that is removed keeps its position in `removed_schedules`, so that a later schedule can continue its chain.
 -- `known_system` and `known_timeline` identify the database in which the position was recorded. After a restore they
 -- differ from the current ones, and the schedule stops until it is resumed.
+--
+-- `schedules` and `removed_schedules` also have these columns:
+-- - `began_at` is when the chain was begun, and `first_start` is where its first period started. That is null before
+--   the first run, and -infinity if it is not known.
+-- - `earliest_start` is a lower bound for the first period, set when a person closed an earlier chain (`closed`).
+-- - `returned_at` is when the chain last came back from `removed_schedules`, other than by a rename.
+--
+-- A destination's active version is the row of `destination_versions` that has `in_force_since`, and its `query_digest`
+-- identifies its queries.
 
 CREATE FUNCTION has_same_times(before jsonb, after jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
@@ -14,6 +23,9 @@ RETURN coalesce(
         AND before -> 'time_zone' = after -> 'time_zone'
         AND coalesce(before ->> 'on_day_off', 'skip') = coalesce(after ->> 'on_day_off', 'skip')
         AND (
+            -- With on_day_off = before or after, days off only move runs. Otherwise a day that stops being a day off
+            -- adds a run, so all earlier days off must remain. The calendar's do not matter with on_day_off = run,
+            -- which ignores them.
             after ->> 'on_day_off' IN ('before', 'after')
             OR (
                 after -> 'days_off' @> (before -> 'days_off')
@@ -37,6 +49,7 @@ DECLARE
     -- This identifies the schedules that the current transaction has removed or restored. It is not used as a time.
     this_transaction CONSTANT timestamptz := transaction_timestamp();
 BEGIN
+    -- A destination has a row in `retirements` while it is retired.
     UPDATE retirements SET schedules = definitions WHERE destination_id = destination;
     IF FOUND THEN
         RETURN;
@@ -61,6 +74,8 @@ BEGIN
     FROM gone;
 
     FOR wanted IN
+        -- `one` is a new definition. may_absorb says that its schedule may take over a removed chain, as explained
+        -- below.
         WITH listed AS (
             SELECT one, one ->> 'name' AS name, known.chain IS NULL AS is_new,
                    known.last_occurrence IS NULL OR NOT has_same_times(known.definition, one) AS may_absorb
@@ -99,6 +114,8 @@ BEGIN
         FROM database_history()
         ON CONFLICT (destination_id, name) DO UPDATE
         SET definition = excluded.definition,
+            -- A definition with new times starts from now, the column's default, so that its past runs are not caught
+            -- up.
             since = CASE
                 WHEN has_same_times(known.definition, excluded.definition) THEN known.since
                 ELSE excluded.since
@@ -169,17 +186,18 @@ END $$;
 COMMENT ON FUNCTION sync_schedules IS
     'Replaces a destination''s schedules with these definitions. Each schedule continues its own chain of periods, or '
     'that of a removed schedule with the same scope or name. For a retired destination, the definitions are only '
-    'stored, and take effect when it is resumed.';
+    'stored, and take effect when it is resumed. definitions is an array of the schedules in the destination''s rules, '
+    'each with its name, its scope and the settings for its times.';
 
 CREATE FUNCTION create_period_job(
-    destination uuid, of_chain uuid, queries text, due timestamptz, creator text,
-    job uuid, key text, parameters jsonb, expected_by timestamptz, latest timestamptz) RETURNS boolean
+    destination uuid, of_chain uuid, queries_digest text, due timestamptz, creator text,
+    job uuid, key text, parameters jsonb, expected_by timestamptz, send_until timestamptz) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
     tenant uuid := (SELECT tenant_id FROM destinations WHERE id = destination);
 BEGIN
     INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, deadline, not_after)
-    VALUES (tenant, key, job, expected_by, latest) ON CONFLICT DO NOTHING;
+    VALUES (tenant, key, job, expected_by, send_until) ON CONFLICT DO NOTHING;
     IF NOT FOUND THEN
         RETURN false;
     END IF;
@@ -190,18 +208,18 @@ BEGIN
     SELECT job, tenant, 'Queued', 1, destination, parameters, key, creator, due, clock_timestamp(), system, timeline
     FROM database_history();
     INSERT INTO scheduled_jobs (job_id, destination_id, chain, scope_keys, query_digest)
-    VALUES (job, destination, of_chain, ARRAY(SELECT jsonb_object_keys(parameters)), queries);
+    VALUES (job, destination, of_chain, ARRAY(SELECT jsonb_object_keys(parameters)), queries_digest);
     PERFORM wake_job(job);
     RETURN true;
 END $$;
 COMMENT ON FUNCTION create_period_job IS
-    'Creates and wakes the job for one period of a schedule. due is the end of the period, queries the query digest, '
-    'expected_by the deadline, and latest the time after which it must not be sent. Returns false if the delivery key '
-    'is taken.';
+    'Creates and wakes the job for one period of a schedule, with this id, delivery key and parameters (its scope). '
+    'due is the end of the period, queries_digest identifies the queries that it must run, expected_by is the '
+    'deadline, and send_until the time after which it must not be sent. Returns false if the delivery key is taken.';
 
 CREATE FUNCTION create_occurrence(
-    destination uuid, own_definition jsonb, own_queries text, previous timestamptz, due timestamptz,
-    job uuid, key text, unusable_key text, parameters jsonb, expected_by timestamptz, latest timestamptz,
+    destination uuid, host_definition jsonb, host_queries text, previous timestamptz, due timestamptz,
+    job uuid, key text, unusable_key text, parameters jsonb, expected_by timestamptz, send_until timestamptz,
     OUT moved_on boolean, OUT left_open text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -218,14 +236,14 @@ BEGIN
             first_start, CASE WHEN previous IS NULL THEN (parameters ->> 'period_start')::timestamptz END, '-infinity'
         )
     WHERE destination_id = destination
-      AND name = own_definition ->> 'name'
-      AND definition = own_definition
+      AND name = host_definition ->> 'name'
+      AND definition = host_definition
       AND last_occurrence IS NOT DISTINCT FROM previous
       AND due > greatest(since, last_occurrence)
       AND due <= clock_timestamp()
       AND EXISTS (
           SELECT FROM destination_versions
-          WHERE destination_id = destination AND in_force_since IS NOT NULL AND query_digest = own_queries
+          WHERE destination_id = destination AND in_force_since IS NOT NULL AND query_digest = host_queries
       )
       AND history_is_known(NULL, known_system, known_timeline, true)
     RETURNING * INTO schedule;
@@ -234,8 +252,8 @@ BEGIN
         RETURN;
     END IF;
     IF unusable_key IS NULL THEN
-        IF create_period_job(destination, schedule.chain, own_queries, due, 'schedule ' || schedule.name,
-                             job, key, parameters, expected_by, latest) THEN
+        IF create_period_job(destination, schedule.chain, host_queries, due, 'schedule ' || schedule.name,
+                             job, key, parameters, expected_by, send_until) THEN
             RETURN;
         END IF;
     END IF;
@@ -244,7 +262,7 @@ BEGIN
     left_open := coalesce(unusable_key, format('the delivery key %s was taken', key));
     INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
     VALUES (destination, schedule.chain, (parameters ->> 'period_start')::timestamptz, due,
-            own_definition -> 'scope', own_queries, left_open);
+            host_definition -> 'scope', host_queries, left_open);
     PERFORM flag_open_periods(destination);
     PERFORM announce('schedule.period_open', tenant, destination, NULL, jsonb_build_object(
         'why', format('The schedule %s made no job for the period from %s to %s, because %s.',
@@ -253,7 +271,9 @@ END $$;
 COMMENT ON FUNCTION create_occurrence IS
     'Advances a schedule from the run at "previous" to the run at "due", and creates that run''s job. If the key is '
     'taken, or unusable_key gives a reason why there is no valid key, it records an open period instead and returns '
-    'the reason in left_open. moved_on is false if nothing was done, for example because another host was first.';
+    'the reason in left_open. moved_on is false if nothing was done, for example because another host was first. '
+    'host_definition and host_queries are the schedule''s definition and the query digest that the calling host has. '
+    'The other parameters are as in create_period_job, and parameters includes period_start and period_end.';
 GRANT EXECUTE ON FUNCTION create_occurrence TO waybill_recovery;
 
 CREATE FUNCTION run_schedule_now(
@@ -298,7 +318,7 @@ END $$;
 COMMENT ON FUNCTION run_schedule_now IS
     'Ends a schedule''s current period early, at period_end, and creates its job. The next period starts there. '
     'Returns Created, KeyTaken, Moved if the schedule has changed or run since the caller read it, or Held in recovery '
-    'mode.';
+    'mode. known_definition and previous are the definition and the last_occurrence that the caller has read.';
 GRANT EXECUTE ON FUNCTION run_schedule_now TO waybill_api;
 
 CREATE FUNCTION close_removed_schedule(of_chain uuid) RETURNS boolean
@@ -310,6 +330,7 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION close_removed_schedule IS
-    'Records a person''s decision that the time since the last period of a removed schedule needs no file. Returns '
-    'false if there is no such schedule, or it is already closed.';
+    'Records a person''s decision that the time since the last period of a removed schedule needs no file. A schedule '
+    'that continues its chain starts no earlier than now. Returns false if there is no such schedule, or it is already '
+    'closed.';
 GRANT EXECUTE ON FUNCTION close_removed_schedule TO waybill_api;
