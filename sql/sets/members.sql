@@ -3,6 +3,10 @@
 -- The job that builds the set (the set's own job) sends the last file. Each earlier file is sent by a member, a job
 -- with its own delivery key whose `member_of` refers to the set's original job. That job's id also identifies the set,
 -- and is what the parameter of_set means.
+--
+-- A file's place is its number in the sending order, from 1. `standing_order_id` marks a replacement that an automatic
+-- retry created, as opposed to a person's retry. `delivery_forgotten` marks a job that a person closed as delivered
+-- after a restore had lost its attempt.
 
 CREATE FUNCTION is_discarded(member export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -10,6 +14,7 @@ BEGIN
         SELECT FROM public.export_jobs AS rebuild
         WHERE rebuild.tenant_id = member.tenant_id
           AND rebuild.delivery_key = public.owed_key(member)
+          -- `builds_anew` marks a replacement that builds new files instead of sending the kept ones.
           AND rebuild.builds_anew
           AND rebuild.created_at > member.created_at
     );
@@ -23,6 +28,7 @@ CREATE FUNCTION members_of(of_set uuid) RETURNS SETOF export_jobs LANGUAGE sql S
     FROM public.export_jobs AS member
     WHERE member_of = of_set
       AND replaces_job_id IS NULL
+      -- Only a canceled member can be discarded, and CASE avoids the call for all others.
       AND CASE WHEN status = 'Canceled' THEN NOT public.is_discarded(member) ELSE true END
 $$;
 COMMENT ON FUNCTION members_of IS 'The original job of each file of a set, apart from the last file.';
@@ -99,35 +105,39 @@ COMMENT ON FUNCTION jobs_of_set IS
     'Completed job, else one with an unknown outcome, else the newest. For a job outside a set, it returns one row.';
 GRANT EXECUTE ON FUNCTION jobs_of_set TO PUBLIC;
 
-CREATE FUNCTION add_member(own export_jobs, of_set uuid, place integer, resent uuid) RETURNS uuid LANGUAGE plpgsql AS $$
+CREATE FUNCTION add_member(set_job export_jobs, of_set uuid, place integer, resent uuid) RETURNS uuid
+LANGUAGE plpgsql AS $$
 DECLARE
     member uuid := gen_random_uuid();
     -- Keys that people choose cannot contain a slash, so this key is free. A set that is built again continues the
     -- numbering after its discarded members.
-    key text := own.delivery_key || '/'
+    key text := set_job.delivery_key || '/'
         || (SELECT count(*) + 1 FROM export_jobs WHERE member_of = of_set AND replaces_job_id IS NULL);
 BEGIN
+    -- A member inherits the set's `not_after`, unless a person has retried the set. `partner_key` is the key that file
+    -- names and acknowledgments show, which is the set's.
     INSERT INTO deliveries (
         tenant_id, delivery_key, original_job_id, not_after, partner_key, position_in_set, resend_reason
     )
     SELECT tenant_id, key, member,
-           CASE WHEN own.replaces_job_id IS NULL OR own.standing_order_id IS NOT NULL THEN not_after END,
+           CASE WHEN set_job.replaces_job_id IS NULL OR set_job.standing_order_id IS NOT NULL THEN not_after END,
            coalesce(partner_key, delivery_key), place, resend_reason
     FROM deliveries
-    WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key;
+    WHERE tenant_id = set_job.tenant_id AND delivery_key = set_job.delivery_key;
     INSERT INTO export_jobs (
         id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
         known_system, known_timeline, trace_parent, member_of, resends, built_by
     )
-    SELECT member, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, key, own.created_by,
-           clock_timestamp(), system, timeline, own.trace_parent, of_set, resent, own.built_by
+    SELECT member, set_job.tenant_id, 'Queued', 1, set_job.destination_id, set_job.scope, set_job.priority, key,
+           set_job.created_by, clock_timestamp(), system, timeline, set_job.trace_parent, of_set, resent,
+           set_job.built_by
     FROM database_history();
     PERFORM wake_job(member);
     RETURN member;
 END $$;
 COMMENT ON FUNCTION add_member IS
-    'Creates and wakes the job that sends the file at this place in a set, and returns its id. own is the set''s own '
-    'job. If the set is a resend, resent is the original job of the file that is sent again.';
+    'Creates and wakes the job that sends the file at this place in a set, and returns its id. set_job is the set''s '
+    'own job. If the set is a resend, resent is the original job of the file that is sent again.';
 
 CREATE FUNCTION set_has_begun(of_set uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -154,7 +164,7 @@ GRANT EXECUTE ON FUNCTION set_has_ended TO PUBLIC;
 CREATE FUNCTION set_given_up_by(of_set uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_set);
+    set_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_set);
 BEGIN
     RETURN (
         SELECT person
@@ -162,12 +172,13 @@ BEGIN
             SELECT requested_by, recorded_at
             FROM export_jobs AS one
             JOIN cancellation_requests AS request ON request.tenant_id = one.tenant_id AND request.job_id = one.id
-            WHERE one.tenant_id = own.tenant_id AND one.delivery_key = own.delivery_key
+            WHERE one.tenant_id = set_job.tenant_id AND one.delivery_key = set_job.delivery_key
             UNION ALL
+            -- Giving up a delivery closes its problem as 'dismissed'.
             SELECT dismissed_by, closed_at
             FROM problems
-            WHERE tenant_id = own.tenant_id
-              AND delivery_key = own.delivery_key
+            WHERE tenant_id = set_job.tenant_id
+              AND delivery_key = set_job.delivery_key
               AND closed_as = 'dismissed'
               AND state = 'failed'
         ) AS decision (person, at)
@@ -182,8 +193,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION set_given_up_by IS
-    'Returns the person who has canceled a set or dismissed its failure, or null. Such a set ends as soon as one of '
-    'its files has failed.';
+    'Returns the person who has canceled a set or given it up after a failure, or null. Such a set ends as soon as one '
+    'of its files has failed.';
 GRANT EXECUTE ON FUNCTION set_given_up_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -208,8 +219,8 @@ BEGIN
     RETURN NOT EXISTS (
             SELECT FROM jobs_with_keys(sender.tenant_id, ARRAY[owed_key(sender)]) AS last
             WHERE status = 'Completed'
-              -- If the last file has no rows of its own, it is a manifest (a list of the set's files). By refusing it,
-              -- the partner may have refused the whole set.
+              -- If the last file has no rows of its own (in `row_files`), it is a list of the set's files. By refusing
+              -- it, the partner may have refused the whole set.
               AND (
                   NOT partner_has_refused(last)
                   OR EXISTS (
@@ -228,8 +239,9 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION is_unconfirmed_member IS
-    'True if a file has arrived that the partner has neither accepted nor refused, and the last file of its set is '
-    'missing or is a refused manifest. A partner who waits for the last file has then processed none of its rows.';
+    'True if a member''s file has arrived that the partner has neither accepted nor refused, and the last file of its '
+    'set is missing or is a refused list of files. A partner who waits for the last file has then processed none of '
+    'its rows.';
 GRANT EXECUTE ON FUNCTION is_unconfirmed_member TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -238,6 +250,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
     request uuid := gen_random_uuid();
 BEGIN
+    -- The `found_` columns record the state in which the request found the job.
     INSERT INTO public.cancellation_requests (
         tenant_id, id, job_id, requested_by, reason, outcome, found_status, found_attempt_id, found_attempt_count,
         found_delivery_authorized_at, is_refusal
@@ -263,12 +276,12 @@ COMMENT ON FUNCTION cancel_part IS
     'approver refused. The caller must hold the job''s row lock.';
 GRANT EXECUTE ON FUNCTION cancel_part TO PUBLIC;
 
-CREATE FUNCTION cancel_members(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
+CREATE FUNCTION cancel_members(of_job uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
-    of_set uuid := (SELECT public.set_of(one) FROM public.export_jobs AS one WHERE id = named AND member_of IS NULL);
+    of_set uuid := (SELECT public.set_of(one) FROM public.export_jobs AS one WHERE id = of_job AND member_of IS NULL);
 BEGIN
     IF of_set IS NULL THEN
-        RETURN public.cancel_pieces(named, person, why);
+        RETURN public.cancel_pieces(of_job, person, why);
     END IF;
     -- A member that is about to be authorized to send (cutoff 2) either waits for these locks, or has committed, in
     -- which case the next statement sees it.
@@ -286,9 +299,9 @@ BEGIN
     RETURN 'Done';
 END $$;
 COMMENT ON FUNCTION cancel_members IS
-    'Cancels all members of the set of the job "named", or none. Returns Done, TooLate if a member may have arrived, '
-    'or HistoryUnknown if one is in recovery mode. For any job but a set''s own, it calls cancel_pieces. The caller '
-    'must hold the row lock of the named job.';
+    'Cancels all members of the set of of_job, or none. Returns Done, TooLate if a member may have arrived, or '
+    'HistoryUnknown if one is in recovery mode. For any job but a set''s own, it returns the result of cancel_pieces. '
+    'The caller must hold the row lock of of_job.';
 GRANT EXECUTE ON FUNCTION cancel_members TO PUBLIC;
 
 CREATE FUNCTION wake_set(of_set uuid) RETURNS void
@@ -297,7 +310,9 @@ BEGIN
     PERFORM wake_job(id)
     FROM (SELECT (job).id FROM jobs_of_set(of_set) WHERE (job).status = 'Queued' ORDER BY place LIMIT 1) AS next;
 END $$;
-COMMENT ON FUNCTION wake_set IS 'Wakes the first queued job of a set. When that job ends, it wakes the next.';
+COMMENT ON FUNCTION wake_set IS
+    'Wakes the first queued job of a set. When that job ends, it wakes the next. For a job outside a set, such as a '
+    'run, it wakes the delivery''s job if that is queued.';
 GRANT EXECUTE ON FUNCTION wake_set TO waybill_api;
 
 CREATE FUNCTION advance_set(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -314,4 +329,6 @@ BEGIN
         PERFORM wake_set(of_set);
     END IF;
 END $$;
-COMMENT ON FUNCTION advance_set IS 'Wakes the next job of a set or a run when one of its jobs ends.';
+COMMENT ON FUNCTION advance_set IS
+    'Wakes the next job of a set or a run when one of its jobs ends. former and changed are that job''s row before and '
+    'after the change.';

@@ -1,10 +1,15 @@
 -- The status of pieces, and how they end or are canceled. A piece is one of the deliveries into which a job, the run,
 -- has divided its rows. `piece_of` refers to the run's original job. Each piece has its own batch of rows in the ledger
 -- (`row_batches`). sql/pieces/ creates the pieces and completes the run.
+--
+-- wake_set and jobs_of_set (members.sql) also work for a run, which they treat as a set with a single job.
+-- `delivery_forgotten` marks a job that a person closed as delivered after a restore had lost its attempt.
 
 CREATE FUNCTION status_of_piece(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF job.status <> 'Failed' THEN
+        -- The rejection rows_moved_on means that the ledger's rows have changed since the build, so that the file must
+        -- not be sent as it is.
         RETURN CASE WHEN job.status = 'Completed' THEN 'delivered' WHEN job.status = 'OutcomeUnknown' THEN 'unknown'
                     WHEN job.status IN ('Queued', 'Running', 'Delivering') THEN 'under_way'
                     WHEN job.rejection ->> 'code' = 'rows_moved_on' THEN 'postponed' ELSE 'unsent' END;
@@ -15,6 +20,8 @@ BEGIN
           AND (
               created_at > job.created_at
               OR EXISTS (
+                  -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for
+                  -- each row.
                   SELECT FROM cancellation_requests
                   WHERE tenant_id = one.tenant_id AND job_id = one.id AND recorded_at > job.created_at
                   OFFSET 0
@@ -30,10 +37,13 @@ BEGIN
              AND state = 'failed'
        )
     THEN
+        -- The failed job has a replacement, or a person has canceled it or given it up (closed its problem as
+        -- 'dismissed').
         RETURN 'unsent';
     END IF;
-    -- A piece is postponed if it failed only because the partner was unavailable. A purge removes the event that shows
-    -- this, but it skips pieces that need attention, so a purged piece must have been postponed.
+    -- A piece is postponed if it failed only because the partner's API was unavailable, which the worker marks with
+    -- was_unavailable. A purge removes the event that shows this, but it skips pieces that need attention, so a purged
+    -- piece must have been postponed.
     RETURN CASE
         WHEN job.purged_at IS NOT NULL
             OR EXISTS (
@@ -50,13 +60,13 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION status_of_piece IS
-    'Returns the status of a piece''s job: delivered, unknown, under_way, failed (it keeps its rows until a person '
-    'decides), postponed (its rows go into a later piece, as when an API was busy) or unsent (given up, replaced or '
-    'too late).';
+    'Returns the status of a piece''s job: delivered, unknown (it may have arrived), under_way (queued or in '
+    'progress), failed (it keeps its rows until a person decides), postponed (its rows go into a later piece, as when '
+    'an API was busy) or unsent (given up, replaced or too late).';
 
-CREATE FUNCTION is_retried_by_its_run(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION is_retried_by_its_run(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    piece export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    piece export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
     RETURN piece.piece_of IS NOT NULL AND status_of_piece(piece) = 'postponed'
        AND EXISTS (SELECT FROM jobs_of_set(piece.piece_of) WHERE (job).status IN ('Queued', 'Running'));
@@ -82,30 +92,31 @@ COMMENT ON FUNCTION is_batch_of_piece IS
     'True if the batch belongs to a piece. Such a batch keeps its ledger entries when its rows are owed again, because '
     'its owed rows are found through them.';
 
-CREATE FUNCTION is_queued_piece(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION is_queued_piece(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN coalesce(
-        (SELECT piece_of IS NOT NULL AND status = 'Queued' FROM public.export_jobs WHERE id = named), false
+        (SELECT piece_of IS NOT NULL AND status = 'Queued' FROM public.export_jobs WHERE id = of_job), false
     );
 END $$;
 COMMENT ON FUNCTION is_queued_piece IS
     'True if the job is a queued piece. No row of its batch can have arrived or be owed again, so callers can skip it. '
     'This is only an optimization for runs with thousands of waiting pieces.';
 
-CREATE FUNCTION end_piece(piece export_jobs, was text) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION end_piece(piece export_jobs, former_status text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- Close the batch at once if all its rows have arrived (`held` covers every position). The next build would do that
-    -- too, but until then every report would have to examine each piece.
+    -- Close the batch at once if all its rows have arrived, which means that `held`, the positions of the rows that
+    -- have arrived or still may, covers every position. The next build would do that too, but until then every report
+    -- would have to examine each piece. So a batch that is locked can be skipped.
     UPDATE row_batches SET is_open = false
-    WHERE (was, piece.status) = ('Delivering', 'Completed')
+    WHERE (former_status, piece.status) = ('Delivering', 'Completed')
       AND id = (SELECT id FROM row_batches WHERE job_id = piece.id AND held = '{[0,)}' FOR NO KEY UPDATE SKIP LOCKED);
     -- A cancellation wakes the run once, however many pieces it ends.
     PERFORM wake_set(piece.piece_of)
     WHERE piece.status NOT IN ('Queued', 'Canceled') AND NOT has_queued_piece(piece.piece_of);
 END $$;
 COMMENT ON FUNCTION end_piece IS
-    'Closes the batch of a delivered piece, and wakes the run when no piece is left in the queue. was is the piece''s '
-    'previous status.';
+    'Closes the batch of a delivered piece, which marks its outcome as settled, and wakes the run when no piece is '
+    'left in the queue.';
 
 CREATE FUNCTION has_queued_piece(run uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
@@ -127,12 +138,13 @@ END $$;
 COMMENT ON FUNCTION pieces_have_begun IS 'True if a piece of the run has reached the partner, or may have.';
 GRANT EXECUTE ON FUNCTION pieces_have_begun TO PUBLIC;
 
-CREATE FUNCTION cancel_pieces(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
+CREATE FUNCTION cancel_pieces(of_job uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
-    own public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = named);
-    run uuid := coalesce(own.replaces_job_id, named);
+    this_job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = of_job);
+    run uuid := coalesce(this_job.replaces_job_id, of_job);
 BEGIN
-    PERFORM public.wake_set(own.piece_of) WHERE own.piece_of IS NOT NULL;
+    -- If the job being canceled is itself a piece, its run must decide what to do next.
+    PERFORM public.wake_set(this_job.piece_of) WHERE this_job.piece_of IS NOT NULL;
     IF NOT EXISTS (SELECT FROM public.export_jobs WHERE piece_of = run) THEN
         RETURN 'Done';
     END IF;
@@ -157,7 +169,7 @@ BEGIN
     RETURN CASE WHEN public.pieces_have_begun(run) THEN 'TooLate' ELSE 'Done' END;
 END $$;
 COMMENT ON FUNCTION cancel_pieces IS
-    'Cancels the pieces of the run "named" that have not been sent. Returns Done, TooLate if other pieces were sent or '
+    'Cancels the pieces of the run of_job that have not been sent. Returns Done, TooLate if other pieces were sent or '
     'may have been, or HistoryUnknown without canceling any if one is in recovery mode. The caller must hold the row '
-    'lock of the named job.';
+    'lock of of_job.';
 GRANT EXECUTE ON FUNCTION cancel_pieces TO PUBLIC;
